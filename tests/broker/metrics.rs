@@ -19,7 +19,7 @@ use crate::common::{
     produce_request,
     roaming::{Bootstrap, Link, Wanted},
     topic_name,
-    wait::until_equal,
+    wait::{until_equal, until_ok},
 };
 
 const SETTINGS: [(&str, &str); 3] = [
@@ -309,6 +309,14 @@ fn only_the_election_of_a_replica_outside_the_isr_is_unclean() {
     assert_eq!(first.metric(imbalance), 0.0);
     second.stop();
     assert_eq!((unclean(), first.metric(imbalance)), (0.0, 1.0));
+    // With equal logs, broker 2 could lead without an operator.
+    until_ok(|| {
+        let response = third.client().produce("t", 0, batch(&["only on 3"]));
+        match response.responses[0].partition_responses[0].error_code {
+            0 => Ok(()),
+            code => Err(code),
+        }
+    });
     third.stop();
     let _second = first.rejoin(second, 2);
     assert_eq!(unclean(), 0.0);

@@ -23,6 +23,7 @@
 //! witness ID                               its witnesses find a broker silent
 //! elect preferred|unclean|BROKER NAME-INDEX
 //! balance                                  what the controller elects without being asked
+//! unclean                                  how many elections the metrics count as unclean
 //! offline                                  what it logs of partitions without a leader
 //! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering]
 //!                                          the leader wants this in-sync set; epochs are told off by N
@@ -58,6 +59,7 @@ use super::{
         self, BrokerReport, Intact, LogEnd, Report, Reports,
         description::{self, Description},
     },
+    status::unclean_elections,
     topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
 };
 use crate::{
@@ -102,6 +104,7 @@ struct Cluster {
     logs: BTreeMap<i32, BrokerReport>,
     now: i64,
     disks: disks::Reports,
+    unclean_elections: u64,
 }
 
 impl Cluster {
@@ -128,6 +131,7 @@ impl Cluster {
             logs: BTreeMap::new(),
             now: 0,
             disks: disks::Reports::new(),
+            unclean_elections: 0,
         }
     }
 
@@ -199,6 +203,7 @@ impl Cluster {
                 self.now += 2000;
                 self.repeat_reports()
             }
+            ["unclean"] => self.unclean_elections.to_string(),
             ["describe", target] => self.describe(target),
             ["leader", target] => {
                 let (topic, index) = partition(target);
@@ -584,6 +589,7 @@ impl Cluster {
             dice: &mut self.dice,
         };
         let (records, answer) = decide(&mut scene);
+        self.unclean_elections += unclean_elections(&self.image, &records);
         for record in records {
             let offset = self.image.offset + 1;
             self.image.replay(offset, &record).unwrap();

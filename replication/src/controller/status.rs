@@ -4,7 +4,7 @@ use protocol::{program::Part, records::metadata::MetadataRecord};
 
 use super::Controller;
 use crate::{
-    cluster::ClusterImage,
+    cluster::{ClusterImage, RECOVERING},
     metadata::{Role, Status},
 };
 
@@ -35,7 +35,7 @@ impl Controller {
     }
 }
 
-/// How many of these records elect a leader that is neither in the ISR nor eligible in `before`.
+/// How many of these records elect a leader that may lack committed records. One whose log was compared with an eligible one's does not.
 pub(super) fn unclean_elections(before: &ClusterImage, records: &[MetadataRecord]) -> u64 {
     let is_unclean = |record: &MetadataRecord| {
         let MetadataRecord::PartitionChange(change) = record else {
@@ -47,7 +47,8 @@ pub(super) fn unclean_elections(before: &ClusterImage, records: &[MetadataRecord
             .isr
             .iter()
             .chain(&partition.eligible_leader_replicas);
-        Some(0 <= change.leader && !clean.any(|id| *id == change.leader))
+        let recovers = change.leader_recovery_state == RECOVERING || partition.leader_recovering;
+        Some(0 <= change.leader && recovers && !clean.any(|id| *id == change.leader))
     };
     records.iter().filter_map(is_unclean).map(u64::from).sum()
 }

@@ -28,6 +28,25 @@ fn a_claim_shortens_the_wait_and_does_not_outrank_a_longer_log() {
 }
 
 #[test]
+fn a_replica_with_every_record_of_an_eligible_one_is_elected_cleanly() {
+    check(&format!(
+        "{CLUSTER}
+             set topic:orders min.insync.replicas=1
+             fence 1
+             fence 2
+             stop 3
+             report 3 orders-0 60 0:0
+             fence 3
+             unfence 1
+             unfence 2
+             report 1 orders-0 50 0:0
+             report 2 orders-0 60 0:0
+             leader orders-0 => 2
+             unclean => 0"
+    ));
+}
+
+#[test]
 fn a_claim_waits_for_a_broker_that_is_starting() {
     check(&format!(
         "{CLUSTER}\n{CLAIMS}
