@@ -23,6 +23,7 @@ use crate::{
         TestBroker, batch, framed,
         http::CONSOLE,
         roaming::{Bootstrap, Transactions},
+        wait::until,
     },
     registry::security::{AUTHORIZER, SASL},
 };
@@ -109,7 +110,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
     producer.run_one();
 
     for (target, expected) in [
-        ("/", "The cluster is healthy: 2 brokers respond"),
+        ("/", "Brokers 2 of 2"),
         ("/", "Apache Kafka runs on node 2."),
         ("/nodes", "Apache Kafka"),
         ("/node?id=2", "orders 94 B"),
@@ -134,6 +135,11 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
         let text = until_shown(&root, target, expected);
         assert!(!text.contains("does not respond"), "{target}: {text}");
     }
+    // A warning about this machine's disk takes the place of the verdict.
+    until(|| {
+        let text = root.get("/").text();
+        text.contains("The cluster is healthy: 2 brokers respond") || text.contains(" free for ")
+    });
     assert_eq!(unknown.load(Relaxed), 0);
 
     // The requests have the broker's principal, which is a super user.
