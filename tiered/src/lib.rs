@@ -9,6 +9,8 @@ pub mod bucket;
 pub mod copying;
 #[doc(hidden)]
 pub mod deletion;
+#[doc(hidden)]
+pub mod history;
 pub mod index;
 pub mod lineage;
 pub mod metadata;

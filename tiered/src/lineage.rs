@@ -50,6 +50,12 @@ impl Lineage {
         self.epochs.last().map(|it| it.0) < segment.epochs.last().map(|it| it.0)
     }
 
+    /// The leader epoch of the record at `offset`. `None` before the first known epoch.
+    #[doc(hidden)]
+    pub fn epoch_at(&self, offset: i64) -> Option<i32> {
+        self.epochs.iter().rfind(|it| it.1 <= offset).map(|it| it.0)
+    }
+
     /// The first offset with a known epoch.
     pub fn start_offset(&self) -> i64 {
         self.epochs.first().map_or(self.end_offset, |it| it.1)

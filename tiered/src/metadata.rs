@@ -72,6 +72,17 @@ pub fn updated(segment: &Segment, state: State, broker_id: i32, now: i64) -> Byt
     RemoteLogRecord::from(record).encode()
 }
 
+/// The values of the records about a whole segment that was found in the bucket. They keep the time of its upload, which tells its
+/// [history](crate::history). In one batch, they show no unfinished copy. Panics as [`started`] does.
+#[doc(hidden)]
+pub fn found(segment: &Segment) -> [Bytes; 2] {
+    let (broker_id, time) = (segment.broker_id, segment.event_timestamp_ms);
+    [
+        started(segment),
+        updated(segment, State::CopyFinished, broker_id, time),
+    ]
+}
+
 /// A whole segment in `state`, which decodes as [`Change::Add`].
 pub(crate) fn encode(segment: &Segment, state: State) -> Bytes {
     let epochs = segment.epochs.iter();

@@ -1,15 +1,14 @@
 //! The segments that a new topic gets when it is restored from the segments of an old one (pure).
 //!
 //! - The new topic's leader epochs begin at 0, so all restored records get the epoch 0. Epochs then no longer tell two histories apart:
-//!   only the one that won is copied.
+//!   only one is copied.
 //! - The new cluster gives out the old producer ids again, so the restored log ends without producer state.
 //! - A transaction whose marker is not in the bucket is aborted. Otherwise `read_committed` would show its records.
 //! - A gap belongs to the segment before it, as after compaction, so that consumers pass over it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+mod indexer;
+
+use std::{collections::BTreeMap, ops::Range};
 
 use bytes::{Bytes, BytesMut};
 use protocol::{
@@ -18,26 +17,30 @@ use protocol::{
 };
 use storage::{
     aborted::{self, Aborted},
-    checkpoint::{parse_epochs, render_epochs},
+    checkpoint::render_epochs,
     index::{Entry, OffsetEntry, TimeEntry, decode_ascending},
     producers::{Producers, decode_snapshot},
 };
 use uuid::Uuid;
 
+pub use self::indexer::Indexer;
 use crate::{
     bucket::IndexFiles,
-    lineage::Lineage,
+    history::History,
     segment::{Segment, State},
 };
+
+/// The config of a topic that is being restored. It refuses every write, and followers do not check the size of batches.
+pub const NO_WRITES: (&str, &str) = ("max.message.bytes", "0");
 
 /// The position of the leader epoch in a batch. The CRC does not cover it.
 const LEADER_EPOCH: Range<usize> = 12..16;
 
-/// A segment of the history that won.
+/// A segment of the history that is restored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Link {
     pub source: Segment,
-    /// The offset after the last one that is copied. Later records of the segment belong to a history that lost.
+    /// The offset after the last one that is copied. Later records of the segment belong to another history.
     pub next_offset: i64,
     /// The transactions to abort behind it. The caller fills them in before a gap, and at the end.
     pub open: Vec<OpenTransaction>,
@@ -77,30 +80,14 @@ pub enum Content<'a> {
     },
 }
 
-/// The segment at the end of the history that won: it has the highest leader epoch.
-pub fn newest(segments: &[Segment]) -> Option<&Segment> {
-    let rank = |it: &&Segment| (it.epoch_at(it.end_offset), it.end_offset, it.id);
-    segments.iter().max_by_key(rank)
-}
-
-/// The fewest segments of one partition that hold all offsets of the history that won, ascending. They may overlap, and leave gaps.
-///
-/// `epoch_file` is the leader epoch file of [`newest`].
-pub fn chain(segments: Vec<Segment>, epoch_file: &[u8]) -> Vec<Link> {
-    let Some(lineage) = lineage(&segments, epoch_file) else {
-        return Vec::new();
-    };
-    let links = segments.into_iter().filter_map(|source| {
-        let shared = lineage.shared(&source);
-        (!shared.is_empty()).then(|| Link {
-            next_offset: shared.end,
-            source,
-            open: Vec::new(),
-        })
+/// The fewest segments that hold all offsets of the history, ascending. They may overlap, and leave gaps.
+pub fn chain(history: &History) -> Vec<Link> {
+    let links = history.segments.iter().map(|source| Link {
+        next_offset: history.lineage.shared(source).end,
+        source: source.clone(),
+        open: Vec::new(),
     });
-    let mut links: Vec<Link> = links.collect();
-    links.sort_by_key(|it| it.source.start_offset);
-    let (mut links, mut chain, mut end) = (links.into_iter().peekable(), Vec::new(), 0);
+    let (mut links, mut chain, mut end) = (links.peekable(), Vec::new(), 0);
     while let Some(first) = links.peek() {
         let reach = end.max(first.source.start_offset);
         let reaching = std::iter::from_fn(|| links.next_if(|it| it.source.start_offset <= reach));
@@ -273,39 +260,6 @@ impl Restored<'_> {
     }
 }
 
-/// The history of the newest segment, as far back as its epoch file and the other segments tell it.
-fn lineage(segments: &[Segment], epoch_file: &[u8]) -> Option<Lineage> {
-    let newest = newest(segments)?;
-    let mut lineage = Lineage {
-        epochs: parse_epochs(epoch_file).unwrap_or_default(),
-        end_offset: newest.next_offset(),
-    };
-    let ascends = lineage.epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1);
-    if !ascends || !lineage.has(newest) {
-        lineage.epochs.clone_from(&newest.epochs);
-    }
-    // Going back, the history continues with the latest leader that has written a lower offset. Gaps make no difference to that.
-    let with_records = segments.iter().flat_map(|segment| {
-        segment
-            .epochs
-            .iter()
-            .filter(|it| it.1 <= segment.end_offset)
-    });
-    let known: BTreeSet<(i32, i64)> = with_records.copied().collect();
-    lineage.epochs.reverse();
-    for (epoch, offset) in known.into_iter().rev() {
-        match lineage.epochs.last_mut() {
-            Some(first) if first.0 == epoch => first.1 = first.1.min(offset),
-            Some(first) if epoch < first.0 && offset < first.1 => {
-                lineage.epochs.push((epoch, offset))
-            }
-            _ => {}
-        }
-    }
-    lineage.epochs.reverse();
-    Some(lineage)
-}
-
 /// The segment behind `previous` that aborts these transactions.
 fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'static>) {
     let (key, value) = ControlRecord::Abort(EndTxnMarker {
@@ -357,12 +311,19 @@ fn keep<E: Entry>(file: &mut Bytes, is_wanted: impl FnMut(&E) -> bool) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lineage::tests::segment;
+    use crate::{history, lineage::tests::segment};
 
     const TARGET: Target<'static> = Target {
         topic: "new",
         topic_id: Uuid::from_u128(7 << 64 | 7),
     };
+
+    /// Of the history with the highest leader epoch.
+    #[allow(clippy::needless_pass_by_value)]
+    fn chain(segments: Vec<Segment>, epoch_file: &[u8]) -> Vec<Link> {
+        let last = history::newest(&segments).unwrap();
+        super::chain(&History::of(last, &segments, &[], epoch_file))
+    }
 
     fn offsets(chain: &[Link]) -> Vec<Range<i64>> {
         chain

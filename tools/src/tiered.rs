@@ -7,6 +7,7 @@
 
 mod clean;
 mod cluster;
+mod histories;
 mod progress;
 mod rebuild;
 mod restore;
@@ -55,7 +56,7 @@ enum Action {
     /// Create a topic from the objects of an old one, which are only read
     #[command(after_help = EXIT_CODES)]
     Restore(restore::Options),
-    /// Delete objects that belong to no tiered topic
+    /// Delete second copies and failed uploads, or else the objects that you name
     #[command(after_help = EXIT_CODES)]
     Clean(clean::Options),
 }
@@ -113,6 +114,23 @@ impl Common {
     }
 }
 
+impl Session<'_> {
+    /// Lists the bucket, and then surveys the cluster. See [`Bucket::inventory`].
+    async fn survey_bucket(
+        &mut self,
+        key_prefix: Option<&str>,
+        topic: Option<&str>,
+    ) -> Result<Vec<Listed>, Failure> {
+        let listed = self.progress.list(&self.bucket, key_prefix, topic).await?;
+        self.cluster
+            .refresh(topic_names(&listed), &mut self.progress)
+            .await?;
+        self.cluster.check_topic_is_known(!listed.is_empty())?;
+        self.cluster.find_deleted_topics(&listed).await?;
+        Ok(listed)
+    }
+}
+
 async fn open_bucket(sources: &Sources) -> Result<(Bucket, TieringConfig), Failure> {
     let config = Config::load(sources)
         .map_err(|err| Failure::Refused(err.to_string().replace('\n', "; ")))?;
@@ -157,9 +175,12 @@ fn check_name(topic: &str) -> Result<(), Failure> {
     checked.map_err(|_| Failure::Usage(format!("\"{topic}\" is not a valid topic name.")))
 }
 
-fn topic_id(text: &str) -> Result<Uuid, &'static str> {
-    decode_uuid(text)
-        .ok_or("a topic id has 22 characters, as at the end of the topic's directory in the bucket")
+fn id(text: &str) -> Result<Uuid, &'static str> {
+    decode_uuid(text).ok_or("an id has 22 characters, as `sordini tiered verify` prints it")
+}
+
+fn time(ms: i64) -> Option<impl std::fmt::Display> {
+    Some(chrono::DateTime::from_timestamp_millis(ms)?.format("%Y-%m-%dT%H:%M:%SZ"))
 }
 
 fn offsets(range: &Range<i64>) -> String {

@@ -27,8 +27,8 @@ const PIECE_SIZE: usize = 1 << 20;
 #[derive(Debug)]
 pub struct Listed {
     /// Only the fields that decide the objects' names are filled in.
-    named: Segment,
-    names: Names,
+    pub(super) named: Segment,
+    pub(super) names: Names,
     /// Of the log, the indexes and the manifest. `None` if the object was not found.
     sizes: [Option<u64>; 3],
 }
@@ -42,6 +42,30 @@ impl Bucket {
         &self,
         key_prefix: Option<&str>,
         topic: Option<&str>,
+        on_object: impl FnMut(),
+    ) -> Result<Vec<Listed>, Error> {
+        let start = topic.map(|topic| format!("{topic}-")).unwrap_or_default();
+        let mut listed = self.list_segments(key_prefix, &start, on_object).await?;
+        listed.retain(|it| topic.is_none_or(|topic| topic == it.topic()));
+        Ok(listed)
+    }
+
+    /// The segments of one partition, by start offset.
+    #[doc(hidden)]
+    pub async fn inventory_of(
+        &self,
+        topic: &str,
+        partition: PartitionId,
+    ) -> Result<Vec<Listed>, Error> {
+        let start = format!("{}/", names::directory(topic, partition));
+        self.list_segments(None, &start, || ()).await
+    }
+
+    /// `start` is the beginning of the keys after their prefix.
+    async fn list_segments(
+        &self,
+        key_prefix: Option<&str>,
+        start: &str,
         mut on_object: impl FnMut(),
     ) -> Result<Vec<Listed>, Error> {
         let layout = &self.0.layout;
@@ -51,7 +75,6 @@ impl Bucket {
         let visit = |key: &str, size: u64| {
             on_object();
             if let Some(mut named) = key.strip_prefix(prefix).and_then(named_by)
-                && topic.is_none_or(|topic| topic == named.topic)
                 && let () = named.custom_metadata.clone_from(&custom_metadata)
                 && let Ok(names) = layout.names(&named)
                 && let Some(at) = names.all().iter().position(|name| name.key() == key)
@@ -74,8 +97,10 @@ impl Bucket {
             }
             true
         };
-        let start = topic.map_or(prefix.to_owned(), |topic| format!("{prefix}{topic}-"));
-        self.0.store.list_all(&start, visit).await?;
+        self.0
+            .store
+            .list_all(&format!("{prefix}{start}"), visit)
+            .await?;
         Ok(found.into_values().collect())
     }
 
@@ -111,10 +136,7 @@ impl Bucket {
     #[doc(hidden)]
     pub async fn check_contents(&self, segment: &Segment) -> Result<(), Error> {
         let names = self.0.layout.names(segment)?;
-        let files = self.index_files(segment).await?;
-        decode_snapshot(&files.producer_snapshot)
-            .map_err(|why| Error::damaged(&names.indexes, why))?;
-        self.aborted(segment).await?;
+        let files = self.check_index_files(segment).await?;
         let entries = decode_ascending::<OffsetEntry>(&files.offset_index).into_iter();
         let mut indexed = entries
             .map(|it| u64::try_from(it.position).unwrap_or(u64::MAX))
@@ -142,6 +164,17 @@ impl Bucket {
             )),
             None => Ok(()),
         }
+    }
+
+    /// A damaged transaction index would show aborted records, and the plug-in's manifest has no checksum for it.
+    pub(super) async fn check_index_files(&self, segment: &Segment) -> Result<IndexFiles, Error> {
+        let (files, name) = (
+            self.index_files(segment).await?,
+            self.0.layout.names(segment)?.indexes,
+        );
+        decode_snapshot(&files.producer_snapshot).map_err(|why| Error::damaged(&name, why))?;
+        self.aborted(segment).await?;
+        Ok(files)
     }
 
     /// All index files of the segment, by one download.
@@ -250,9 +283,13 @@ impl Listed {
         self.named.start_offset
     }
 
-    /// Whether the object with the records was found.
-    pub fn has_log(&self) -> bool {
-        self.sizes[0].is_some()
+    /// The size of the object with the records, if it was found.
+    pub fn log_size_bytes(&self) -> Option<u64> {
+        self.sizes[0]
+    }
+
+    pub fn has_manifest(&self) -> bool {
+        self.sizes[2].is_some()
     }
 
     /// Whether all three objects were found.

@@ -23,7 +23,7 @@ const CHUNK_COUNT_MAX: usize = 1 << 18;
 const INDEX_SIZE_MAX: u64 = 256 << 20;
 
 /// No log reaches this offset. It leaves room for the offsets behind a described segment.
-const OFFSET_MAX: i64 = 1 << 62;
+pub(super) const OFFSET_MAX: i64 = 1 << 62;
 
 /// The files in the `.indexes` object, in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

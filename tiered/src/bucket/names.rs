@@ -178,7 +178,7 @@ pub(super) fn custom_prefix(prefix: &str) -> Bytes {
     [bytes, field].concat().into()
 }
 
-fn directory(topic: &str, partition: PartitionId) -> String {
+pub(super) fn directory(topic: &str, partition: PartitionId) -> String {
     let topic_id = encode_uuid(partition.topic_id);
     format!("{topic}-{topic_id}/{}", partition.index)
 }

@@ -15,11 +15,13 @@ use kafka_protocol::messages::{
 };
 use network::clock;
 use protocol::{
-    batch::{Batch, Builder},
+    batch::{Batch, Builder, Header},
     error::ErrorCode,
 };
 use tiered::{
+    bucket::Listed,
     metadata::{self, TOPIC},
+    restoring::NO_WRITES,
     segment::{PartitionId, Segment, State},
 };
 
@@ -34,15 +36,15 @@ pub(super) const TOPIC_RESOURCE: i8 = 2;
 
 pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
-/// Makes a topic refuse every write. Followers do not check the size of batches.
-pub(super) const NO_WRITES: (&str, &str) = ("max.message.bytes", "0");
-
 const EARLIEST_LOCAL: i64 = -4;
 
 /// The size at which a batch of metadata is sent: well below the default `max.message.bytes`.
 const BATCH_SIZE: usize = 256 << 10;
 
 const FETCH_SIZE: i32 = 4 << 20;
+
+/// A broker needs a moment for records in remote storage.
+const FETCH_WAIT_MS: i32 = 500;
 
 /// The largest decompressed batch of metadata.
 const RECORDS_SIZE_MAX: usize = 64 << 20;
@@ -113,6 +115,55 @@ impl Cluster {
         Ok(())
     }
 
+    /// Asks for the topics that can be undeleted, if any segment has a topic id that the cluster lacks.
+    pub(super) async fn find_deleted_topics(&mut self, listed: &[Listed]) -> Result<(), Failure> {
+        let survey = &self.survey;
+        let recorded = survey
+            .catalog
+            .segments()
+            .map(|it| (it.topic.as_str(), it.partition));
+        let mut all = listed
+            .iter()
+            .map(|it| (it.topic(), it.partition()))
+            .chain(recorded);
+        if all.all(|(name, partition)| survey.topic(name, partition).is_some()) {
+            return Ok(());
+        }
+        drop(all);
+        self.survey.deleted = match self
+            .retry(async |client| client.deleted_topics().await)
+            .await
+        {
+            // Apache Kafka keeps none.
+            Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
+                HashMap::new()
+            }
+            deleted => deleted?
+                .into_iter()
+                .map(|it| (it.topic_id, it.name))
+                .collect(),
+        };
+        Ok(())
+    }
+
+    /// The header of the log's batch that holds `offset` or follows it. A remote segment that cannot be read is an error at once.
+    pub(super) async fn batch_at(
+        &mut self,
+        topic: &str,
+        index: i32,
+        offset: i64,
+    ) -> Result<Option<Header>, Error> {
+        let read = async |client: &mut Client| match fetch(client, topic, index, offset, 1).await {
+            Err(Error::Refused(it))
+                if [ErrorCode::KafkaStorageError, ErrorCode::CorruptMessage].contains(&it.code) =>
+            {
+                Ok(Err(it))
+            }
+            batches => batches.map(Ok),
+        };
+        Ok(self.retry(read).await??.first().map(|it| *it.header()))
+    }
+
     /// Fails unless every broker sees these topics as the survey does. A broker that lags may not know a new or newly tiered topic.
     pub(super) async fn confirm(&mut self, names: &BTreeSet<String>) -> Result<(), Failure> {
         for broker in self.client.brokers().await?.into_keys() {
@@ -172,11 +223,8 @@ impl Cluster {
         progress: &mut Progress<'_>,
     ) -> Result<(), Failure> {
         segments.sort_by_key(|it| (it.partition, -it.end_offset));
-        // Both records are in one batch, so no leader sees an unfinished copy. Brokers ignore the first for a segment that they know.
-        let values = |it: &Segment| {
-            let finished = metadata::updated(it, State::CopyFinished, it.broker_id, clock::now());
-            vec![metadata::started(it), finished]
-        };
+        // Brokers ignore the first record for a segment that they know.
+        let values = |it: &Segment| metadata::found(it).into();
         let mut done = 0;
         let on_written = |count| {
             done += count;
@@ -256,7 +304,7 @@ impl Cluster {
             }
             while offset < end {
                 let batches = self
-                    .retry(async |client| fetch(client, *index, offset).await)
+                    .retry(async |client| fetch(client, TOPIC, *index, offset, FETCH_SIZE).await)
                     .await;
                 for batch in batches.map_err(failed)? {
                     offset = batch.header().next_offset();
@@ -413,19 +461,27 @@ async fn topics(
     Ok(topics)
 }
 
-/// At least one batch of a metadata partition, from an offset below its high watermark.
-async fn fetch(client: &mut Client, index: i32, offset: i64) -> Result<Vec<Batch>, Error> {
+/// At least one batch of a partition, from an offset below its high watermark.
+async fn fetch(
+    client: &mut Client,
+    topic: &str,
+    index: i32,
+    offset: i64,
+    max_bytes: i32,
+) -> Result<Vec<Batch>, Error> {
+    let leader = leader(client, topic, index).await?;
     let partition = FetchPartition::default()
         .with_partition(index)
         .with_fetch_offset(offset)
-        .with_partition_max_bytes(FETCH_SIZE);
+        .with_partition_max_bytes(max_bytes);
     let topic = FetchTopic::default()
-        .with_topic(topic_name(TOPIC))
+        .with_topic(topic_name(topic))
         .with_partitions(vec![partition]);
     let request = FetchRequest::default()
-        .with_max_bytes(FETCH_SIZE)
+        .with_max_bytes(max_bytes)
+        .with_min_bytes(1)
+        .with_max_wait_ms(FETCH_WAIT_MS)
         .with_topics(vec![topic]);
-    let leader = leader(client, index).await?;
     let response = client.at(leader, 12, &request).await?;
     refused(response.error_code, None)?;
     let data = response
@@ -462,7 +518,7 @@ async fn produce(client: &mut Client, index: i32, batch: &Batch) -> Result<(), E
         .with_acks(-1)
         .with_timeout_ms(client.timeout_ms() / 2)
         .with_topic_data(vec![topic]);
-    let leader = leader(client, index).await?;
+    let leader = leader(client, TOPIC, index).await?;
     let response = client.at(leader, 12, &request).await?;
     let outcome = response
         .responses
@@ -473,9 +529,9 @@ async fn produce(client: &mut Client, index: i32, batch: &Batch) -> Result<(), E
     Ok(refused(outcome.error_code, outcome.error_message.as_ref())?)
 }
 
-async fn leader(client: &mut Client, index: i32) -> Result<i32, Error> {
-    let leaders = client.leaders(&[TOPIC]).await?;
-    let leader = leaders.get(&(TOPIC.to_owned(), index)).copied();
+async fn leader(client: &mut Client, topic: &str, index: i32) -> Result<i32, Error> {
+    let leaders = client.leaders(&[topic]).await?;
+    let leader = leaders.get(&(topic.to_owned(), index)).copied();
     Ok(leader.filter(|it| 0 <= *it).ok_or_else(leaderless)?)
 }
 

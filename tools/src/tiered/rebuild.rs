@@ -1,6 +1,6 @@
 //! `sordini tiered rebuild`: lost metadata, written again from the manifests.
 //!
-//! Segments of a history that lost an unclean election get metadata too. Brokers tell them apart by their epochs, as they did before.
+//! Segments of another history get none. They may have the log's leader epochs, and brokers would then take them for its copies.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,9 @@ use tiered::{
 };
 
 use super::{
-    Common, Session, conclude, counted, offsets, or_damage,
+    Common, Session, conclude, counted,
+    histories::Histories,
+    offsets, or_damage,
     survey::{Copies, Survey, offsets_of},
     topic_names,
 };
@@ -34,25 +36,26 @@ pub(super) struct Options {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let topic = options.topic.as_deref();
+    let mut session = options.common.open(topic, console).await?;
+    let listed = session
+        .survey_bucket(options.key_prefix.as_deref(), topic)
+        .await?;
+    let histories = Histories::find(&mut session, &listed).await?;
     let Session {
         mut cluster,
         bucket,
         mut progress,
         ..
-    } = options.common.open(topic, console).await?;
-    let listed = progress
-        .list(&bucket, options.key_prefix.as_deref(), topic)
-        .await?;
-    cluster.refresh(topic_names(&listed), &mut progress).await?;
-    cluster.check_topic_is_known(!listed.is_empty())?;
+    } = session;
 
     let (lost, mut problems) = without_metadata(&cluster.survey, &listed);
-    let describe = async |it: &&Listed| or_damage(bucket.describe(it).await);
-    let described = progress.each("Reading manifests", &lost, describe).await?;
     let mut segments = Vec::new();
-    for (listed, described) in lost.iter().zip(described) {
+    for (listed, described) in lost
+        .iter()
+        .filter_map(|it| Some((it, histories.unrecorded.get(&it.id())?)))
+    {
         match described {
-            Ok(segment) => segments.push(segment),
+            Ok(segment) => segments.push(segment.clone()),
             Err(why) => problems.push(format!(
                 "SKIPPED {}-{}: {why}",
                 listed.topic(),
@@ -90,7 +93,15 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             counted(expired_count, "segment")
         ))?;
     }
-    segments.retain(|it| is_wanted(&cluster.survey, it));
+    let is_unrecorded = |it: &Segment| cluster.survey.catalog.segment(it.id).is_none();
+    let others = histories
+        .others
+        .iter()
+        .filter(|it| !it.is_before_start && it.segments.iter().any(is_unrecorded));
+    problems.extend(others.map(|it| {
+        format!("SKIPPED {it}. `sordini tiered restore --as --history` copies them to a new topic")
+    }));
+    segments.retain(|it| is_wanted(&cluster.survey, it) && histories.other_of(it.id).is_none());
     segments.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     for line in summary(&segments).iter().chain(&problems) {
         progress.line(line)?;

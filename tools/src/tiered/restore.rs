@@ -9,6 +9,7 @@
 //! A repeated command finds its step in the cluster. Without metadata it plans again, keeps the copies that fit and deletes the others. Once
 //! any metadata exists, a leader may have begun behind it, and the new topic's own objects are the plan.
 
+mod plan;
 mod source;
 
 use std::{
@@ -20,7 +21,7 @@ use std::{
 use clap::Args;
 use client::{refused, topic_name};
 use config::Sources;
-use futures_util::{TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_protocol::messages::{
     CreateTopicsRequest, IncrementalAlterConfigsRequest,
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
@@ -28,18 +29,17 @@ use kafka_protocol::messages::{
 };
 use tiered::{
     bucket::{self, Bucket, Listed},
-    restoring::{self, Content, Restored, Target},
+    restoring::{self, Content, NO_WRITES, Restored, Target},
     segment::Segment,
 };
 use uuid::Uuid;
 
-use self::source::Plan;
+use self::plan::Plan;
 use super::{
     Common, ENABLE, Session, check_name,
-    cluster::{NO_WRITES, TIERED, TOPIC_RESOURCE},
-    conclude, counted, open_bucket,
+    cluster::{TIERED, TOPIC_RESOURCE},
+    conclude, counted, id, open_bucket,
     survey::{Survey, Topic},
-    topic_id,
 };
 use crate::{Failure, console::Console};
 
@@ -69,8 +69,11 @@ pub(super) struct Options {
     #[arg(long, value_name = "name")]
     topic: String,
     /// Its id, if the bucket has several topics of that name
-    #[arg(long, value_name = "id", value_parser = topic_id, allow_hyphen_values = true)]
+    #[arg(long, value_name = "id", value_parser = id, allow_hyphen_values = true)]
     topic_id: Option<Uuid>,
+    /// The history to restore of a partition that has several. The default is the one with the latest upload; may be repeated
+    #[arg(long, value_name = "id", value_parser = id, allow_hyphen_values = true)]
+    history: Vec<Uuid>,
     /// The name of the new topic, if it differs
     #[arg(long = "as", value_name = "name")]
     new_name: Option<String>,
@@ -135,13 +138,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 Stage::Copying(topic) => Some(topic),
                 _ => None,
             };
-            let plan = Plan::read(
-                &source,
-                &listed,
-                options.read_records,
-                &mut session.progress,
-            )
-            .await?;
+            let plan = Plan::read(&source, &listed, &options, &mut session.progress).await?;
             let partition_count =
                 plan.partition_count(existing.map(|it| it.partition_count).or(options.partitions))?;
             for line in plan.preview(name, partition_count) {
@@ -287,7 +284,7 @@ async fn until_empty_and_closed(session: &mut Session<'_>, name: &str) -> Result
 async fn copy_all(
     session: &mut Session<'_>,
     source: &Bucket,
-    plan: &Plan,
+    plan: &Plan<'_>,
     name: &str,
     topic: Topic,
 ) -> Result<Vec<Segment>, Failure> {
@@ -315,9 +312,7 @@ async fn copy_all(
         {
             return Ok(segment);
         }
-        copy(source, bucket, restored)
-            .await
-            .map_err(source::advised)
+        copy(source, bucket, plan, restored).await.map_err(advised)
     };
     let segments = progress.each("Copying", &wanted, copy_once).await?;
 
@@ -347,9 +342,20 @@ async fn copy_all(
     Ok(segments)
 }
 
+/// Adds the way out to the error about a damaged segment.
+fn advised(err: bucket::Error) -> bucket::Error {
+    match err {
+        bucket::Error::Damaged(why) => bucket::Error::Damaged(format!(
+            "{why}. Repeat the command with --read-records to leave the segment out."
+        )),
+        err => err,
+    }
+}
+
 async fn copy(
     source: &Bucket,
     target: &Bucket,
+    plan: &Plan<'_>,
     restored: &Restored<'_>,
 ) -> Result<Segment, bucket::Error> {
     let mut segment = restored.segment.clone();
@@ -361,10 +367,19 @@ async fn copy(
                 .await?;
         }
         Content::Copy(link) => {
-            // A damaged transaction index would show aborted records. The plug-in's manifest has no checksum for it.
-            source.aborted(&link.source).await?;
-            let files = restored.index_files(Some(source.index_files(&link.source).await?));
-            let batches = || source.batches(&link.source, link.next_offset);
+            let salvaged = plan.salvaged.get(&link.source.id);
+            let files = match salvaged {
+                Some((_, files)) => files.clone(),
+                None => source.index_files(&link.source).await?,
+            };
+            let files = restored.index_files(Some(files));
+            let batches = || match salvaged {
+                Some((listed, _)) => source
+                    .batches_without_index(listed, link.next_offset)
+                    .map_ok(|it| it.bytes().clone())
+                    .boxed(),
+                None => source.batches(&link.source, link.next_offset).boxed(),
+            };
             if link.is_cut() {
                 let add = |size, piece: bytes::Bytes| async move { Ok(size + piece.len() as u64) };
                 segment.size_bytes = batches().try_fold(0, add).await?;

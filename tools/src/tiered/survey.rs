@@ -6,6 +6,7 @@ use std::{
 };
 
 use tiered::{
+    history,
     metadata::Catalog,
     segment::{PartitionId, Segment, State},
 };
@@ -19,6 +20,8 @@ pub(super) struct Survey {
     pub(super) bounds: HashMap<PartitionId, Bounds>,
     /// Has the segments of all topics, even if the survey is limited to one.
     pub(super) catalog: Catalog,
+    /// By id, the names of the deleted topics that the brokers keep for an undelete.
+    pub(super) deleted: HashMap<Uuid, String>,
     /// The one topic name that is surveyed.
     pub(super) only: Option<String>,
 }
@@ -128,7 +131,7 @@ impl<'a> Copies<'a> {
         &self,
         partition: PartitionId,
         offsets: &Range<i64>,
-    ) -> impl Iterator<Item = &'a Segment> {
+    ) -> impl Iterator<Item = &'a Segment> + use<'a, '_> {
         let Range { start, end } = *offsets;
         let entries = self.0.get(&partition).map_or(&[][..], Vec::as_slice);
         let entries = &entries[entries.partition_point(|it| it.reach <= start)..];
@@ -138,23 +141,8 @@ impl<'a> Copies<'a> {
     }
 
     pub(super) fn gaps(&self, partition: PartitionId, offsets: &Range<i64>) -> Vec<Range<i64>> {
-        gaps(self.overlapping(partition, offsets), offsets)
+        history::gaps(self.overlapping(partition, offsets), offsets)
     }
-}
-
-/// Those of `offsets` that none of the segments has. The segments overlap `offsets`, and ascend by start offset.
-pub(super) fn gaps<'a>(
-    segments: impl Iterator<Item = &'a Segment>,
-    offsets: &Range<i64>,
-) -> Vec<Range<i64>> {
-    let (mut gaps, mut end) = (Vec::new(), offsets.start);
-    for segment in segments {
-        gaps.push(end..segment.start_offset);
-        end = end.max(segment.next_offset());
-    }
-    gaps.push(end..offsets.end);
-    gaps.retain(|gap| !gap.is_empty());
-    gaps
 }
 
 pub(super) fn offsets_of(segment: &Segment) -> Range<i64> {

@@ -12,7 +12,9 @@ use tiered::{
 };
 
 use super::{
-    Common, Session, conclude, counted, offsets, or_damage,
+    Common, Session, conclude, counted,
+    histories::Histories,
+    offsets, or_damage,
     survey::{Copies, Survey, offsets_of},
     topic_names,
 };
@@ -32,15 +34,15 @@ pub(super) struct Options {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let topic = options.topic.as_deref();
+    let mut session = options.common.open(topic, console).await?;
+    let listed = session.survey_bucket(None, topic).await?;
+    let histories = Histories::find(&mut session, &listed).await?;
     let Session {
         mut cluster,
         bucket,
         mut progress,
         ..
-    } = options.common.open(topic, console).await?;
-    let listed = progress.list(&bucket, None, topic).await?;
-    cluster.refresh(topic_names(&listed), &mut progress).await?;
-    cluster.check_topic_is_known(!listed.is_empty())?;
+    } = session;
 
     let by_id: HashMap<_, _> = listed.iter().map(|it| (it.id(), it)).collect();
     let in_use = cluster.survey.segments_in_use();
@@ -72,7 +74,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             ));
         }
     }
-    let unknown = listed.iter().filter(|it| is_unknown(survey, it));
+    let unknown = listed
+        .iter()
+        .filter(|it| is_unknown(survey, it) && histories.other_of(it.id()).is_none());
     let (deleted, mut unknown): (Vec<_>, Vec<_>) =
         unknown.partition(|it| survey.catalog.is_deleted(it.id()));
     // Their deletion may have finished after the listing.
@@ -93,7 +97,16 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             it.partition().index
         )
     }));
-    problems.extend(partition_problems(survey));
+    problems.extend(partition_problems(survey, &histories));
+    // Retention may have deleted them meanwhile.
+    let mut others = Vec::from_iter(&histories.others);
+    others.retain(|other| {
+        !other
+            .segments
+            .iter()
+            .all(|it| survey.catalog.is_deleted(it.id))
+    });
+    problems.extend(others.iter().map(|it| format!("HISTORY {it}")));
 
     for line in problems.iter().chain(&notes(survey, &listed)) {
         progress.line(line)?;
@@ -104,7 +117,10 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         counted(problems.len(), "problem")
     ))?;
     if !unknown.is_empty() {
-        progress.line("`sordini tiered rebuild` writes lost metadata again. After that, `sordini tiered clean` deletes the objects that are still unknown.")?;
+        progress.line("`sordini tiered rebuild` writes lost metadata again. After that, `sordini tiered clean` deletes second copies and failed uploads.")?;
+    }
+    if !others.is_empty() {
+        progress.line("`sordini tiered restore --topic NAME --history ID --as NEW` copies a history to a new topic.")?;
     }
     conclude(problems.len())
 }
@@ -115,8 +131,9 @@ fn is_unknown(survey: &Survey, listed: &Listed) -> bool {
     topic.is_some_and(|it| !it.is_being_restored) && survey.catalog.segment(listed.id()).is_none()
 }
 
-fn partition_problems(survey: &Survey) -> Vec<String> {
-    let copies = Copies::new(survey.segments_in_use());
+fn partition_problems(survey: &Survey, histories: &Histories) -> Vec<String> {
+    let own = survey.segments_in_use().into_iter();
+    let copies = Copies::new(own.filter(|it| histories.other_of(it.id).is_none()));
     let mut problems = Vec::new();
     for (name, topic) in survey.topics.iter().filter(|(_, it)| it.is_tiered) {
         if topic.is_being_restored {
@@ -149,6 +166,9 @@ fn notes(survey: &Survey, listed: &[Listed]) -> Vec<String> {
     let mut counts: BTreeMap<_, usize> = BTreeMap::new();
     for it in survey.segments() {
         let why = match survey.topic(&it.topic, it.partition) {
+            None if survey.deleted.contains_key(&it.partition.topic_id) => {
+                "of a deleted topic that can still be undeleted"
+            }
             None => "in the metadata, and the cluster has no such topic",
             Some(topic) if !topic.is_tiered => "in the metadata, and the topic is not tiered",
             Some(_) if it.state == State::CopyStarted => "whose copy is not finished",

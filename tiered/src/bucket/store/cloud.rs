@@ -20,7 +20,7 @@ use object_store::{
     azure::MicrosoftAzureBuilder,
     gcp::GoogleCloudStorageBuilder,
     list::{PaginatedListOptions, PaginatedListStore},
-    path::Path,
+    path::{Error as PathError, Path},
 };
 
 use self::sender::Sender;
@@ -335,6 +335,9 @@ impl Explainer {
     }
 
     fn failure(&self, err: &object_store::Error) -> Failure {
+        if let object_store::Error::InvalidPath { source } = err {
+            return self.foreign_key(source);
+        }
         let cause = innermost(err);
         let response = cause.strip_prefix(STATUS).unwrap_or_default();
         let (status, body) = response.split_once(": ").unwrap_or((response, ""));
@@ -369,6 +372,19 @@ impl Explainer {
         Failure::Other(format!("{} (check {hint})", shortened(&self.cause(err))))
     }
 
+    /// The library refuses a whole page of a listing for one key that is no path, so the key cannot be skipped.
+    fn foreign_key(&self, err: &PathError) -> Failure {
+        let key = match err {
+            PathError::EmptySegment { path } | PathError::BadSegment { path, .. } => path.clone(),
+            err => err.to_string(),
+        };
+        let key: String = self.hidden(key).chars().take(REASON_MAX).collect();
+        Failure::Other(format!(
+            "the key {key:?} is not sordini's, and a key with `//` or a control character ends a listing. Rename that object, or add \
+             --topic, which lists only the keys of one topic"
+        ))
+    }
+
     /// Of an XML body, only the code and the message: the rest may repeat the request's headers.
     fn cause(&self, err: &object_store::Error) -> String {
         let cause = innermost(err);
@@ -380,8 +396,12 @@ impl Explainer {
             }
             _ => cause.to_owned(),
         };
+        self.hidden(cause)
+    }
+
+    fn hidden(&self, text: String) -> String {
         let secrets = self.secrets.iter().filter(|secret| !secret.is_empty());
-        secrets.fold(cause, |text, secret| text.replace(secret, "[hidden]"))
+        secrets.fold(text, |text, secret| text.replace(secret, "[hidden]"))
     }
 }
 

@@ -1,0 +1,53 @@
+//! The [histories](crate::history) of a partition's segments, with the reads that tell them apart.
+
+use std::{cmp::Reverse, collections::HashSet};
+
+use protocol::batch::Header;
+
+use super::{Bucket, Error, indexes, manifest::IndexFile};
+use crate::{
+    history::{self, History},
+    segment::Segment,
+};
+
+impl Bucket {
+    /// The histories of finished segments of one partition, the one with the latest upload first. Damage is no error: leader epochs alone
+    /// then decide.
+    #[doc(hidden)]
+    pub async fn histories(&self, segments: &[Segment]) -> Result<Vec<History>, Error> {
+        let mut conflicts = Vec::new();
+        for overlap in history::overlaps(segments) {
+            let [one, other] = overlap.segments;
+            let one = self.batch_at(one, overlap.offset).await?;
+            let other = self.batch_at(other, overlap.offset).await?;
+            conflicts
+                .extend((history::is_same_batch(one, other) == Some(false)).then_some(overlap));
+        }
+        let (mut histories, mut assigned) = (Vec::new(), HashSet::new());
+        while let Some(last) =
+            history::newest(segments.iter().filter(|it| !assigned.contains(&it.id)))
+        {
+            let epoch_file = indexes::uncached(&self.0, last, IndexFile::LeaderEpochs).await;
+            let epoch_file = unless_damaged(self.0.forget_if_damaged(last, epoch_file))?;
+            let history = History::of(last, segments, &conflicts, &epoch_file.unwrap_or_default());
+            assigned.extend(history.whole().chain([last]).map(|it| it.id));
+            histories.push(history);
+        }
+        histories.sort_by_key(|it| Reverse(it.last.event_timestamp_ms));
+        Ok(histories)
+    }
+
+    /// The header of the batch that holds `offset` or follows it. `None` if the segment has none, or is damaged there.
+    #[doc(hidden)]
+    pub async fn batch_at(&self, segment: &Segment, offset: i64) -> Result<Option<Header>, Error> {
+        let bytes = unless_damaged(self.read(segment, offset, i64::MAX, 1).await)?;
+        Ok(bytes.and_then(|it| Header::parse(&it).ok()))
+    }
+}
+
+fn unless_damaged<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::Damaged(_)) => Ok(None),
+        result => result.map(Some),
+    }
+}

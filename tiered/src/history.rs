@@ -1,0 +1,201 @@
+//! The histories that the remote segments of one partition belong to (pure).
+//!
+//! A partition has several after its log has lost records and given their offsets to others. Leader epochs usually tell them apart. They
+//! do not if a cluster was put back from a backup, and has used an epoch twice. So segments that overlap in one epoch are compared by a
+//! batch, and the times of their uploads say which later segments continue which of them.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    ops::Range,
+};
+
+use protocol::batch::Header;
+use storage::checkpoint::parse_epochs;
+use uuid::Uuid;
+
+use crate::{lineage::Lineage, segment::Segment};
+
+/// The records up to the end of one segment.
+#[derive(Debug, Clone)]
+pub struct History {
+    pub lineage: Lineage,
+    /// The segments with any of its records, by start offset. The end of one may belong to another history.
+    pub segments: Vec<Segment>,
+    pub last: Segment,
+}
+
+/// Two segments that have the same leader epoch at the last offset that both have.
+#[derive(Debug, Clone, Copy)]
+pub struct Overlap<'a> {
+    /// In the order of their uploads.
+    pub segments: [&'a Segment; 2],
+    pub offset: i64,
+}
+
+impl History {
+    /// The history that ends with `last`, which is among `all`. `epoch_file` is its leader epoch file, and may be empty. `conflicts` are
+    /// the [`overlaps`] whose segments have different batches.
+    pub fn of(
+        last: &Segment,
+        all: &[Segment],
+        conflicts: &[Overlap<'_>],
+        epoch_file: &[u8],
+    ) -> Self {
+        let excluded: HashSet<Uuid> = conflicts
+            .iter()
+            .map(|it| match it.segments {
+                [earlier, later] if upload_order(later) <= upload_order(last) => earlier.id,
+                [_, later] => later.id,
+            })
+            .collect();
+        let earlier = all
+            .iter()
+            .filter(|it| rank(it) <= rank(last) && !excluded.contains(&it.id));
+        let mut segments: Vec<Segment> = earlier.cloned().collect();
+        let lineage = lineage(last, &segments, epoch_file);
+        segments.retain(|it| !lineage.shared(it).is_empty());
+        segments.sort_by_key(|it| it.start_offset);
+        Self {
+            lineage,
+            segments,
+            last: last.clone(),
+        }
+    }
+
+    /// The segments that have no record of another history, by start offset.
+    pub fn whole(&self) -> impl Iterator<Item = &Segment> {
+        self.segments.iter().filter(|it| self.lineage.has(it))
+    }
+}
+
+/// The segment with the highest leader epoch, and among those the highest offset.
+pub fn newest<'a>(segments: impl IntoIterator<Item = &'a Segment>) -> Option<&'a Segment> {
+    segments.into_iter().max_by_key(|it| rank(it))
+}
+
+pub fn overlaps(segments: &[Segment]) -> Vec<Overlap<'_>> {
+    let mut sorted: Vec<&Segment> = segments.iter().collect();
+    sorted.sort_by_key(|it| it.start_offset);
+    let mut overlaps = Vec::new();
+    for (at, one) in sorted.iter().enumerate() {
+        let later = sorted[at + 1..].iter();
+        for other in later.take_while(|it| it.start_offset <= one.end_offset) {
+            let offset = one.end_offset.min(other.end_offset);
+            if one.epoch_at(offset) == other.epoch_at(offset) {
+                let mut segments = [*one, *other];
+                segments.sort_by_key(|it| upload_order(it));
+                overlaps.push(Overlap { segments, offset });
+            }
+        }
+    }
+    overlaps
+}
+
+/// Whether two logs have the same batch at an offset. `None` if one has none, or if compaction may have changed it: replicas compact at
+/// different times.
+pub fn is_same_batch(one: Option<Header>, other: Option<Header>) -> Option<bool> {
+    let is_as_written = |it: &Header| {
+        i64::from(it.record_count) == it.next_offset() - it.base_offset && !it.has_delete_horizon()
+    };
+    let (one, other) = (one.filter(is_as_written)?, other.filter(is_as_written)?);
+    let overlap = one.base_offset <= other.last_offset() && other.base_offset <= one.last_offset();
+    let identity = |it: Header| (it.base_offset, it.leader_epoch, it.crc);
+    overlap.then(|| identity(one) == identity(other))
+}
+
+/// Those of `offsets` that none of the segments has. The segments ascend by start offset.
+pub fn gaps<'a>(
+    segments: impl Iterator<Item = &'a Segment>,
+    offsets: &Range<i64>,
+) -> Vec<Range<i64>> {
+    let (mut gaps, mut end) = (Vec::new(), offsets.start);
+    for segment in segments {
+        gaps.push(end..segment.start_offset.min(offsets.end));
+        end = end.max(segment.next_offset());
+    }
+    gaps.push(end..offsets.end);
+    gaps.retain(|gap| !gap.is_empty());
+    gaps
+}
+
+fn rank(segment: &Segment) -> (Option<i32>, i64, Uuid) {
+    let epoch = segment.epoch_at(segment.end_offset);
+    (epoch, segment.end_offset, segment.id)
+}
+
+fn upload_order(segment: &Segment) -> (i64, Uuid) {
+    (segment.event_timestamp_ms, segment.id)
+}
+
+/// The leader epochs before the end of `last`, as far back as its epoch file and the other segments tell them.
+fn lineage(last: &Segment, segments: &[Segment], epoch_file: &[u8]) -> Lineage {
+    let mut lineage = Lineage {
+        epochs: parse_epochs(epoch_file).unwrap_or_default(),
+        end_offset: last.next_offset(),
+    };
+    let ascends = lineage.epochs.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1);
+    if !ascends || !lineage.has(last) {
+        lineage.epochs.clone_from(&last.epochs);
+    }
+    // Going back, the history continues with the latest leader that has written a lower offset. Gaps make no difference to that.
+    let with_records = segments.iter().flat_map(|segment| {
+        segment
+            .epochs
+            .iter()
+            .filter(|it| it.1 <= segment.end_offset)
+    });
+    let known: BTreeSet<(i32, i64)> = with_records.copied().collect();
+    lineage.epochs.reverse();
+    for (epoch, offset) in known.into_iter().rev() {
+        match lineage.epochs.last_mut() {
+            Some(first) if first.0 == epoch => first.1 = first.1.min(offset),
+            Some(first) if epoch < first.0 && offset < first.1 => {
+                lineage.epochs.push((epoch, offset))
+            }
+            _ => {}
+        }
+    }
+    lineage.epochs.reverse();
+    lineage
+}
+
+#[cfg(test)]
+mod tests {
+    use protocol::batch::Builder;
+
+    use super::*;
+    use crate::lineage::tests::segment;
+
+    #[test]
+    fn two_runs_in_one_epoch_keep_their_own_segments() {
+        // The backup ends at 10. The lost run has come to 40, and the restored one to 30.
+        let starts = [0, 10, 20, 30, 10, 20].into_iter().zip(1..);
+        let all = Vec::from_iter(starts.map(|(start, time)| Segment {
+            id: Uuid::from_u128(time),
+            event_timestamp_ms: time.try_into().unwrap(),
+            ..segment(&[(0, start)], start + 10)
+        }));
+        let conflicts = overlaps(&all);
+        let ids = |last: usize| {
+            let history = History::of(&all[last], &all, &conflicts, b"");
+            Vec::from_iter(history.whole().map(|it| it.id.as_u128()))
+        };
+        assert_eq!((ids(3), ids(5)), (vec![1, 2, 3, 4], vec![1, 5, 6]));
+    }
+
+    #[test]
+    fn a_compacted_batch_shows_no_difference() {
+        let header = |value: &[u8]| {
+            let mut batch = Builder::new().base_offset(5);
+            batch.push(0, None, Some(value), &[]);
+            batch.build().map(|it| *it.header())
+        };
+        assert_eq!(is_same_batch(header(b"a"), header(b"a")), Some(true));
+        assert_eq!(is_same_batch(header(b"a"), header(b"b")), Some(false));
+        let compacted = header(b"b").map(|it| Header {
+            last_offset_delta: 3,
+            ..it
+        });
+        assert_eq!(is_same_batch(header(b"a"), compacted), None);
+    }
+}

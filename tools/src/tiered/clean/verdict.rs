@@ -1,0 +1,211 @@
+//! Whether `clean` deletes a segment (pure).
+
+use std::{collections::BTreeMap, fmt};
+
+use storage::properties::encode_uuid;
+use tiered::{
+    bucket::Listed,
+    segment::{PartitionId, Segment},
+};
+use uuid::Uuid;
+
+use super::{Evidence, Named};
+use crate::tiered::{
+    histories::{self, Histories},
+    offsets,
+    survey::{Copies, Survey, offsets_of},
+};
+
+/// A segment that no log may use.
+pub(super) enum Candidate<'a> {
+    /// Objects without metadata, with the metadata in their manifest if they are whole.
+    Objects(&'a Listed, Option<Segment>),
+    /// A segment in the metadata that is of another history, or whose topic is unknown or not tiered.
+    Recorded(Segment),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Delete(&'static str),
+    /// What stays, and why. The segments of one topic or history have the same text.
+    Keep(String),
+    /// The segment is not named, has found its owner since the first survey, or is gone.
+    Ignore,
+}
+
+pub(super) struct Judge<'a> {
+    survey: &'a Survey,
+    evidence: &'a Evidence,
+    /// Of [`Evidence::whole`], as far as they are still in use.
+    copies: Copies<'a>,
+    named: &'a Named,
+}
+
+impl<'a> Judge<'a> {
+    pub(super) fn new(survey: &'a Survey, evidence: &'a Evidence, named: &'a Named) -> Self {
+        let in_use = survey.segments_in_use().into_iter();
+        Self {
+            survey,
+            evidence,
+            copies: Copies::new(in_use.filter(|it| evidence.whole.contains(&it.id))),
+            named,
+        }
+    }
+
+    pub(super) fn verdict(&self, candidate: &Candidate<'_>) -> Verdict {
+        let is_recorded = self.survey.catalog.segment(candidate.id()).is_some();
+        if is_recorded != matches!(candidate, Candidate::Recorded(_)) {
+            return Verdict::Ignore;
+        }
+        match self.named.is_empty() {
+            true => self.without_names(candidate),
+            false => self.by_names(candidate),
+        }
+    }
+
+    fn by_names(&self, candidate: &Candidate<'_>) -> Verdict {
+        let (named, partition) = (self.named, candidate.partition());
+        let topic = self.survey.topic(candidate.topic(), partition);
+        let other = self.evidence.histories.other_of(candidate.id());
+        if topic.is_some_and(|it| it.is_being_restored)
+            || self.survey.deleted.contains_key(&partition.topic_id)
+        {
+            Verdict::Ignore
+        } else if named.topic_id.contains(&partition.topic_id)
+            && topic.is_none_or(|it| !it.is_tiered)
+        {
+            Verdict::Delete("its topic id is named")
+        } else if other.is_some_and(|it| {
+            named.history.iter().any(|id| {
+                self.evidence
+                    .histories
+                    .other_of(*id)
+                    .is_some_and(|named| std::ptr::eq(named, it))
+            })
+        }) {
+            Verdict::Delete("its history is named")
+        } else if named.segment.contains(&candidate.id()) {
+            Verdict::Delete("it is named")
+        } else {
+            Verdict::Ignore
+        }
+    }
+
+    fn without_names(&self, candidate: &Candidate<'_>) -> Verdict {
+        let (survey, name, partition) = (self.survey, candidate.topic(), candidate.partition());
+        let topic_id = encode_uuid(partition.topic_id);
+        let keep_topic = |why: &str| Verdict::Keep(format!("{name} with the id {topic_id}: {why}"));
+        let by_topic_id = "Its segments may be the only copy. `restore` copies them, and `clean --topic-id` deletes them";
+        let listed = match (candidate, survey.topic(name, partition)) {
+            // The brokers delete these by themselves, so they are no problem.
+            _ if survey.deleted.contains_key(&partition.topic_id) => return Verdict::Ignore,
+            (_, None) => {
+                return keep_topic(&format!("the cluster has no such topic. {by_topic_id}"));
+            }
+            (_, Some(topic)) if topic.is_being_restored => {
+                return keep_topic("the topic is being restored");
+            }
+            (Candidate::Objects(..), _) if survey.catalog.is_deleted(candidate.id()) => {
+                return Verdict::Delete("its deletion is recorded");
+            }
+            (Candidate::Objects(it, _), _) if it.log_size_bytes().is_none() => {
+                return Verdict::Delete("it has no metadata and no records");
+            }
+            (_, Some(topic)) if !topic.is_tiered => {
+                return keep_topic(&format!("the topic is not tiered. {by_topic_id}"));
+            }
+            _ if let Some(other) = self.evidence.histories.other_of(candidate.id()) => {
+                return Verdict::Keep(format!(
+                    "{other}. `restore --as --history` copies them, and `clean --history` deletes them"
+                ));
+            }
+            (Candidate::Recorded(_), _) => return Verdict::Ignore,
+            (Candidate::Objects(listed, _), _) => listed,
+        };
+        let keep = |why: &str| Verdict::Keep(format!("{listed}: {why}"));
+        let Some(bounds) = survey.bounds.get(&partition) else {
+            return keep("the partition does not exist, or has no leader");
+        };
+        let Some(segment) = candidate.segment() else {
+            let id = encode_uuid(listed.id());
+            return keep(&format!(
+                "it is incomplete or damaged, and may have records that nothing else has. `restore --as` copies what is whole, and `clean --segment {id}` deletes it"
+            ));
+        };
+        let not_local = segment.start_offset..segment.next_offset().min(bounds.local_start);
+        match self.copies.gaps(partition, &not_local).first() {
+            None if self.evidence.same.contains(&segment.id) && segment.end_offset < bounds.end => {
+                Verdict::Delete("it has no metadata, and is a second copy")
+            }
+            None => keep("it cannot be compared with the log. Run `sordini tiered rebuild`"),
+            Some(gap) => keep(&format!(
+                "nothing else is known to have its {}. Run `sordini tiered rebuild`",
+                offsets(gap)
+            )),
+        }
+    }
+}
+
+/// Offsets that several segments of one history have count once. Segments that are not whole do not count.
+pub(super) fn record_count(candidates: &[&Candidate<'_>], histories: &Histories) -> usize {
+    let mut groups: BTreeMap<_, Vec<&Segment>> = BTreeMap::new();
+    for segment in candidates.iter().filter_map(|it| it.segment()) {
+        let history = histories.other_of(segment.id).map(|it| it.segments[0].id);
+        groups
+            .entry((segment.partition, history))
+            .or_default()
+            .push(segment);
+    }
+    let counts = groups.into_values().map(|mut segments| {
+        segments.sort_by_key(|it| it.start_offset);
+        histories::record_count(segments)
+    });
+    counts.fold(0, usize::saturating_add)
+}
+
+impl Candidate<'_> {
+    pub(super) fn topic(&self) -> &str {
+        match self {
+            Self::Objects(listed, _) => listed.topic(),
+            Self::Recorded(segment) => &segment.topic,
+        }
+    }
+
+    pub(super) fn segment(&self) -> Option<&Segment> {
+        match self {
+            Self::Objects(_, segment) => segment.as_ref(),
+            Self::Recorded(segment) => Some(segment),
+        }
+    }
+
+    fn partition(&self) -> PartitionId {
+        match self {
+            Self::Objects(listed, _) => listed.partition(),
+            Self::Recorded(segment) => segment.partition,
+        }
+    }
+
+    fn id(&self) -> Uuid {
+        match self {
+            Self::Objects(listed, _) => listed.id(),
+            Self::Recorded(segment) => segment.id,
+        }
+    }
+}
+
+impl fmt::Display for Candidate<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Objects(listed, Some(it)) => write!(f, "{listed}, {}", offsets(&offsets_of(it))),
+            Self::Objects(listed, None) => write!(
+                f,
+                "{listed}, {} bytes of records that cannot be counted",
+                listed.log_size_bytes().unwrap_or(0)
+            ),
+            Self::Recorded(it) => {
+                let (id, held) = (encode_uuid(it.partition.topic_id), offsets(&offsets_of(it)));
+                write!(f, "{}-{id}/{}, {held}", it.topic, it.partition.index)
+            }
+        }
+    }
+}

@@ -1,0 +1,357 @@
+//! The old topic's segments that a restore copies, and the preview of the result.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use futures_util::TryStreamExt;
+use storage::properties::encode_uuid;
+use tiered::{
+    bucket::{self, Bucket, IndexFiles, Listed},
+    history::History,
+    restoring::{self, Indexer, Link, OpenTransaction},
+    segment::Segment,
+};
+use uuid::Uuid;
+
+use super::{Options, advised};
+use crate::{
+    Failure,
+    table::{self, growing},
+    tiered::{
+        counted, histories::Extent, offsets, or_damage, progress::Progress, store_failure, time,
+    },
+};
+
+#[derive(Default)]
+pub(super) struct Plan<'a> {
+    /// By partition. None is empty.
+    pub(super) chains: BTreeMap<i32, Vec<Link>>,
+    /// By id, the segments in the chains that are read without their indexes and manifest.
+    pub(super) salvaged: HashMap<Uuid, (&'a Listed, IndexFiles)>,
+    /// Includes the partitions that have only damaged segments.
+    highest_partition: i32,
+    /// Each with its partition.
+    remarks: Vec<(i32, Remark)>,
+}
+
+enum Remark {
+    /// Why the segment's indexes are made again.
+    Salvaged(String),
+    /// Why a segment is left out whose records no other may have.
+    Skipped(String),
+    /// One of several histories, and whether it is left out although the operator has not chosen.
+    History { text: String, is_problem: bool },
+}
+
+/// What a listed segment has turned out to be.
+enum Found {
+    Whole(Segment),
+    /// Its batches are whole. The text says what else is wrong.
+    Salvaged(Segment, String),
+    Damaged(String),
+}
+
+impl<'a> Plan<'a> {
+    /// `listed` are the segments of one topic.
+    pub(super) async fn read(
+        bucket: &Bucket,
+        listed: &'a [Listed],
+        options: &Options,
+        progress: &mut Progress<'_>,
+    ) -> Result<Self, Failure> {
+        let starts: BTreeSet<(i32, i64)> = listed
+            .iter()
+            .map(|it| (it.partition().index, it.start_offset()))
+            .collect();
+        let examine = async |it: &'a Listed| {
+            Ok((
+                it,
+                examine(bucket, it, &starts, options.read_records).await?,
+            ))
+        };
+        let found = progress.each("Checking", listed, examine).await?;
+        let mut plan = Self::default();
+        let mut unknown_ids = options.history.clone();
+        for found in found.chunk_by(|a, b| a.0.partition() == b.0.partition()) {
+            let index = found[0].0.partition().index;
+            progress.tell(|| format!("Planning partition {index}"));
+            let planned = plan.add(bucket, index, found, &mut unknown_ids).await;
+            planned.map_err(|err| store_failure(advised(err)))?;
+        }
+        if let Some(id) = unknown_ids.first() {
+            return Err(Failure::Refused(format!(
+                "The topic has no history {}, or a partition is named twice. Without --history, the command lists them.",
+                encode_uuid(*id)
+            )));
+        }
+        match plan.remarks.first() {
+            Some((_, Remark::Skipped(why))) if plan.chains.is_empty() => Err(Failure::Refused(
+                format!("No segment of the topic is whole: {why}"),
+            )),
+            _ => Ok(plan),
+        }
+    }
+
+    /// Plans one partition. Takes the id of its chosen history out of `ids`.
+    async fn add(
+        &mut self,
+        bucket: &Bucket,
+        index: i32,
+        found: &[(&'a Listed, Found)],
+        ids: &mut Vec<Uuid>,
+    ) -> Result<(), bucket::Error> {
+        self.highest_partition = self.highest_partition.max(index);
+        let (mut segments, mut salvaged) = (Vec::new(), HashMap::new());
+        for (listed, found) in found {
+            if let Found::Whole(segment) | Found::Salvaged(segment, _) = found {
+                segments.push(segment.clone());
+            }
+            if let Found::Salvaged(_, why) = found {
+                salvaged.insert(listed.id(), (*listed, why));
+            }
+        }
+        let histories = bucket.histories(&segments).await?;
+        let mut chain = self
+            .choose(index, &histories, ids)
+            .map(restoring::chain)
+            .unwrap_or_default();
+
+        // The transactions that are open at the end of the previous link, if this one needs them.
+        let (mut open, mut end) = (Vec::new(), 0);
+        for at in 0..chain.len() {
+            let following = chain
+                .get(at + 1)
+                .map(|it| (it.source.id, it.source.start_offset));
+            let link = &mut chain[at];
+            let ends_run = following.is_none_or(|(_, start)| link.next_offset < start);
+            if let Some((listed, why)) = salvaged.get(&link.source.id) {
+                let indexer = Indexer::new(link.source.start_offset, end, &open);
+                let files;
+                (files, open) = make_indexes(bucket, listed, link, indexer).await?;
+                link.source.txn_index_empty = files.txn_index.is_none();
+                self.salvaged.insert(link.source.id, (listed, files));
+                self.remarks.push((index, Remark::Salvaged((*why).clone())));
+            } else if ends_run || following.is_some_and(|(id, _)| salvaged.contains_key(&id)) {
+                open = open_transactions(bucket, link).await?;
+            }
+            if ends_run {
+                link.open = std::mem::take(&mut open);
+            }
+            end = link.next_offset;
+        }
+        for (listed, found) in found {
+            if let Found::Damaged(why) = found
+                && !is_replaced(listed, &chain)
+            {
+                self.remarks.push((index, Remark::Skipped(why.clone())));
+            }
+        }
+        self.chains
+            .extend((!chain.is_empty()).then_some((index, chain)));
+        Ok(())
+    }
+
+    /// The latest history that has a segment of `ids`, or else the latest of all.
+    fn choose<'h>(
+        &mut self,
+        index: i32,
+        histories: &'h [History],
+        ids: &mut Vec<Uuid>,
+    ) -> Option<&'h History> {
+        let named = histories.iter().enumerate().find_map(|(at, history)| {
+            let position = history
+                .whole()
+                .find_map(|it| ids.iter().position(|id| *id == it.id))?;
+            Some((at, ids.remove(position)))
+        });
+        let chosen = named.map_or(0, |(at, _)| at);
+        let mut counts: HashMap<Uuid, usize> = HashMap::new();
+        for segment in histories.iter().flat_map(History::whole) {
+            *counts.entry(segment.id).or_default() += 1;
+        }
+        for (at, history) in histories.iter().enumerate().filter(|_| 1 < histories.len()) {
+            let id = history
+                .whole()
+                .find(|it| counts[&it.id] == 1)
+                .unwrap_or(&history.last)
+                .id;
+            let fate = if at == chosen {
+                "is restored"
+            } else {
+                "is left out"
+            };
+            let text = format!(
+                "the history {} {fate}: {}",
+                encode_uuid(id),
+                Extent(&history.segments)
+            );
+            let is_problem = at != chosen && named.is_none();
+            self.remarks
+                .push((index, Remark::History { text, is_problem }));
+        }
+        histories.get(chosen)
+    }
+
+    /// The new topic's partition count, which is `given` if that is enough.
+    pub(super) fn partition_count(&self, given: Option<i32>) -> Result<i32, Failure> {
+        match given {
+            Some(count) if count <= self.highest_partition => Err(Failure::Refused(format!(
+                "The bucket has segments of partition {}, and the new topic has only {}.",
+                self.highest_partition,
+                counted(count.try_into().unwrap_or(0), "partition")
+            ))),
+            given => Ok(given.unwrap_or(self.highest_partition.saturating_add(1))),
+        }
+    }
+
+    /// The gaps, the damaged segments and the histories whose records are left out.
+    pub(super) fn problem_count(&self) -> usize {
+        let gaps = self.chains.values().flat_map(|it| restoring::gaps(it));
+        let is_problem = |(_, it): &&(i32, Remark)| {
+            matches!(
+                it,
+                Remark::Skipped(_)
+                    | Remark::History {
+                        is_problem: true,
+                        ..
+                    }
+            )
+        };
+        gaps.count() + self.remarks.iter().filter(is_problem).count()
+    }
+
+    pub(super) fn preview(&self, name: &str, partition_count: i32) -> Vec<String> {
+        let mut lines = Vec::new();
+        if let Some(first) = self.chains.values().flatten().next() {
+            let (old, id) = (
+                &first.source.topic,
+                encode_uuid(first.source.partition.topic_id),
+            );
+            let partitions = counted(partition_count.try_into().unwrap_or(0), "partition");
+            lines.push(format!(
+                "The topic {old} with the id {id} is restored as {name}, with {partitions}."
+            ));
+        }
+        let columns = [
+            "PARTITION",
+            "START-OFFSET",
+            "END-OFFSET",
+            "SEGMENTS",
+            "BYTES",
+            "NEWEST-RECORD",
+        ]
+        .map(|it| growing(it, it.len()));
+        let rows: Vec<_> = self
+            .chains
+            .iter()
+            .map(|(index, chain)| row(*index, chain))
+            .collect();
+        lines.extend(
+            table::lines(&columns, &rows)
+                .iter()
+                .map(|it| it.trim_end().to_owned()),
+        );
+        for (index, chain) in &self.chains {
+            let gaps = restoring::gaps(chain);
+            lines.extend(gaps.map(|gap| format!("GAP {name}-{index}: the bucket lacks the {}, and consumers will pass over them", offsets(&gap))));
+            lines.extend(chain.iter().filter(|it| !it.open.is_empty()).map(|it| {
+                let (open, at) = (counted(it.open.len(), "open transaction"), it.next_offset);
+                format!("ABORT {name}-{index}: {open} at offset {at}, because the bucket does not have the outcome")
+            }));
+        }
+        lines.extend(self.remarks.iter().map(|(index, remark)| match remark {
+            Remark::Salvaged(why) => format!("REPAIR {name}-{index}: the batches are whole, and the rest is made from them: {why}"),
+            Remark::Skipped(why) => format!("SKIPPED {name}-{index}: {why}"),
+            Remark::History { text, is_problem: true } => format!("HISTORY {name}-{index}: {text}. Choose one with --history"),
+            Remark::History { text, .. } => format!("HISTORY {name}-{index}: {text}"),
+        }));
+        if self.chains.len() < partition_count.try_into().unwrap_or(0) {
+            lines.push(
+                "The other partitions have no segment in the bucket, and begin empty at offset 0."
+                    .to_owned(),
+            );
+        }
+        lines.push("The bucket does not have the records that were only on the brokers' disks, the groups' offsets, or the topic's configs and ACLs.".to_owned());
+        lines
+    }
+}
+
+/// `starts` are the partitions and start offsets of all listed segments.
+async fn examine(
+    bucket: &Bucket,
+    listed: &Listed,
+    starts: &BTreeSet<(i32, i64)>,
+    reads_records: bool,
+) -> Result<Found, bucket::Error> {
+    let may_end_early = |it: &Segment| {
+        let index = it.partition.index;
+        starts.range((index, it.start_offset + 1)..).next() == Some(&(index, it.next_offset()))
+    };
+    let mut examined = or_damage(bucket.examine(listed, may_end_early).await)?;
+    if let (Ok(segment), true) = (&examined, reads_records) {
+        examined = or_damage(bucket.check_contents(segment).await)?.and(examined);
+    }
+    Ok(match examined {
+        Ok(segment) => Found::Whole(segment),
+        Err(why) => match or_damage(bucket.describe_by_batches(listed).await)? {
+            Ok(segment) => Found::Salvaged(segment, why),
+            Err(_) => Found::Damaged(why),
+        },
+    })
+}
+
+async fn make_indexes(
+    bucket: &Bucket,
+    listed: &Listed,
+    link: &Link,
+    mut indexer: Indexer,
+) -> Result<(IndexFiles, Vec<OpenTransaction>), bucket::Error> {
+    let mut batches = std::pin::pin!(bucket.batches_without_index(listed, link.next_offset));
+    while let Some(batch) = batches.try_next().await? {
+        indexer.push(&batch);
+    }
+    Ok(indexer.finish())
+}
+
+async fn open_transactions(
+    bucket: &Bucket,
+    link: &Link,
+) -> Result<Vec<OpenTransaction>, bucket::Error> {
+    link.open_transactions(&bucket.index_files(&link.source).await?)
+        .map_err(|why| {
+            let (index, offset) = (link.source.partition.index, link.source.start_offset);
+            bucket::Error::Damaged(format!(
+                "the producer snapshot of partition {index} at offset {offset} is damaged: {why}"
+            ))
+        })
+}
+
+/// Whether the chain has all records of a damaged segment, or shows the others as a gap. The end of such a segment is not known.
+fn is_replaced(damaged: &Listed, chain: &[Link]) -> bool {
+    let start = damaged.start_offset();
+    let begun = chain.partition_point(|it| it.source.start_offset <= start);
+    let Some(link) = chain[..begun].last().filter(|it| start < it.next_offset) else {
+        // A deletion removes the indexes last.
+        return damaged.log_size_bytes().is_none() && !damaged.has_manifest();
+    };
+    begun < chain.len()
+        || (link.source.start_offset == start
+            && damaged.log_size_bytes() <= Some(link.source.size_bytes))
+}
+
+fn row(index: i32, chain: &[Link]) -> Vec<String> {
+    let start = chain.first().map_or(0, |it| it.source.start_offset);
+    let end = chain.last().map_or(0, |it| {
+        it.next_offset.saturating_add_unsigned(it.open.len() as u64)
+    });
+    let size: u64 = chain.iter().map(|it| it.source.size_bytes).sum();
+    let newest = chain.iter().map(|it| it.source.max_timestamp_ms).max();
+    let newest = table::or_dash(newest.and_then(time));
+    vec![
+        index.to_string(),
+        start.to_string(),
+        end.to_string(),
+        chain.len().to_string(),
+        size.to_string(),
+        newest,
+    ]
+}
