@@ -25,7 +25,19 @@ pub enum Call {
     Undelete {
         topic: String,
         topic_id: Option<Uuid>,
+        #[serde(default)]
+        decisions: Decisions,
     },
+}
+
+/// What an operator has decided after a refusal.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Decisions {
+    /// Partitions without a complete copy come back with what is left.
+    pub is_partial: bool,
+    /// The ids of producers whose open transactions get this outcome, if the true one is not known.
+    pub commit: Vec<i64>,
+    pub abort: Vec<i64>,
 }
 
 /// A deleted topic of which a broker has a note. Times are in ms since the epoch.
@@ -65,10 +77,15 @@ impl Client {
         &mut self,
         topic: &str,
         topic_id: Option<Uuid>,
+        decisions: Decisions,
     ) -> Result<Undeleted, Error> {
         let topic = topic.to_owned();
-        self.call_extension(&Call::Undelete { topic, topic_id })
-            .await
+        self.call_extension(&Call::Undelete {
+            topic,
+            topic_id,
+            decisions,
+        })
+        .await
     }
 
     async fn call_extension<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Error> {

@@ -4,6 +4,7 @@
 //!   replayed deletion has removed. A snapshot does not have this.
 //! - A mark is in every snapshot. It tells a broker that has missed an undelete that its files of that deletion are outdated. Apache
 //!   Kafka has no record for it, so it is a config of a topic that cannot exist, which no request shows.
+//! - Further marks tell each leader of an undeleted partition which transactions have ended meanwhile, and whether it lacks records.
 
 use std::sync::Arc;
 
@@ -14,6 +15,9 @@ use crate::{ClusterImage, Configs, Map, ResourceKind, Topic};
 
 /// No topic's name has a colon.
 const MARKS: &str = "sordini:undeleted";
+
+const COMMIT: &str = "commit";
+const PARTIAL: &str = "partial";
 
 /// Beyond this many, an image forgets the deletions that are older than [`REMEMBERED_MS`].
 const REMEMBERED_MIN: usize = 1000;
@@ -39,6 +43,15 @@ pub struct Undeleted {
     pub offset: i64,
     /// Partitions from this index on were added later.
     pub partition_count: i32,
+}
+
+/// A transaction that has ended while its topic was deleted, and so has got no marker.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EndedTransaction {
+    pub producer_id: i64,
+    pub first_offset: i64,
+    pub is_committed: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -75,6 +88,47 @@ impl ClusterImage {
         })
     }
 
+    /// Of the partition's last undelete.
+    #[doc(hidden)]
+    pub fn ended_transactions(&self, topic_id: Uuid, index: i32) -> Vec<EndedTransaction> {
+        let parse = |(name, value): (&str, &str)| {
+            let (producer_id, first_offset) = name.split_once(':')?;
+            Some(EndedTransaction {
+                producer_id: producer_id.parse().ok()?,
+                first_offset: first_offset.parse().ok()?,
+                is_committed: value == COMMIT,
+            })
+        };
+        self.marks(format!("{topic_id}:{index}:"))
+            .filter_map(parse)
+            .collect()
+    }
+
+    /// Whether the operator has accepted that the partition's last undelete lacks records.
+    #[doc(hidden)]
+    pub fn is_partly_undeleted(&self, topic_id: Uuid, index: i32) -> bool {
+        self.marks(format!("{topic_id}:{index}:"))
+            .any(|(name, _)| name == PARTIAL)
+    }
+
+    /// The records that remove the marks of a topic's partitions.
+    #[doc(hidden)]
+    pub fn partition_mark_removals(&self, topic_id: Uuid) -> impl Iterator<Item = ConfigRecord> {
+        self.marks(format!("{topic_id}:"))
+            .map(move |(name, _)| mark(format!("{topic_id}:{name}"), None))
+    }
+
+    /// The marks whose names begin with `prefix`, without it.
+    fn marks(&self, prefix: String) -> impl Iterator<Item = (&str, &str)> {
+        let marks = self
+            .config(ResourceKind::Topic, MARKS)
+            .map(|it| it.range(prefix.clone()..));
+        marks
+            .into_iter()
+            .flatten()
+            .map_while(move |(name, value)| Some((name.strip_prefix(&prefix)?, value.as_str())))
+    }
+
     /// Whether a topic may have been undeleted since an earlier image.
     #[doc(hidden)]
     pub fn has_undeleted_since(&self, before: &Self) -> bool {
@@ -86,12 +140,41 @@ impl ClusterImage {
 impl Undeleted {
     /// The record that makes [`ClusterImage::undeleted`] return this.
     pub fn record(self, topic_id: Uuid) -> ConfigRecord {
-        ConfigRecord {
-            resource_type: ResourceKind::Topic.id(),
-            resource_name: MARKS.to_owned(),
-            name: topic_id.to_string(),
-            value: Some(format!("{},{}", self.offset, self.partition_count)),
-        }
+        mark(
+            topic_id.to_string(),
+            Some(format!("{},{}", self.offset, self.partition_count)),
+        )
+    }
+
+    /// The record that makes [`ClusterImage::is_partly_undeleted`] true.
+    pub fn partial_record(topic_id: Uuid, index: i32) -> ConfigRecord {
+        mark(
+            format!("{topic_id}:{index}:{PARTIAL}"),
+            Some("true".to_owned()),
+        )
+    }
+}
+
+impl EndedTransaction {
+    /// The record that makes [`ClusterImage::ended_transactions`] return this.
+    pub fn record(self, topic_id: Uuid, index: i32) -> ConfigRecord {
+        let name = format!(
+            "{topic_id}:{index}:{}:{}",
+            self.producer_id, self.first_offset
+        );
+        mark(
+            name,
+            Some(if self.is_committed { COMMIT } else { "abort" }.to_owned()),
+        )
+    }
+}
+
+fn mark(name: String, value: Option<String>) -> ConfigRecord {
+    ConfigRecord {
+        resource_type: ResourceKind::Topic.id(),
+        resource_name: MARKS.to_owned(),
+        name,
+        value,
     }
 }
 

@@ -38,7 +38,7 @@ use security::acl::list::Acls;
 use uuid::Uuid;
 
 #[doc(hidden)]
-pub use self::deletions::{Removal, Undeleted};
+pub use self::deletions::{EndedTransaction, Removal, Undeleted};
 #[doc(hidden)]
 pub use self::tiering::TieringEnd;
 #[doc(hidden)]

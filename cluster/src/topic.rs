@@ -111,7 +111,8 @@ impl PartitionInfo {
         self.partition_epoch += 1;
     }
 
-    pub(crate) fn record(&self, topic_id: Uuid, partition_id: i32) -> PartitionRecord {
+    #[doc(hidden)]
+    pub fn record(&self, topic_id: Uuid, partition_id: i32) -> PartitionRecord {
         let unless_empty = |ids: &Vec<i32>| (!ids.is_empty()).then(|| ids.clone());
         PartitionRecord {
             partition_id,

@@ -19,6 +19,8 @@
 
 #[cfg(test)]
 mod model;
+#[doc(hidden)]
+pub mod outcomes;
 mod record;
 pub mod request;
 pub mod state;

@@ -33,6 +33,8 @@ pub mod disks;
 mod electorate;
 pub mod features;
 pub mod isr;
+#[doc(hidden)]
+pub mod leader_epochs;
 pub mod leaders;
 mod membership;
 pub mod placement;

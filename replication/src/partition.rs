@@ -9,6 +9,7 @@
 #[doc(hidden)]
 pub mod committing;
 mod deleting;
+mod ending;
 mod error;
 pub mod following;
 pub mod leading;
@@ -19,7 +20,7 @@ mod resuming;
 mod suspending;
 
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering},
 };
 
@@ -36,6 +37,8 @@ use storage::{
 use tokio::sync::Notify;
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::resuming::LeaderEnd;
 pub use self::{deleting::checkpoint_start_offsets, error::Error};
 use self::{
     marker::Marker,
@@ -43,7 +46,7 @@ use self::{
 };
 use crate::{
     admission::{Admitted, Rules},
-    cluster::NO_LEADER,
+    cluster::{EndedTransaction, NO_LEADER},
     replica::leader::Leader,
     watermark::{Waiter, Watermark},
 };
@@ -209,8 +212,9 @@ pub struct Partition {
     has_provisional_leader: AtomicBool,
     /// When such a leader has first told this follower to truncate (ms), or 0.
     disputed_at: AtomicI64,
-    /// See [`resuming`].
-    is_held: AtomicBool,
+    doubt: resuming::Doubt,
+    /// See [`ending`].
+    ended_transactions: OnceLock<Vec<EndedTransaction>>,
     /// See [`suspending`].
     is_suspended: AtomicBool,
     suspension: Notify,
@@ -237,7 +241,8 @@ impl Partition {
             acknowledged_end: AtomicI64::new(0),
             has_provisional_leader: AtomicBool::new(false),
             disputed_at: AtomicI64::new(0),
-            is_held: AtomicBool::new(false),
+            doubt: resuming::Doubt::default(),
+            ended_transactions: OnceLock::new(),
             is_suspended: AtomicBool::new(false),
             suspension: Notify::new(),
             home: ArcSwap::from_pointee(home),
@@ -308,10 +313,14 @@ impl Partition {
             return false;
         }
         let is_new_epoch = current.leader_epoch < leadership.leader_epoch;
+        self.follow_isr(&current, &leadership);
         // The role comes first, so that the log has the start offset of the new epoch before any request sees that epoch.
         self.apply_role(role, &leadership, is_new_epoch, now);
         self.leadership.store(Arc::new(leadership));
         self.advance(role);
+        if is_new_epoch {
+            self.write_missing_markers(role, now);
+        }
         true
     }
 
@@ -340,7 +349,7 @@ impl Partition {
         self.rules.store(Arc::new(config.rules.clone()));
         self.log().set_config(config.log.clone());
         if config.log.tiering.is_none() {
-            self.release();
+            self.confirm_end();
         }
         (self.flush_messages).store(config.log.flush_messages, Ordering::Relaxed);
         self.leadership.store(Arc::new(Leadership {
@@ -472,10 +481,7 @@ impl Partition {
         if !acks_all {
             (self.acknowledged_end).fetch_max(appended.last_offset + 1, Ordering::Relaxed);
         }
-        if let Role::Leader(leader) = role {
-            leader.appended(self.log_end.get(), now);
-        }
-        self.advance(role);
+        self.note_append(role, now);
         if !acks_all {
             // The write has hung, and another broker may lead by now.
             self.check_not_suspended()?;
@@ -489,6 +495,13 @@ impl Partition {
             log_start_offset: appended.log_start_offset,
             flush: log.flush_due(now),
         })
+    }
+
+    fn note_append(&self, role: &mut Role, now: i64) {
+        if let Role::Leader(leader) = role {
+            leader.appended(self.log_end.get(), now);
+        }
+        self.advance(role);
     }
 
     /// Reads from `offset`: at most `max_bytes`, except that with `min_one` a larger first batch is
@@ -602,9 +615,6 @@ impl Partition {
         }
         let Leadership { replicas, isr, .. } = leadership;
         let epoch_start = log.end_offset();
-        if 0 < epoch_start || leadership.leader_epoch == 0 {
-            self.release();
-        }
         // Another broker may have led in a missed epoch, and the followers may have truncated their logs.
         let epoch_before = self.leadership().leader_epoch;
         let has_missed_epoch = 1 < leadership.leader_epoch.saturating_sub(epoch_before);

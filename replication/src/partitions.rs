@@ -689,7 +689,10 @@ mod tests {
         assert_eq!(partitions.directories()[0].logs().unwrap(), []);
         drop(partitions);
         let reports = self::partitions(dir.path()).deleted_topics(None, 5);
-        let why = choose(&reports[0].deletion, &reports, &[NODE]).unwrap_err();
+        let why = choose(&reports[0].deletion, &reports, &[NODE])
+            .remove(0)
+            .loss
+            .unwrap();
         assert!(why.contains("the disk was nearly full"), "{why}");
     }
 
@@ -760,11 +763,13 @@ mod tests {
         partitions.hold_deleted(TOPIC_ID, now).unwrap();
         let reports = partitions.deleted_topics(Some("t"), 5);
         let deletion = reports[0].deletion.clone();
-        let choice = choose(&deletion, &reports, &[NODE]).unwrap().remove(0);
+        let choice = choose(&deletion, &reports, &[NODE]).remove(0);
         Plan {
             deletion,
             isrs: [(0, choice.isr)].into(),
             deadline: now,
+            endings: Vec::new(),
+            partial: [].into(),
         }
     }
 

@@ -4,8 +4,10 @@
 //! delete     each broker renames its logs, and leaves a note with them             partitions::keeping
 //! hold       each broker checks and syncs its copies, and keeps them for a while   partitions::undeleting
 //! choose     the broker that serves the client picks the complete copies           here
+//! search     it finds the outcomes of the transactions that are open in them       coordinator::transaction::outcomes
 //! decide     the controller creates the topic with its old id and later epochs     controller::undelete
 //! restore    each broker renames its logs back, and opens them                     partitions::undeleting
+//! end        each leader writes the markers that its log lacks                     partition::ending
 //! ```
 //!
 //! The id stays, so a broker that has missed all this just follows the new leaders, and remote segments keep their metadata. Nothing
@@ -13,7 +15,7 @@
 //!
 //! These types are stored and sent as JSON. A new field needs a default.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -64,6 +66,27 @@ pub struct LogCopy {
     pub size_bytes: u64,
     /// The first offset of its oldest open transaction. Known once it is held.
     pub open_transaction: Option<i64>,
+    /// Known once it is held. Empty in the report of an earlier release.
+    #[serde(default)]
+    pub open_transactions: Vec<OpenTransaction>,
+    /// What the files of a flawed copy still have. Known once it is held.
+    #[serde(default)]
+    pub remains: Option<Box<LogCopy>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct OpenTransaction {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub first_offset: i64,
+}
+
+/// The outcome of a transaction that is open in a chosen copy.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Ending {
+    pub index: i32,
+    pub transaction: OpenTransaction,
+    pub is_committed: bool,
 }
 
 /// What one log directory has of a deletion.
@@ -89,7 +112,7 @@ pub struct Holder {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Choice {
     pub index: i32,
-    /// The new ISR, with the leader first. These copies have the same records.
+    /// The new ISR, with the leader first. These copies have the same records. Empty if the partition comes back without any.
     pub isr: Vec<Holder>,
     /// The leader's.
     pub copy: LogCopy,
@@ -99,6 +122,8 @@ pub struct Choice {
     pub kept_until: i64,
     /// A broker without a usable copy, which may have had later records. They were not committed.
     pub absent_leader: Option<i32>,
+    /// Sentences about the committed records that the copy lacks.
+    pub loss: Option<String>,
 }
 
 /// What the controller is asked to write.
@@ -109,6 +134,22 @@ pub struct Plan {
     pub isrs: BTreeMap<i32, Vec<Holder>>,
     /// The copies may be gone after this time.
     pub deadline: i64,
+    #[serde(default)]
+    pub endings: Vec<Ending>,
+    /// The partitions with a [`Choice::loss`].
+    #[serde(default)]
+    pub partial: BTreeSet<i32>,
+}
+
+impl LogCopy {
+    /// The copy itself, or its remains if it has a flaw. `None` if nothing can be read.
+    pub fn readable(&self) -> Option<&LogCopy> {
+        match (&self.flaw, &self.folder) {
+            (None, _) => Some(self),
+            (Some(_), Some(_)) => self.remains.as_deref(),
+            (Some(_), None) => None,
+        }
+    }
 }
 
 impl Deletion {
@@ -142,36 +183,58 @@ impl Deletion {
     }
 }
 
-/// Chooses the replicas of every partition. The brokers that are not `responding` may have copies too.
-///
-/// # Errors
-/// A sentence about the first partition that has no complete copy.
-pub fn choose(
-    deletion: &Deletion,
-    reports: &[Report],
-    responding: &[i32],
-) -> Result<Vec<Choice>, String> {
+/// Chooses the replicas of every partition. The brokers that are not `responding` may have copies too. A partition without a complete copy
+/// gets the best that is left, and a [`Choice::loss`].
+pub fn choose(deletion: &Deletion, reports: &[Report], responding: &[i32]) -> Vec<Choice> {
     let is_meant = |it: &&Report| {
         (it.deletion.topic_id, it.deletion.offset) == (deletion.topic_id, deletion.offset)
     };
     let reports: Vec<&Report> = reports.iter().filter(is_meant).collect();
-    let partitions = deletion.partitions.iter();
-    let mut choices = Vec::new();
-    let mut obstacles = Vec::new();
-    for (index, state) in partitions {
-        match choose_one(*index, state, &reports, responding) {
-            Ok(choice) => choices.push(choice),
-            Err(why) => obstacles.push(format!("Partition {index} has no complete copy: {why}.")),
-        }
+    let choose = |(index, state): (&i32, &LastState)| {
+        choose_complete(*index, state, &reports, responding)
+            .unwrap_or_else(|why| choose_remains(*index, state, &reports, &why))
+    };
+    deletion.partitions.iter().map(choose).collect()
+}
+
+/// `why` says why no copy is complete.
+fn choose_remains(index: i32, state: &LastState, reports: &[&Report], why: &str) -> Choice {
+    let own = reports
+        .iter()
+        .filter(|it| state.replicas.contains(&it.holder.broker_id));
+    let copies: Vec<_> = own
+        .filter_map(|it| Some((*it, it.copies.get(&index)?)))
+        .collect();
+    let readable = copies
+        .iter()
+        .filter_map(|(report, copy)| Some((*report, copy.readable()?)));
+    let best = readable.max_by_key(|(_, it)| (it.last_epoch, it.end_offset, it.size_bytes));
+    let extent = |it: &LogCopy| {
+        format!(
+            "{} bytes from offset {} to {}",
+            it.size_bytes, it.start_offset, it.end_offset
+        )
+    };
+    let mut loss = format!("Partition {index} has no complete copy: {why}.");
+    if let Some((_, longest)) = copies.iter().max_by_key(|(_, it)| it.end_offset) {
+        loss += &format!(" The longest known one had {}.", extent(longest));
     }
-    match &obstacles[..] {
-        [] => Ok(choices),
-        [only] => Err(only.clone()),
-        [first, ..] => Err(format!("{first} {} partitions have none.", obstacles.len())),
+    if let Some((report, copy)) = best {
+        loss += &format!(" Broker {} has {}.", report.holder.broker_id, extent(copy));
+    }
+    let copy = best.map(|(_, it)| it.clone()).unwrap_or_default();
+    Choice {
+        index,
+        isr: Vec::from_iter(best.map(|(report, _)| report.holder)),
+        local_start_offset: copy.local_start_offset,
+        copy,
+        kept_until: best.map_or(i64::MAX, |(report, _)| report.kept_until),
+        absent_leader: None,
+        loss: Some(loss),
     }
 }
 
-fn choose_one(
+fn choose_complete(
     index: i32,
     state: &LastState,
     reports: &[&Report],
@@ -227,6 +290,7 @@ fn choose_one(
         local_start_offset: local_starts.max().unwrap_or_default(),
         kept_until: kept_until.unwrap_or_default(),
         absent_leader: state.complete.iter().find(may_be_ahead).copied(),
+        loss: None,
     })
 }
 
@@ -277,7 +341,8 @@ mod tests {
     }
 
     fn chosen(reports: &[Report]) -> Result<(Vec<i32>, Option<i32>), String> {
-        let choice = choose(&deletion(50), reports, &[1, 2, 4])?.remove(0);
+        let choice = choose(&deletion(50), reports, &[1, 2, 4]).remove(0);
+        choice.loss.map_or(Ok(()), Err)?;
         Ok((
             choice.isr.iter().map(|it| it.broker_id).collect(),
             choice.absent_leader,
@@ -312,12 +377,12 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_is_short_flawed_outdated_or_out_of_sync_is_never_chosen() {
+    fn a_copy_that_is_short_flawed_outdated_or_out_of_sync_is_never_complete() {
         let mut reports = [(1, 6, 7, 7), (2, 6, 9, 9), (3, 6, 9, 9), (4, 6, 9, 9)].map(report);
         reports[1].copies.get_mut(&0).unwrap().flaw = Some("is gone".to_owned());
         reports[2].deletion.offset = 40;
         let why = "Partition 0 has no complete copy: the copy on broker 1 lacks committed records, the copy on broker 2 is gone, \
-                   broker 3 is not available.";
+                   broker 3 is not available. The longest known one had 0 bytes from offset 0 to 9. Broker 4 has 0 bytes from offset 0 to 9.";
         assert_eq!(chosen(&reports), Err(why.to_owned()));
     }
 }

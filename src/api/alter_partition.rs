@@ -1,5 +1,7 @@
 //! AlterPartition (key 56), v2-v3: the leader of partitions wants other in-sync sets.
 //!
+//! With a tagged field of sordini's own, the leader of one partition wants a later [leader epoch](leader_epochs) instead.
+//!
 //! Versions: v3 says with which epoch each member fetches, so that one that has been restarted since is not taken for
 //! what it was (KIP-903).
 
@@ -7,7 +9,10 @@ use kafka_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request as asked,
     alter_partition_response::{PartitionData, TopicData},
 };
-use replication::controller::isr::{Granted, Member, Wish};
+use replication::controller::{
+    isr::{Granted, Member, Wish},
+    leader_epochs::{self, Raise},
+};
 use uuid::Uuid;
 
 use crate::{controller::ActiveController, request::Error};
@@ -19,6 +24,13 @@ pub(crate) async fn handle(
     controller: &ActiveController,
     req: AlterPartitionRequest,
 ) -> AlterPartitionResponse {
+    if let Some(raise) = raise(&req) {
+        return match controller.decisions().raise_leader_epoch(raise).await {
+            Ok(Ok(())) => AlterPartitionResponse::default(),
+            Ok(Err(refusal)) => refused(&refusal.into()),
+            Err(err) => refused(&err.into()),
+        };
+    }
     let topics = req.topics.iter();
     let wishes =
         topics.flat_map(|topic| topic.partitions.iter().map(|it| wish(topic.topic_id, it)));
@@ -45,6 +57,19 @@ pub(crate) async fn handle(
             .with_partitions(partitions.collect())
     });
     AlterPartitionResponse::default().with_topics(topics.collect())
+}
+
+fn raise(req: &AlterPartitionRequest) -> Option<Raise> {
+    let topic = req.topics.first()?;
+    let partition = topic.partitions.first()?;
+    let field = partition.unknown_tagged_fields.get(&leader_epochs::TAG)?;
+    Some(Raise {
+        broker_id: req.broker_id.0,
+        broker_epoch: req.broker_epoch,
+        topic_id: topic.topic_id,
+        index: partition.partition_index,
+        above: i32::from_be_bytes(*field.first_chunk()?),
+    })
 }
 
 fn refused(err: &Error) -> AlterPartitionResponse {

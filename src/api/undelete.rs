@@ -4,12 +4,13 @@
 //! and has them hold those only if the undelete can succeed. The topics of such a request are ignored.
 
 mod nodes;
+mod transactions;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use client::{
     Refusal,
-    undelete::{Call, DeletedTopic, TAG, Undeleted, response},
+    undelete::{Call, Decisions, DeletedTopic, TAG, Undeleted, response},
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use network::clock;
@@ -17,7 +18,7 @@ use protocol::error::ErrorCode;
 use replication::{
     cluster::ClusterImage,
     controller::undelete::{check, is_outdated},
-    undelete::{Choice, Deletion, HOLD_MS, Plan, choose},
+    undelete::{Choice, Deletion, Ending, HOLD_MS, Plan, choose},
 };
 use security::acl::Operation;
 use storage::properties::encode_uuid;
@@ -33,7 +34,7 @@ use crate::{
 };
 
 /// A client's call is parsed before it is authorized, so its size has a limit.
-const CALL_SIZE_MAX: usize = 4096;
+const CALL_SIZE_MAX: usize = 16 << 10;
 
 /// A warning names so many partitions.
 const NAMED_MAX: usize = 10;
@@ -57,9 +58,11 @@ pub(super) async fn handle(
     let call = call.filter(|it| it.len() <= CALL_SIZE_MAX && ctx.role == Role::Broker);
     match call.and_then(|it| serde_json::from_slice(it).ok()) {
         Some(Call::List) => response(Ok(list(broker, ctx).await)),
-        Some(Call::Undelete { topic, topic_id }) => {
-            response(undelete(broker, ctx, &topic, topic_id, req.timeout_ms).await)
-        }
+        Some(Call::Undelete {
+            topic,
+            topic_id,
+            decisions,
+        }) => response(undelete(broker, ctx, &topic, topic_id, &decisions, req.timeout_ms).await),
         // The response of a node that does not know the call.
         None => CreateTopicsResponse::default(),
     }
@@ -77,7 +80,7 @@ async fn list(broker: &Arc<Broker>, ctx: &Context) -> Vec<DeletedTopic> {
         .filter(|it| ctx.access.sees_topic(&it.topic));
     let describe = |deletion: &Deletion| {
         let reports = survey.reports_of(deletion.topic_id);
-        let choices = choose(deletion, reports, &survey.responding).ok();
+        let choices = complete(choose(deletion, reports, &survey.responding)).ok();
         let kept_until = choices.iter().flatten().map(|it| it.kept_until).min();
         DeletedTopic {
             name: deletion.topic.clone(),
@@ -89,6 +92,7 @@ async fn list(broker: &Arc<Broker>, ctx: &Context) -> Vec<DeletedTopic> {
                 .or(reports.iter().map(|it| it.kept_until).max())
                 .unwrap_or_default(),
             obstacle: assess(broker, &image, deletion, &survey)
+                .and_then(complete)
                 .err()
                 .map(|it| it.to_string()),
         }
@@ -101,6 +105,7 @@ async fn undelete(
     ctx: &Context,
     name: &str,
     topic_id: Option<Uuid>,
+    decisions: &Decisions,
     timeout_ms: i32,
 ) -> Result<Undeleted, Refusal> {
     let forbidden = |code| {
@@ -128,17 +133,24 @@ async fn undelete(
     })?;
     let survey = nodes::survey(broker, &image, Some(name)).await;
     let deletion = pick(&image, &survey, name, topic_id)?;
-    let choices = assess(broker, &image, deletion, &survey)?;
-    if deletion.is_tiered() {
-        check_remote(broker, deletion, &choices).await?;
-    }
+    let choose = async |survey: &Survey| {
+        let mut choices = assess(broker, &image, deletion, survey)?;
+        if deletion.is_tiered() {
+            check_remote(broker, deletion, &mut choices).await?;
+        }
+        match decisions.is_partial {
+            true => Ok(choices),
+            false => complete(choices),
+        }
+    };
+    choose(&survey).await?;
 
     // Half of the hold is left for the brokers to see the decision, and for clocks that differ.
     let mut deadline = clock::now() + HOLD_MS / 2;
-    let held = nodes::hold(broker, &survey, deletion).await?;
-    let choices = assess(broker, &image, deletion, &held)?;
+    let choices = choose(&nodes::hold(broker, &survey, deletion).await?).await?;
+    let endings = transactions::endings(broker, deletion, &choices, decisions).await?;
+    let warnings = warnings(&image, deletion, &choices, &endings);
     if deletion.is_tiered() {
-        check_remote(broker, deletion, &choices).await?;
         // A broker that has missed the hold may delete remote segments from then on.
         deadline = choices
             .iter()
@@ -152,12 +164,18 @@ async fn undelete(
             .map(|it| (it.index, it.isr.clone()))
             .collect(),
         deadline,
+        endings,
+        partial: choices
+            .iter()
+            .filter(|it| it.loss.is_some())
+            .map(|it| it.index)
+            .collect(),
     };
     let decided = nodes::decide(broker, plan).await;
     let undeleted = Undeleted {
         partition_count: choices.len(),
         record_count: record_count(&choices),
-        warnings: warnings(&choices),
+        warnings,
     };
     let outcome = match &decided {
         Ok(()) => "a client has undeleted a topic".to_owned(),
@@ -264,16 +282,30 @@ fn assess(
             "The topic was tiered and sordini.deleted.topic.retention.ms was not set, so its remote segments were not kept.",
         ));
     }
-    let choices = choose(deletion, reports, &survey.responding).map_err(|why| invalid(&why))?;
     check(image, deletion).map_err(refusal)?;
-    Ok(choices)
+    Ok(choose(deletion, reports, &survey.responding))
 }
 
-/// Refuses if remote storage lacks records that are not on the disks.
+/// Refuses if a partition lacks committed records.
+fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, Refusal> {
+    let losses: Vec<&String> = choices.iter().filter_map(|it| it.loss.as_ref()).collect();
+    let why = match losses[..] {
+        [] => return Ok(choices),
+        [only] => only.clone(),
+        [first, ..] => format!("{first} {} partitions have none.", losses.len()),
+    };
+    let advice = "If no broker with a copy can be started, `sordini topics --undelete --partial` brings back what there is.";
+    Err(Refusal::new(
+        ErrorCode::InvalidRequest,
+        format!("{why} {advice}"),
+    ))
+}
+
+/// Notes a loss where remote storage lacks records that are not on the disks.
 async fn check_remote(
     broker: &Broker,
     deletion: &Deletion,
-    choices: &[Choice],
+    choices: &mut [Choice],
 ) -> Result<(), Refusal> {
     let invalid = |why: String| Refusal::new(ErrorCode::InvalidRequest, why);
     let tiering = broker.tiering();
@@ -284,6 +316,7 @@ async fn check_remote(
         index,
         copy,
         local_start_offset,
+        loss,
         ..
     } in choices
     {
@@ -298,16 +331,21 @@ async fn check_remote(
             ))
         })?;
         if end < *local_start_offset {
-            return Err(invalid(format!(
+            loss.get_or_insert_with(|| format!(
                 "Partition {index} has no complete copy: its remote segment with offset {end} was deleted."
-            )));
+            ));
         }
     }
     Ok(())
 }
 
-fn warnings(choices: &[Choice]) -> Vec<String> {
-    let warning = |is_meant: fn(&Choice) -> bool, text: &str| {
+fn warnings(
+    image: &ClusterImage,
+    deletion: &Deletion,
+    choices: &[Choice],
+    endings: &[Ending],
+) -> Vec<String> {
+    let warning = |is_meant: &dyn Fn(&Choice) -> bool, text: &str| {
         let meant: Vec<String> = choices
             .iter()
             .filter(|it| is_meant(it))
@@ -322,16 +360,39 @@ fn warnings(choices: &[Choice]) -> Vec<String> {
         (!meant.is_empty()).then(|| format!("Partition {named}{more}: {text}"))
     };
     let leader = warning(
-        |it| it.absent_leader.is_some(),
+        &|it| it.absent_leader.is_some(),
         "the last leader's copy was not available, so another replica's is used. It has all committed records. Records that only the \
          leader had (acks=0 or acks=1) are lost, as in a failover.",
     );
-    let transaction = warning(
-        |it| it.copy.open_transaction.is_some(),
-        "a transaction was open at the deletion. If it has ended since, its marker is missing, and read_committed consumers stop at it. \
-         See `sordini transactions find-hanging`.",
+    let replica = warning(
+        &|it| {
+            !deletion.partitions[&it.index]
+                .replicas
+                .iter()
+                .all(|id| image.brokers.contains_key(id))
+        },
+        "the broker of a replica is no longer registered. Another broker takes its place, if there is one.",
     );
-    leader.into_iter().chain(transaction).collect()
+    let empty = warning(
+        &|it| it.isr.is_empty(),
+        "no copy can be read, so it begins empty.",
+    );
+    let ended = [(true, "committed"), (false, "aborted")].map(|(is_committed, word)| {
+        warning(
+            &|choice| {
+                endings
+                    .iter()
+                    .any(|it| (it.index, it.is_committed) == (choice.index, is_committed))
+            },
+            &format!("a transaction that was open at the deletion is {word}."),
+        )
+    });
+    let losses = choices.iter().map(|it| it.loss.clone());
+    losses
+        .chain([empty, leader, replica])
+        .chain(ended)
+        .flatten()
+        .collect()
 }
 
 fn record_count(choices: &[Choice]) -> i64 {

@@ -12,8 +12,8 @@ use std::{
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, AssignReplicasToDirsRequest, BrokerId, CreateTopicsRequest,
-    EnvelopeRequest, EnvelopeResponse, TopicName,
+    AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerId,
+    CreateTopicsRequest, EnvelopeRequest, EnvelopeResponse, TopicName, alter_partition_request,
     assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData},
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
     create_topics_response::CreatableTopicResult,
@@ -21,7 +21,12 @@ use kafka_protocol::messages::{
 use protocol::{error::ErrorCode, principal};
 use replication::{
     controller::{
-        Controller, directories::Place, producer_ids::Block, topics::NewTopic, voters::Voters,
+        Controller,
+        directories::Place,
+        leader_epochs::{self, Raise},
+        producer_ids::Block,
+        topics::NewTopic,
+        voters::Voters,
     },
     error::{Error, Reason, Refusal},
     metadata::Way,
@@ -176,6 +181,33 @@ impl Link {
             first: response.producer_id_start.0,
             count: response.producer_id_len.into(),
         }))
+    }
+
+    /// Gives a partition that this broker leads a later leader epoch.
+    pub(crate) async fn raise_leader_epoch(
+        &self,
+        raise: Raise,
+    ) -> Result<Result<(), Refusal>, Error> {
+        let partition = alter_partition_request::PartitionData::default()
+            .with_partition_index(raise.index)
+            .with_unknown_tagged_field(
+                leader_epochs::TAG,
+                raise.above.to_be_bytes().to_vec().into(),
+            );
+        let topic = alter_partition_request::TopicData::default()
+            .with_topic_id(raise.topic_id)
+            .with_partitions(vec![partition]);
+        let request = AlterPartitionRequest::default()
+            .with_broker_id(BrokerId(raise.broker_id))
+            .with_broker_epoch(raise.broker_epoch)
+            .with_topics(vec![topic]);
+        let response = self.call(request).await?;
+        let mut partitions = response.topics.iter().flat_map(|it| &it.partitions);
+        Ok(refused(
+            partitions
+                .next()
+                .map_or(response.error_code, |it| it.error_code),
+        ))
     }
 
     /// Notes where replicas of this broker are.

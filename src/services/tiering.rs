@@ -9,7 +9,8 @@
 //! - Every step may be repeated, so the next round or the next leader completes what a crash has left.
 //! - A record is committed before the step that it announces.
 //! - A log is copied as far as an unbroken chain of its own remote segments reaches from the local start offset. That offset is
-//!   computed from the index each time, and is not stored. Local retention deletes nothing above it.
+//!   computed from the index each time, and is not stored. Local retention deletes nothing above it, and only what has the same batches as its copy.
+//! - A log that may have lost records is compared with the bucket before it takes a write (`resuming`).
 //! - An object is deleted only for a recorded reason: its topic was deleted or its tiering turned off (`sweeping`), retention or
 //!   DeleteRecords has passed it (`tiered::retention`), or its copy has failed (`tiered::deletion`). What is merely unknown stays, because
 //!   the metadata may be an old copy.
@@ -40,12 +41,13 @@ use std::{
     fmt,
     ops::ControlFlow,
     path::Path,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::AtomicU64},
 };
 
 use arc_swap::ArcSwap;
 use config::TieringConfig;
-use network::task;
+use network::{clock, task};
+use protocol::batch::Header;
 use replication::{
     cluster::ClusterImage,
     partition::{self, Partition},
@@ -96,6 +98,12 @@ pub(crate) struct RemoteStorage {
     running: Mutex<HashSet<Task>>,
     /// For each replica, the offset below which this broker has found the copies of its local segments in the bucket.
     found_ends: Mutex<HashMap<PartitionId, i64>>,
+    /// When this process has opened remote storage, in ms since the epoch.
+    opened_at: i64,
+    /// How many logs have been compared with the bucket.
+    comparison_count: AtomicU64,
+    /// The partitions of restores that were given up, and whose objects are deleted.
+    swept_restores: Mutex<HashSet<PartitionId>>,
     /// By topic id, the size of the segments that are kept although their topic is unknown or not tiered.
     unowned_bytes: Mutex<BTreeMap<Uuid, u64>>,
     stats: Stats,
@@ -113,6 +121,7 @@ pub(crate) struct Tiering {
 /// Work of which only one instance runs at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Task {
+    Resume(PartitionId),
     Lead(PartitionId),
     Follow(PartitionId),
     Retain(PartitionId),
@@ -146,6 +155,9 @@ impl RemoteStorage {
             limits: Limits::new(config),
             running: Mutex::default(),
             found_ends: Mutex::default(),
+            opened_at: clock::now(),
+            comparison_count: AtomicU64::new(0),
+            swept_restores: Mutex::default(),
             unowned_bytes: Mutex::default(),
             stats: Stats::default(),
             log_throttle: LogThrottle::default(),
@@ -206,7 +218,8 @@ impl Tiering {
             self.forget_stats();
             self.spawn(Task::ReadMetadata, Self::sweep);
             for partition in self.host.partitions().all() {
-                if self.leads_tiered(&partition) || waits(&partition) {
+                self.resume_if_due(&partition);
+                if self.leads_tiered(&partition) {
                     let id = id_of(&partition);
                     if round % ROUNDS_BETWEEN_LISTINGS == 0 {
                         let partition = Arc::clone(&partition);
@@ -238,13 +251,19 @@ impl Tiering {
                 .iter()
                 .filter_map(|it| partitions.topic_by_id(it.id))
             {
-                for partition in topic.iter().filter(|it| waits(it)).cloned() {
-                    self.spawn(Task::Lead(id_of(&partition)), |tiering| {
-                        tiering.lead(partition)
-                    });
+                for partition in topic.iter().filter(|it| it.is_held()) {
+                    self.resume_if_due(partition);
                 }
             }
             before = image;
+        }
+    }
+
+    fn resume_if_due(&self, partition: &Arc<Partition>) {
+        if resuming::is_due(partition) {
+            self.spawn(Task::Resume(id_of(partition)), |tiering| {
+                tiering.resume(Arc::clone(partition))
+            });
         }
     }
 
@@ -351,9 +370,12 @@ pub(crate) fn id_of(partition: &Partition) -> PartitionId {
     PartitionId { topic_id, index }
 }
 
-/// Whether this broker leads the partition, and refuses its requests until it has looked for remote segments.
-fn waits(partition: &Partition) -> bool {
-    partition.is_held() && partition.leads_empty().is_some()
+/// The header of the local batch that holds `offset` or follows it. `None` if it cannot be read. Blocks.
+fn batch_at(log: &Log, offset: i64) -> Option<Header> {
+    let bytes = log
+        .read(offset, 1, true, log.end_offset())
+        .and_then(|it| it.read());
+    Header::parse(&bytes.ok()?).ok()
 }
 
 fn lineage_of(log: &Log) -> Lineage {

@@ -29,7 +29,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak,
-        atomic::{AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, AtomicUsize, Ordering},
     },
 };
 
@@ -82,6 +82,8 @@ pub struct Log {
     producer_count: AtomicUsize,
     /// Held by whoever compacts.
     compacting: Mutex<()>,
+    /// No compacted segment replaces another any more.
+    is_compaction_ended: AtomicBool,
     /// Copies of what recovery has cut off: when they were made (ms), and their names.
     copies: Mutex<Vec<(i64, String)>>,
     /// The base offset of the last segment of which [`Log::postponed`] has told; -1 if none.
@@ -299,6 +301,7 @@ impl Log {
             epochs_file: Mutex::new(()),
             unflushed: AtomicU64::new(0),
             writes_to_cache: AtomicU8::new(0),
+            is_compaction_ended: AtomicBool::new(false),
             compacting: Mutex::new(()),
             copies: Mutex::new(copies),
             told_postponed: AtomicI64::new(-1),

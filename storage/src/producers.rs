@@ -453,6 +453,17 @@ impl Producers {
             .retain(|_, announced| now.saturating_sub(announced.since) < expiration_ms);
     }
 
+    /// Forgets all but the open transactions, and the epochs and sequences of their producers.
+    #[doc(hidden)]
+    pub fn keep_only_open_transactions(&mut self) {
+        self.known
+            .retain(|_, it| it.current_txn_first_offset.is_some());
+        for producer in self.known.values_mut() {
+            (producer.epoch, producer.coordinator_epoch) = (0, -1);
+            producer.batches.clear();
+        }
+    }
+
     /// Encodes the state as a `.snapshot` file.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(PREFIX_SIZE + self.known.len() * ENTRY_SIZE);

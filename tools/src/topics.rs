@@ -44,6 +44,15 @@ pub struct Options {
     /// Bring back a deleted topic whose files are still there
     #[arg(long)]
     undelete: bool,
+    /// With --undelete: bring back what is left of partitions that have no complete copy
+    #[arg(long, requires = "undelete")]
+    partial: bool,
+    /// With --undelete: commit the open transactions of these producers, if their outcome is not known
+    #[arg(long, value_name = "ids", value_delimiter = ',', requires = "undelete")]
+    commit_producers: Vec<i64>,
+    /// With --undelete: abort the open transactions of these producers, if their outcome is not known
+    #[arg(long, value_name = "ids", value_delimiter = ',', requires = "undelete")]
+    abort_producers: Vec<i64>,
     /// With --list: the deleted topics that are kept, and whether each can come back
     #[arg(long)]
     deleted: bool,

@@ -18,6 +18,7 @@ use super::{
     electorate::KRAFT_VERSION,
     features::{self, Update},
     isr::{self, Granted, Wish},
+    leader_epochs,
     leaders::{self, Elected, Election, Targets},
     producer_ids::{self, Block},
     quotas,
@@ -314,6 +315,15 @@ impl Controller {
             isr::alter_beside(scene, broker_id, broker_epoch, &wishes, &lock(&reports))
         })
         .await
+    }
+
+    #[doc(hidden)]
+    pub async fn raise_leader_epoch(
+        &self,
+        raise: leader_epochs::Raise,
+    ) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| leader_epochs::raise(scene.image, raise))
+            .await
     }
 
     /// Gives partitions back to their preferred leaders, as many as one decision takes. Answers whether there may be more.

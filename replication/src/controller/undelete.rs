@@ -1,13 +1,14 @@
 //! The last step of an [undelete](crate::undelete): the records that create a deleted topic again (pure).
 //!
 //! They are ordinary records with the topic's old id. All epochs go on from the old ones, so replicas and clients notice only an
-//! election. A reassignment that was under way is cancelled.
+//! election. A reassignment that was under way is cancelled, and a replica of a broker that is no longer registered goes to another.
 
+use balancer::tasks::is_decommissioned;
 use protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
 
 use super::{Decision, directories, topics};
 use crate::{
-    cluster::{ClusterImage, ResourceKind, Undeleted},
+    cluster::{Broker, ClusterImage, EndedTransaction, ResourceKind, Undeleted},
     error::{Reason, Refusal},
     undelete::{Deletion, Holder, LastState, Plan},
 };
@@ -88,13 +89,31 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
         offset: plan.deletion.offset,
         partition_count: i32::try_from(plan.deletion.partitions.len()).unwrap_or(i32::MAX),
     };
-    let mut records = vec![
-        MetadataRecord::Config(mark.record(*topic_id)),
-        MetadataRecord::Topic(TopicRecord {
-            name: topic.clone(),
-            topic_id: *topic_id,
-        }),
-    ];
+    let endings = plan.endings.iter().map(|it| {
+        let ended = EndedTransaction {
+            producer_id: it.transaction.producer_id,
+            first_offset: it.transaction.first_offset,
+            is_committed: it.is_committed,
+        };
+        ended.record(*topic_id, it.index)
+    });
+    let partial = plan
+        .partial
+        .iter()
+        .map(|it| Undeleted::partial_record(*topic_id, *it));
+    let marks = image
+        .partition_mark_removals(*topic_id)
+        .chain(endings)
+        .chain(partial);
+    let mut records = Vec::from_iter(
+        marks
+            .chain([mark.record(*topic_id)])
+            .map(MetadataRecord::Config),
+    );
+    records.push(MetadataRecord::Topic(TopicRecord {
+        name: topic.clone(),
+        topic_id: *topic_id,
+    }));
     records.extend(plan.deletion.configs.iter().map(|(name, value)| {
         MetadataRecord::Config(ConfigRecord {
             resource_type: ResourceKind::Topic.id(),
@@ -105,7 +124,9 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
     }));
     for (index, state) in &plan.deletion.partitions {
         let isr = plan.isrs.get(index).map_or(&[][..], Vec::as_slice);
-        if isr.is_empty() || isr.iter().any(|it| !state.replicas.contains(&it.broker_id)) {
+        if (isr.is_empty() && !plan.partial.contains(index))
+            || isr.iter().any(|it| !state.replicas.contains(&it.broker_id))
+        {
             return Err(Refusal::invalid_request(format!(
                 "Partition {index} has no valid ISR."
             )));
@@ -122,27 +143,66 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
         records.push(MetadataRecord::Partition(PartitionRecord {
             partition_id: *index,
             topic_id: *topic_id,
-            ..partition(image, state, isr)
+            ..partition(image, *index, state, isr)?
         }));
     }
     Ok(records)
 }
 
-fn partition(image: &ClusterImage, state: &LastState, isr: &[Holder]) -> PartitionRecord {
+/// Without an `isr`, a running broker leads with an empty log.
+fn partition(
+    image: &ClusterImage,
+    index: i32,
+    state: &LastState,
+    isr: &[Holder],
+) -> Result<PartitionRecord, Refusal> {
     let holder = |id: i32| isr.iter().find(|it| it.broker_id == id);
     let mut replicas = state.replicas.clone();
     replicas.retain(|id| !state.adding_replicas.contains(id) || holder(*id).is_some());
+    let count = replicas.len();
+    replicas.retain(|id| image.brokers.contains_key(id));
+    while replicas.len() < count
+        && let Some(id) = replacement(image, index, &replicas)
+    {
+        replicas.push(id);
+    }
+    let mut ids = Vec::from_iter(isr.iter().map(|it| it.broker_id));
+    if ids.is_empty() {
+        ids.extend(replicas.iter().find(|id| image.is_active(**id)));
+    }
+    let leader = *ids.first().ok_or_else(|| {
+        Refusal::invalid_request(format!(
+            "No broker of partition {index} runs. Start one of {replicas:?}, or unregister them if they are gone for good."
+        ))
+    })?;
     let directory = |id: &i32| match holder(*id).filter(|_| directories::knows_directories(image)) {
         Some(holder) => holder.directory,
         None => directories::default_directory(image, *id),
     };
-    PartitionRecord {
+    Ok(PartitionRecord {
         directories: replicas.iter().map(directory).collect(),
         replicas,
-        isr: isr.iter().map(|it| it.broker_id).collect(),
-        leader: isr[0].broker_id,
+        isr: ids,
+        leader,
         leader_epoch: state.leader_epoch.saturating_add(1),
         partition_epoch: state.partition_epoch.saturating_add(1),
         ..PartitionRecord::default()
-    }
+    })
+}
+
+/// A further broker for a partition, in another rack if possible. The partitions of a topic take turns among equal brokers.
+fn replacement(image: &ClusterImage, index: i32, replicas: &[i32]) -> Option<i32> {
+    let is_usable = |it: &&Broker| {
+        !it.is_cordoned() && !is_decommissioned(image, it.id) && !replicas.contains(&it.id)
+    };
+    let rank = |it: &Broker| {
+        let shares_rack = replicas
+            .iter()
+            .any(|id| it.rack.is_some() && image.brokers[id].rack == it.rack);
+        (!it.is_active(), shares_rack)
+    };
+    let mut usable = Vec::from_iter(image.brokers.values().map(|it| &**it).filter(is_usable));
+    let best = usable.iter().map(|it| rank(it)).min()?;
+    usable.retain(|it| rank(it) == best);
+    Some(usable[index.unsigned_abs() as usize % usable.len()].id)
 }

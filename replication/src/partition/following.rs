@@ -162,6 +162,12 @@ impl Partition {
                 log.append_assigned(batches, now)?;
             }
             self.follow_watermark(log, leader.high_watermark);
+            if self.is_end_unconfirmed()
+                && leader.high_watermark <= log.end_offset()
+                && self.is_in_isr()
+            {
+                self.confirm_end();
+            }
             let start = leader.log_start_offset.min(self.high_watermark());
             if log.start_offset() < start {
                 log.delete_records(start)?;

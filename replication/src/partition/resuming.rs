@@ -1,86 +1,125 @@
-//! An empty log of a tiered partition, which may have replaced a lost one.
+//! A tiered log that may have lost records: it was opened, or has been out of the ISR, and has not caught up with a leader since.
 //!
-//! Remote storage may then have earlier records, and the log must go on after them. Until that is known, its leader serves no request: a
-//! producer would get offsets that other records have, and a consumer would reset its position.
+//! Remote storage may then reach further, and the log must go on after it. Until that is known, its leader is held, and serves no
+//! request: a producer would get offsets that other records have, and a consumer would reset its position.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use storage::log::LogState;
 
-use super::{Error, Partition, Role, marker::Marker};
+use super::{Error, Leadership, Partition, Role};
+
+/// What is known of the end of a tiered log.
+#[derive(Debug, Default)]
+pub(super) struct Doubt {
+    /// Neither a leader nor remote storage has confirmed it.
+    is_unconfirmed: AtomicBool,
+    is_held: AtomicBool,
+    /// This process has begun the log, for a partition that is not new.
+    is_replacement: AtomicBool,
+}
+
+/// The log of a leader at one time.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LeaderEnd {
+    pub leader_epoch: i32,
+    pub end_offset: i64,
+}
 
 impl Partition {
-    /// Keeps this broker from serving the partition as its leader, if the log is tiered and has never had a record. The leader of epoch 0
-    /// has no predecessor, so it serves at once.
-    pub(crate) fn hold_if_empty(&self) {
-        let (log, leadership) = (self.log(), self.leadership());
-        let is_first = leadership.leader == self.node_id && leadership.leader_epoch == 0;
-        let is_held = log.config().tiering.is_some() && log.end_offset() == 0 && !is_first;
-        self.is_held.store(is_held, Ordering::Relaxed);
+    /// Holds the log if it is tiered. `is_replacement` means that it has been begun in place of one that is gone.
+    pub(crate) fn hold_if_tiered(&self, is_replacement: bool) {
+        if self.log().config().tiering.is_some() {
+            self.doubt.is_replacement.store(is_replacement, Relaxed);
+            self.doubt.is_unconfirmed.store(true, Relaxed);
+            self.doubt.is_held.store(true, Relaxed);
+        }
     }
 
-    /// The leader epoch, if this broker leads and the log has never had a record.
+    /// A replica outside the ISR misses committed records, and one that joins it has them all.
+    pub(super) fn follow_isr(&self, before: &Leadership, after: &Leadership) {
+        let is_member = |it: &Leadership| it.isr.contains(&self.node_id);
+        match (is_member(before), is_member(after)) {
+            (true, false) => self.hold_if_tiered(false),
+            (false, true) if after.leader != self.node_id => self.confirm_end(),
+            _ => (),
+        }
+    }
+
+    /// `None` unless this broker leads.
     #[doc(hidden)]
-    pub fn leads_empty(&self) -> Option<i32> {
+    pub fn leader_end(&self) -> Option<LeaderEnd> {
         let leadership = self.leadership();
-        let leads_empty = leadership.leader == self.node_id && self.log().end_offset() == 0;
-        leads_empty.then_some(leadership.leader_epoch)
+        (leadership.leader == self.node_id).then(|| LeaderEnd {
+            leader_epoch: leadership.leader_epoch,
+            end_offset: self.log().end_offset(),
+        })
     }
 
-    /// Whether requests are refused until [`Self::resume`] or [`Self::release`] is called.
+    /// Whether remote storage may reach further than the log.
+    #[doc(hidden)]
+    pub fn is_end_unconfirmed(&self) -> bool {
+        self.doubt.is_unconfirmed.load(Relaxed)
+    }
+
+    #[doc(hidden)]
+    pub fn is_replacement(&self) -> bool {
+        self.doubt.is_replacement.load(Relaxed)
+    }
+
+    /// Whether this broker refuses requests as the leader.
     #[doc(hidden)]
     pub fn is_held(&self) -> bool {
-        self.is_held.load(Ordering::Relaxed)
+        self.doubt.is_held.load(Relaxed)
     }
 
-    /// Lets the leader serve the log as it is.
+    /// Lets the leader serve the log, although its end may be unconfirmed.
     #[doc(hidden)]
     pub fn release(&self) {
-        self.is_held.store(false, Ordering::Relaxed);
+        self.doubt.is_held.store(false, Relaxed);
     }
 
-    /// Makes an empty log start at `start`, and go on at `state.offset`. Transactions that are open there are aborted, because their
-    /// markers are lost. Returns how many. Waits for the disk.
+    #[doc(hidden)]
+    pub fn confirm_end(&self) {
+        self.doubt.is_unconfirmed.store(false, Relaxed);
+        self.release();
+    }
+
+    /// Makes the log start at `start`, and go on at `state.offset`. Its segments are kept as copies beside it. Transactions that are open
+    /// there are aborted, because their markers are lost. Returns how many. Waits for the disk.
     ///
     /// # Errors
-    /// [`Error::FencedLeaderEpoch`] unless [`Self::leads_empty`] still gives `leader_epoch`.
+    /// [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still gives `expected`.
     #[doc(hidden)]
     pub fn resume(
         &self,
-        leader_epoch: i32,
+        expected: LeaderEnd,
         start: i64,
         state: &LogState,
         now: i64,
     ) -> Result<usize, Error> {
         let mut role = self.lock()?;
-        if self.leads_empty() != Some(leader_epoch) {
+        if self.leader_end() != Some(expected) {
             return Err(Error::FencedLeaderEpoch);
         }
+        self.hold_if_tiered(true);
         let log = self.log();
-        // A crash in here leaves a log that ends at 0, which is resumed again.
-        log.begin_at(0, state, now)?;
+        // A crash in here leaves a log without records, which is resumed again.
+        let own_start = log.start_offset();
+        self.high_watermark.reset(own_start);
+        log.truncate_and_keep(own_start, now)?;
+        log.begin_at(own_start, state, now)?;
         log.delete_records(start)?;
         self.high_watermark.reset(state.offset);
         *role = Role::Follower;
         self.apply_role(&mut role, &self.leadership(), true, now);
         self.advance(&role);
-
-        let mut open = log.producers(now)?;
-        open.retain(|(_, producer)| producer.current_txn_first_offset.is_some());
-        for (producer_id, producer) in &open {
-            let marker = Marker {
-                producer_id: *producer_id,
-                producer_epoch: producer.epoch,
-                commit: false,
-                coordinator_epoch: producer.coordinator_epoch.max(0),
-                transaction_version: 0,
-            };
-            let (batch, origin) = marker.batch(now);
-            self.append_admitted(&mut role, &batch, origin, false, None, now)?;
-        }
+        let count = self.end_open_transactions(&mut role, |_, _| Some(false), now)?;
+        self.confirm_end();
         drop(role);
         self.flush_if_held();
         self.wake();
-        Ok(open.len())
+        Ok(count)
     }
 }

@@ -96,7 +96,7 @@ impl Partitions {
             }
             self.note_unrestored(&state, &mut index, image, topic);
         }
-        let todo = self.to_open(&mut state, &index, image, &changed);
+        let todo = self.to_open(&mut state, &index, image, &changed, is_first);
         let is_begun = |it: &Opening| it.found.is_empty() && 1 < it.leadership.replicas.len();
         let any_begun = todo.iter().any(is_begun);
         let opened = self.open(todo, now);
@@ -375,6 +375,7 @@ impl Partitions {
         index: &Index,
         image: &ClusterImage,
         changed: &[&Arc<Topic>],
+        is_first: bool,
     ) -> Vec<Opening> {
         let mut todo = Vec::new();
         let mut counts: Vec<usize> = self.counts();
@@ -386,7 +387,8 @@ impl Partitions {
                 if !info.replicas.contains(&self.node_id) {
                     continue;
                 }
-                match known.and_then(|known| known.slots.get(&partition)) {
+                let slot = known.and_then(|known| known.slots.get(&partition));
+                match slot {
                     None => (),
                     Some(Slot::Lost) if self.may_replace(image, info) => {
                         self.give_up(&format!("{}-{partition}", topic.name))
@@ -415,6 +417,12 @@ impl Partitions {
                 }
                 let leadership = leadership(info, &config);
                 todo.push(Opening {
+                    is_new: !is_first
+                        && slot.is_none()
+                        && found.is_empty()
+                        && info.leader_epoch == 0
+                        && info.isr.contains(&self.node_id),
+                    ended_transactions: image.ended_transactions(topic.id, partition),
                     name,
                     found,
                     directory,

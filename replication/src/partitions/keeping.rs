@@ -203,7 +203,11 @@ fn rename(home: &Home, folder: String, fate: State) -> Option<String> {
     }
 }
 
-fn describe(log: &Log, high_watermark: i64) -> LogCopy {
+pub(super) fn describe(log: &Log, high_watermark: i64) -> LogCopy {
+    // Only its size shows that a compacted log has lost a segment.
+    if log.config().compact {
+        log.end_compaction();
+    }
     let end_offset = log.end_offset();
     let last = log
         .epochs()

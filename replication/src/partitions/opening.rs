@@ -11,7 +11,10 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{Doomed, index::Slot};
-use crate::partition::{Config, Home, Leadership, Name, Partition};
+use crate::{
+    cluster::EndedTransaction,
+    partition::{Config, Home, Leadership, Name, Partition},
+};
 
 /// A log to be opened or begun.
 pub(super) struct Opening {
@@ -23,6 +26,9 @@ pub(super) struct Opening {
     pub(super) directory: Option<Arc<Directory>>,
     pub(super) config: Config,
     pub(super) leadership: Leadership,
+    /// This broker has seen the partition's creation, so it has no earlier records.
+    pub(super) is_new: bool,
+    pub(super) ended_transactions: Vec<EndedTransaction>,
 }
 
 /// What has become of it.
@@ -47,6 +53,9 @@ impl Opening {
             name,
             config,
             leadership,
+            found,
+            is_new,
+            ended_transactions,
             ..
         } = self;
         let is_ahead = |home: &Home| Some(leadership.leader_epoch) < home.log.latest_epoch();
@@ -64,7 +73,10 @@ impl Opening {
             Ok(Some(home)) => {
                 let partition =
                     Partition::new(name.clone(), node_id, home, config.rules, leadership, now);
-                partition.hold_if_empty();
+                if !is_new {
+                    partition.hold_if_tiered(found.is_empty());
+                }
+                partition.end_after_undelete(ended_transactions, now);
                 Slot::Here(Arc::new(partition))
             }
             Ok(None) => {

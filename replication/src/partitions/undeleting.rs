@@ -1,7 +1,7 @@
 //! A broker's part in an [undelete](crate::undelete): it reports its copies, holds them, and restores them when an image says so.
 //!
 //! A replica that was chosen for its copy and cannot restore it is offline. An empty log in its place would make the other replicas
-//! truncate theirs.
+//! truncate theirs. Only a partial undelete takes what is left of a flawed copy, or begins an empty log.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -20,13 +20,14 @@ use super::{
     Applied, Partitions,
     deleted::{CANNOT_BE_OPENED, Doomed, Kept, LACKS_TIERING, keys},
     index::{Index, Slot},
+    keeping::describe,
     opening::set_aside,
 };
 use crate::{
     cluster::{ClusterImage, PartitionInfo, Topic},
     controller::undelete::is_outdated,
     mutex::lock,
-    undelete::{HOLD_MS, Holder, LogCopy, Report},
+    undelete::{HOLD_MS, Holder, LogCopy, OpenTransaction, Report},
 };
 
 /// The high watermarks of restored logs, by their names.
@@ -46,6 +47,7 @@ impl Partitions {
             let mut copies = note.copies.clone();
             for copy in copies.values_mut().filter(|_| directory.is_offline()) {
                 copy.flaw = Some("is in a log directory that has failed".to_owned());
+                copy.remains = None;
             }
             Report {
                 holder: Holder {
@@ -124,7 +126,7 @@ impl Partitions {
         };
         for kept in &mut over {
             if let Some(topic) = topic_of(kept) {
-                self.restore(state, topic, kept, &mut restored, now);
+                self.restore(state, image, topic, kept, &mut restored, now);
             }
         }
         for mut kept in over {
@@ -173,7 +175,11 @@ impl Partitions {
             // A log that was restored and has been lost since is a lost log like any other.
             let is_lost = self.is_noted_offline(info)
                 || self.directories.iter().any(|it| it.remembers(&name));
-            if is_found || is_lost || !self.is_trusted(info) {
+            if is_found
+                || is_lost
+                || !self.is_trusted(info)
+                || image.is_partly_undeleted(topic.id, at)
+            {
                 continue;
             }
             error!(
@@ -201,6 +207,7 @@ impl Partitions {
     fn restore(
         &self,
         state: &mut Applied,
+        image: &ClusterImage,
         topic: &Topic,
         kept: &mut Kept,
         restored: &mut Restored,
@@ -224,7 +231,13 @@ impl Partitions {
                 continue;
             }
             names.push(name.clone());
-            if let (Some(folder), None) = (copy.folder.clone(), &copy.flaw) {
+            let takes_remains = || {
+                image.is_partly_undeleted(topic.id, *at) && self.is_trusted(&topic.partitions[at])
+            };
+            let readable = copy
+                .readable()
+                .filter(|_| copy.flaw.is_none() || takes_remains());
+            if let Some((folder, copy)) = copy.folder.clone().zip(readable) {
                 restored.insert(name.clone(), copy.high_watermark);
                 logs.push(Returning {
                     folder,
@@ -266,7 +279,12 @@ impl Partitions {
         }
         let (directory, deletion) = (&kept.directory, &kept.note.deletion);
         let config = (self.config_of)(&deletion.configs).log;
-        for copy in kept.note.copies.values_mut().filter(|it| it.flaw.is_none()) {
+        for copy in kept
+            .note
+            .copies
+            .values_mut()
+            .filter(|it| it.remains.is_none())
+        {
             let Some(folder) = copy.folder.clone() else {
                 continue;
             };
@@ -288,28 +306,41 @@ impl Partitions {
             let flaw = flaw.inspect_err(
                 |err| error!(folder, %dir, %err, "cannot open the log of a deleted topic"),
             );
-            copy.flaw = flaw.unwrap_or(Some(CANNOT_BE_OPENED)).map(str::to_owned);
+            let flaw = flaw.unwrap_or(Some(CANNOT_BE_OPENED)).map(str::to_owned);
+            copy.flaw = copy.flaw.take().or(flaw);
         }
     }
 }
 
-/// Returns the flaw of a recovered log, or else completes its description.
+/// Returns the flaw of a recovered log, and completes its description.
 fn compare(log: &Log, copy: &mut LogCopy, now: i64) -> Result<Option<&'static str>, Error> {
-    // A compaction may have ended after the deletion.
-    let has_shrunk = log.size() < copy.size_bytes && !log.config().compact;
-    if log.end_offset() != copy.end_offset
+    let has_lost = log.end_offset() != copy.end_offset
         || copy.local_start_offset < log.local_start_offset()
-        || has_shrunk
-    {
-        return Ok(Some("has lost records since the deletion"));
-    }
-    let producers = log.producers(now)?;
-    copy.open_transaction = producers
+        || log.size() < copy.size_bytes;
+    let copy = match has_lost || copy.flaw.is_some() {
+        true => copy
+            .remains
+            .insert(describe(log, copy.high_watermark.min(log.end_offset())).into()),
+        false => copy,
+    };
+    let open = log
+        .producers(now)?
+        .into_iter()
+        .filter_map(|(producer_id, it)| {
+            Some(OpenTransaction {
+                producer_id,
+                producer_epoch: it.epoch,
+                first_offset: it.current_txn_first_offset?,
+            })
+        });
+    copy.open_transactions = open.collect();
+    copy.open_transaction = copy
+        .open_transactions
         .iter()
-        .filter_map(|(_, it)| it.current_txn_first_offset)
+        .map(|it| it.first_offset)
         .min();
     copy.flushed_offset = copy.end_offset;
-    Ok(None)
+    Ok(has_lost.then_some("has lost records since the deletion"))
 }
 
 /// Whether the log of an undeleted partition has its name already. Sets aside the log of another topic that has this name.

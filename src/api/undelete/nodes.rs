@@ -46,6 +46,8 @@ enum Call {
     Report(Query),
     /// To the active controller.
     Decide(Plan),
+    /// The same, for a plan of which an earlier release would ignore a part.
+    DecideWithMarks(Plan),
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -125,7 +127,11 @@ pub(super) async fn hold(
 /// Sends the plan to the active controller, and again if another one becomes active.
 pub(super) async fn decide(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
     let deadline = Instant::now() + DECIDE_TIMEOUT;
-    let call = request(TAG, &Call::Decide(plan.clone()));
+    let call = match plan.endings.is_empty() && plan.partial.is_empty() {
+        true => Call::Decide(plan.clone()),
+        false => Call::DecideWithMarks(plan.clone()),
+    };
+    let call = request(TAG, &call);
     let attempts = async {
         while let Ok(way) = broker.link().locate(deadline).await {
             let decided = match way {
@@ -161,7 +167,9 @@ pub(super) async fn handle(
     }
     match (serde_json::from_slice(call), ctx.role) {
         (Ok(Call::Report(query)), Role::Broker) => response(report(broker, query).await),
-        (Ok(Call::Decide(plan)), Role::Controller) => response(decide_here(broker, plan).await),
+        (Ok(Call::Decide(plan) | Call::DecideWithMarks(plan)), Role::Controller) => {
+            response(decide_here(broker, plan).await)
+        }
         // A newer release has sent it, or a broker that does not know it has forwarded it.
         _ => CreateTopicsResponse::default(),
     }

@@ -42,8 +42,6 @@ struct Plan {
 impl Tiering {
     /// Runs rounds until one has nothing to do, or fails.
     pub(super) async fn lead(self, partition: Arc<Partition>) {
-        let resumed = self.resume(&partition).await;
-        self.check("go on after the remote segments", &partition, resumed);
         while self.round(&partition).await {}
     }
 

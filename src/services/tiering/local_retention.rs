@@ -1,6 +1,7 @@
 //! Local retention: leaders and followers delete copied segments from their disks.
 //!
-//! A copy counts only after this broker has found it in its own store, which may not be the leader's. Each pass looks for the new copies,
+//! A copy counts only after this broker has found it in its own store, which may not be the leader's, with the batch that the log has at
+//! its end. Each pass looks for the new copies,
 //! so that they can still leave the disk when the bucket is away.
 
 use std::{collections::HashSet, ops::ControlFlow, sync::Arc};
@@ -8,11 +9,12 @@ use std::{collections::HashSet, ops::ControlFlow, sync::Arc};
 use network::clock;
 use replication::partition::Partition;
 use tiered::{
+    history,
     index::Index,
     segment::{Segment, State},
 };
 
-use super::{Error, Task, Tiering, copied_end, id_of, lineage_of};
+use super::{Error, Task, Tiering, batch_at, copied_end, id_of, lineage_of};
 use crate::process::lock;
 
 impl Tiering {
@@ -52,9 +54,28 @@ impl Tiering {
             if !self.remote.bucket.has_manifest(&copy).await? {
                 return Err(self.why_missing(&copy).await?);
             }
+            self.check_origin(&copy, partition).await?;
             lock(&self.remote.found_ends).insert(id, copy.next_offset());
         }
         Ok(())
+    }
+
+    /// After a restore from a backup, a segment of the lost records can have the same offsets and leader epochs as this log.
+    async fn check_origin(&self, copy: &Segment, partition: &Partition) -> Result<(), Error> {
+        if copy.broker_id == self.host.node_id() && self.remote.opened_at <= copy.event_timestamp_ms
+        {
+            return Ok(());
+        }
+        let (log, offset) = (partition.log(), copy.end_offset);
+        let theirs = self.remote.bucket.batch_at(copy, offset).await?;
+        let own = self.blocking(move || Ok(batch_at(&log, offset))).await?;
+        match history::is_same_batch(own, theirs) {
+            Some(false) => Err(Error::Damaged(format!(
+                "the remote segment at offset {} has other records than the log. `sordini tiered verify` names its history",
+                copy.start_offset
+            ))),
+            _ => Ok(()),
+        }
     }
 
     async fn why_missing(&self, copy: &Segment) -> Result<Error, Error> {

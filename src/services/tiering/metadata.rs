@@ -22,7 +22,7 @@ use tiered::{
 };
 use tracing::warn;
 
-use super::{Error, Tiering};
+use super::{Error, Tiering, deleting::BATCH_MAX};
 use crate::{
     host::{
         leader::Leader,
@@ -148,6 +148,17 @@ impl Tiering {
         let values = self.updates(segments, state);
         self.retry(|| self.write(first.partition, &values)).await?;
         self.current_index(first.partition).await.map(drop)
+    }
+
+    /// Commits whole segments of one partition that were found in the bucket, the newest last, and reads them back.
+    pub(super) async fn record_found(&self, segments: &[&Segment]) -> Result<(), Error> {
+        for batch in segments.chunks(BATCH_MAX) {
+            let values = Vec::from_iter(batch.iter().flat_map(|it| metadata::found(it)));
+            self.retry(|| self.write(batch[0].partition, &values))
+                .await?;
+            self.current_index(batch[0].partition).await?;
+        }
+        Ok(())
     }
 
     /// As [`Self::record`], without retries: for a decision that must not take effect much later.

@@ -1,92 +1,409 @@
-//! A leader's empty log goes on after the remote segments: its disk was replaced, or `sordini tiered restore` has added them.
+//! A leader's log goes on after the remote segments, if they reach further: it has lost records, or `sordini tiered restore` has added them.
+//!
+//! No disk shows that it is a backup, and the metadata of the segments may be as old. So every log that no leader has confirmed is
+//! compared with the bucket itself. It is held meanwhile:
+//!
+//! | the log | is held |
+//! |---|---|
+//! | ends before a segment that may be its own | until it has gone on after that |
+//! | has replaced one that is gone | for up to `rlmm.config.remote.log.metadata.consume.wait.ms` |
+//! | any other | for up to [`HOLD_TIMEOUT`], so that a restart takes writes while the bucket is away |
+//!
+//! Records that a log takes before the comparison begin another [history](tiered::history).
 
-use std::{ops::ControlFlow, sync::Arc};
-
-use network::clock;
-use replication::partition::Partition;
-use storage::log::LogState;
-use tiered::{
-    bucket,
-    index::Index,
-    metadata::TOPIC,
-    segment::{PartitionId, Segment, State},
+use std::{
+    collections::HashSet,
+    ops::ControlFlow,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
 };
-use tracing::warn;
 
-use super::{Error, Tiering, id_of};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use network::clock;
+use replication::{
+    cluster::ClusterImage,
+    controller::leader_epochs::Raise,
+    partition::{LeaderEnd, Partition},
+};
+use storage::{log::LogState, producers::Producers};
+use tiered::{
+    bucket::{self, Listed},
+    history::{self, History},
+    lineage::Lineage,
+    metadata::TOPIC,
+    segment::{Segment, State},
+};
+use tokio::time::{sleep, timeout};
+use tracing::{error, warn};
+
+use super::{Error, Tiering, batch_at, id_of, lineage_of};
 
 const LOG: &str = "sordini::broker::tiering";
 
-impl Tiering {
-    /// Does nothing unless this broker leads an empty log. A log that has remote segments stays held while the bucket is unavailable.
-    pub(super) async fn resume(&self, partition: &Arc<Partition>) -> Result<(), Error> {
-        let Some(leader_epoch) = partition.leads_empty() else {
-            return Ok(());
-        };
-        let found = self.finished_segments(id_of(partition)).await;
-        let Ok(Some((first_end, last))) = found else {
-            // Most empty logs have replaced none, so they wait no longer than one read of the metadata may take.
-            partition.release();
-            return found.map(drop);
-        };
-        if Some(leader_epoch) < last.epoch_at(last.end_offset) {
-            return Err(Error::Unavailable(format!(
-                "the log is empty, and its remote segments have a later leader epoch than {leader_epoch}: the cluster's metadata may be an old \
-                 copy. See `sordini metadata recover`"
-            )));
-        }
-        let files = self.remote.bucket.aux_state(&last).await;
-        if let Err(bucket::Error::Damaged(_)) = files {
-            partition.release();
-        }
-        let files = files?;
-        let state = LogState {
-            offset: last.next_offset(),
-            leader_epochs: files.leader_epochs,
-            producer_snapshot: files.producer_snapshot,
-        };
-        // The epochs begin at the former start offset, unless some were lost. So they must not decide that a segment is deleted.
-        let start = state
-            .start_offset()
-            .filter(|start| *start <= first_end)
-            .unwrap_or(0);
-        let partition = Arc::clone(partition);
-        self.blocking(move || {
-            let aborted = partition.resume(leader_epoch, start, &state, clock::now())?;
-            warn!(
-                target: LOG,
-                partition = %partition.name(),
-                offset = state.offset,
-                aborted_transactions = aborted,
-                "the log was empty, and goes on after its remote segments. Records that had no copy are missing"
-            );
-            Ok(())
-        })
-        .await
-    }
+/// Counts from the last comparison that has ended on this broker, because all partitions share the bucket.
+const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
 
-    async fn finished_segments(&self, id: PartitionId) -> Result<Option<(i64, Segment)>, Error> {
-        if self.host.image().topic(TOPIC).is_none() {
-            return Ok(None);
+/// The longest pause between two attempts for a log that is held.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// How many manifests of a partition are read at a time.
+const CONCURRENCY: usize = 8;
+
+/// One leader's comparison of its log with remote storage.
+struct Comparison<'a> {
+    tiering: &'a Tiering,
+    partition: &'a Arc<Partition>,
+    /// The last attempt has found a segment beyond the log's end.
+    is_behind: AtomicBool,
+}
+
+/// Whether this broker leads the partition, and remote storage may have records beyond its end.
+pub(super) fn is_due(partition: &Partition) -> bool {
+    let is_empty =
+        |end: LeaderEnd| end.end_offset == 0 && partition.log().config().tiering.is_some();
+    partition
+        .leader_end()
+        .is_some_and(|end| partition.is_end_unconfirmed() || is_empty(end))
+}
+
+impl Tiering {
+    /// Returns when the log's end is confirmed, or another broker leads.
+    pub(super) async fn resume(self, partition: Arc<Partition>) {
+        let comparison = Comparison {
+            tiering: &self,
+            partition: &partition,
+            is_behind: AtomicBool::new(false),
+        };
+        let mut attempts = pin!(comparison.repeat());
+        let hold_timeout = match partition.is_replacement() {
+            true => self.remote.fixed_config.metadata_timeout,
+            false => HOLD_TIMEOUT,
+        };
+        let mut count = self.remote.comparison_count.load(Relaxed);
+        while timeout(hold_timeout, &mut attempts).await.is_err() {
+            let before = std::mem::replace(&mut count, self.remote.comparison_count.load(Relaxed));
+            if before == count && partition.is_held() && !comparison.is_behind.load(Relaxed) {
+                partition.release();
+                if self.remote.log_throttle.should_log("unconfirmed") {
+                    warn!(
+                        target: LOG,
+                        partition = %partition.name(),
+                        "remote storage does not respond, so tiered logs take writes without a comparison with it. If they have lost \
+                         records, `sordini tiered verify` will name another history"
+                    );
+                }
+            }
         }
-        let index = self.current_index(id).await?;
-        self.blocking(move || first_and_last(&index, id)).await
     }
 }
 
-/// The end offset of the first finished segment, and the last one of the latest leader.
-fn first_and_last(index: &Index, id: PartitionId) -> Result<Option<(i64, Segment)>, Error> {
-    let mut found: Option<(i64, Segment)> = None;
-    let last_epoch = |it: &Segment| it.epoch_at(it.end_offset);
-    index.scan(id, 0, |segment| {
-        if segment.state == State::CopyFinished {
-            match &mut found {
-                None => found = Some((segment.end_offset, segment)),
-                Some((_, last)) if last_epoch(last) <= last_epoch(&segment) => *last = segment,
-                Some(_) => (),
+impl Comparison<'_> {
+    async fn repeat(&self) {
+        let (tiering, partition) = (self.tiering, self.partition);
+        while let Some(end) = partition.leader_end() {
+            // The tool writes metadata for its segments, so a log that only waits for those needs no listing.
+            let is_unconfirmed = partition.is_end_unconfirmed();
+            let compared = self.attempt(end, is_unconfirmed).await;
+            if tiering
+                .check("compare the log with remote storage", partition, compared)
+                .is_some()
+                && is_unconfirmed
+            {
+                tiering.remote.comparison_count.fetch_add(1, Relaxed);
+            }
+            if !partition.is_end_unconfirmed() {
+                return;
+            }
+            if partition
+                .leader_end()
+                .is_some_and(|it| it.leader_epoch == end.leader_epoch)
+            {
+                let interval = tiering.remote.fixed_config.task_interval;
+                sleep(if partition.is_held() {
+                    interval.min(BACKOFF_MAX)
+                } else {
+                    interval
+                })
+                .await;
             }
         }
-        ControlFlow::Continue(())
-    })?;
-    Ok(found)
+    }
+
+    async fn attempt(&self, end: LeaderEnd, lists: bool) -> Result<(), Error> {
+        let (tiering, partition) = (self.tiering, self.partition);
+        let lineage = Lineage {
+            end_offset: end.end_offset,
+            ..lineage_of(&partition.log())
+        };
+        let (unrecorded, is_recorded_beyond) = self.survey(&lineage, lists).await?;
+        if !is_recorded_beyond && !unrecorded.iter().any(|it| may_continue(it, &lineage)) {
+            self.confirm(end);
+            return Ok(());
+        }
+        self.is_behind.store(true, Relaxed);
+        let recorded = self.recorded(0).await?;
+        let all = [&recorded[..], &unrecorded].concat();
+        for history in tiering.remote.bucket.histories(&all).await? {
+            if may_continue(&history.last, &lineage)
+                && self.is_beginning_of(&history, &lineage).await?
+            {
+                let is_unrecorded: HashSet<_> = unrecorded.iter().map(|it| it.id).collect();
+                let missing = history.whole().filter(|it| is_unrecorded.contains(&it.id));
+                tiering.record_found(&Vec::from_iter(missing)).await?;
+                return self.go_on_after(&history, end, lists).await;
+            }
+        }
+        warn!(
+            target: LOG,
+            partition = %partition.name(),
+            end_offset = end.end_offset,
+            "the bucket has records of another history beyond the log's end, which are kept: `sordini tiered verify` names them"
+        );
+        self.confirm(end);
+        Ok(())
+    }
+
+    /// The whole segments in the bucket that the metadata lacks and that may reach the local log, and whether the metadata has one beyond
+    /// the log's end. Either source alone can show that the log is behind, so neither waits for the other.
+    async fn survey(&self, lineage: &Lineage, lists: bool) -> Result<(Vec<Segment>, bool), Error> {
+        let (bucket, name) = (&self.tiering.remote.bucket, self.partition.name());
+        let local_start = self.partition.log().local_start_offset();
+        let note = |is_behind| self.is_behind.fetch_or(is_behind, Relaxed);
+        let listing = async {
+            // A topic that is being restored has objects of an unfinished attempt.
+            if !lists || self.partition.max_message_bytes() == 0 {
+                return Ok(Vec::new());
+            }
+            let mut listed = bucket
+                .inventory_of(&name.topic, id_of(self.partition))
+                .await?;
+            listed.retain(Listed::is_complete);
+            let starts = listed.iter().map(Listed::start_offset);
+            note(starts.clone().any(|it| lineage.end_offset <= it));
+            let first = starts.filter(|it| *it < local_start).max().unwrap_or(0);
+            listed.retain(|it| first <= it.start_offset());
+            Ok::<_, Error>(listed)
+        };
+        let reading = async {
+            let recorded = self.recorded(local_start - 1).await?;
+            let is_beyond = recorded.iter().any(|it| may_continue(it, lineage));
+            note(is_beyond);
+            Ok::<_, Error>(is_beyond)
+        };
+        let (listed, is_recorded_beyond) = tokio::join!(listing, reading);
+        let (listed, is_recorded_beyond) = (listed?, is_recorded_beyond?);
+        let describe = async |listed: Listed| {
+            if self.is_in_metadata(&listed).await? {
+                return Ok(None);
+            }
+            match bucket.describe(&listed).await {
+                Err(bucket::Error::Damaged(_)) => Ok(None),
+                described => Ok::<_, Error>(Some(described?)),
+            }
+        };
+        let described: Vec<_> = stream::iter(listed)
+            .map(describe)
+            .buffered(CONCURRENCY)
+            .try_collect()
+            .await?;
+        Ok((
+            described.into_iter().flatten().collect(),
+            is_recorded_beyond,
+        ))
+    }
+
+    /// The finished segments that end at or after `offset`.
+    async fn recorded(&self, offset: i64) -> Result<Vec<Segment>, Error> {
+        if self.tiering.host.image().topic(TOPIC).is_none() {
+            return Ok(Vec::new());
+        }
+        let id = id_of(self.partition);
+        let index = self.tiering.current_index(id).await?;
+        let scan = move || {
+            let mut segments = Vec::new();
+            index.scan(id, offset.max(0), |segment| {
+                segments.extend(Some(segment).filter(|it| it.state == State::CopyFinished));
+                ControlFlow::Continue(())
+            })?;
+            Ok(segments)
+        };
+        self.tiering.blocking(scan).await
+    }
+
+    /// A copy that has a manifest is whole, even if the record of its end is missing.
+    async fn is_in_metadata(&self, listed: &Listed) -> Result<bool, Error> {
+        let (index, partition, id) = (self.tiering.remote.index(), listed.partition(), listed.id());
+        let find = move || Ok(index.segment(partition, id)?);
+        Ok(self
+            .tiering
+            .blocking(find)
+            .await?
+            .is_some_and(|it| it.state != State::CopyStarted))
+    }
+
+    /// Whether the history has the log's last batch, and all of its local records that it has not deleted.
+    async fn is_beginning_of(&self, history: &History, lineage: &Lineage) -> Result<bool, Error> {
+        let (log, offset) = (self.partition.log(), lineage.end_offset - 1);
+        let theirs = &history.lineage;
+        if lineage.end_offset <= log.start_offset().max(theirs.start_offset()) {
+            return Ok(true);
+        }
+        let local = log.local_start_offset().max(theirs.start_offset())..lineage.end_offset;
+        if lineage
+            .epoch_at(offset)
+            .is_some_and(|it| Some(it) != theirs.epoch_at(offset))
+            || !history::gaps(history.whole(), &local).is_empty()
+        {
+            return Ok(false);
+        }
+        let holds = |it: &&Segment| it.start_offset <= offset && offset <= it.end_offset;
+        let Some(segment) = history.whole().find(holds) else {
+            return Ok(true);
+        };
+        let bucket = &self.tiering.remote.bucket;
+        let own = match local.is_empty() {
+            false => {
+                self.tiering
+                    .blocking(move || Ok(batch_at(&log, offset)))
+                    .await?
+            }
+            true => match self
+                .recorded(offset)
+                .await?
+                .iter()
+                .filter(holds)
+                .find(|it| lineage.has(it))
+            {
+                Some(copy) => bucket.batch_at(copy, offset).await?,
+                None => None,
+            },
+        };
+        Ok(history::is_same_batch(own, bucket.batch_at(segment, offset).await?) != Some(false))
+    }
+
+    /// Records that no copy has may have had the last epoch too, so a log that has lost records takes a later one.
+    async fn go_on_after(
+        &self,
+        history: &History,
+        end: LeaderEnd,
+        has_lost: bool,
+    ) -> Result<(), Error> {
+        let (tiering, last) = (self.tiering, &history.last);
+        let used = last.epoch_at(last.end_offset).unwrap_or(0);
+        if end.leader_epoch < used || (has_lost && end.leader_epoch == used) {
+            self.raise_leader_epoch(used).await?;
+        }
+        let leader_epoch = self
+            .partition
+            .leader_end()
+            .ok_or(Error::Superseded)?
+            .leader_epoch;
+        let state = match self.state_after(last).await {
+            Err(Error::Damaged(why)) => {
+                error!(target: LOG, partition = %self.partition.name(), "the log cannot go on after its remote segments, and begins another history: {why}");
+                self.partition.confirm_end();
+                return Ok(());
+            }
+            state => state?,
+        };
+        // The epochs begin at the former start offset, unless some were lost. So they must not decide that a segment is deleted.
+        let first_end = history
+            .whole()
+            .map(|it| it.end_offset)
+            .min()
+            .filter(|_| end.end_offset == 0);
+        let start = state
+            .start_offset()
+            .filter(|start| Some(*start) <= first_end)
+            .unwrap_or(0);
+        let partition = Arc::clone(self.partition);
+        let resume = move || {
+            let aborted = partition.resume(
+                LeaderEnd {
+                    leader_epoch,
+                    ..end
+                },
+                start,
+                &state,
+                clock::now(),
+            )?;
+            warn!(
+                target: LOG,
+                partition = %partition.name(),
+                from = end.end_offset,
+                to = state.offset,
+                aborted_transactions = aborted,
+                "the log has ended before its remote segments, and goes on after them. Records that had no copy are missing"
+            );
+            Ok(())
+        };
+        tiering.blocking(resume).await
+    }
+
+    /// Restored metadata gives out producer ids again. With the state of its predecessor, a producer's batch could pass for a duplicate.
+    async fn state_after(&self, segment: &Segment) -> Result<LogState, Error> {
+        let files = self.tiering.remote.bucket.aux_state(segment).await?;
+        let mut producers = Producers::decode(&files.producer_snapshot).map_err(|why| {
+            Error::Damaged(format!(
+                "the producer snapshot at offset {} is damaged: {why}",
+                segment.next_offset()
+            ))
+        })?;
+        producers.keep_only_open_transactions();
+        Ok(LogState {
+            offset: segment.next_offset(),
+            leader_epochs: files.leader_epochs,
+            producer_snapshot: producers.encode().into(),
+        })
+    }
+
+    /// Returns when this broker has applied the new epoch.
+    async fn raise_leader_epoch(&self, above: i32) -> Result<(), Error> {
+        let (host, name) = (&self.tiering.host, self.partition.name());
+        let raise = Raise {
+            broker_id: host.node_id(),
+            broker_epoch: host.epoch(),
+            topic_id: name.topic_id,
+            index: name.index,
+            above,
+        };
+        let failed = |why: &dyn std::fmt::Display| {
+            Error::Unavailable(format!(
+                "the remote segments have the leader epoch {above}, and the controller gives no later one, as Apache Kafka and an older \
+                 sordini cannot: {why}"
+            ))
+        };
+        let raised = host.link().raise_leader_epoch(raise).await;
+        raised
+            .map_err(|err| failed(&err))?
+            .map_err(|refusal| failed(&refusal))?;
+        let is_raised = |image: &ClusterImage| {
+            image
+                .partition(&name.topic, name.index)
+                .is_none_or(|it| above < it.leader_epoch)
+        };
+        host.partitions().applied_so(is_raised).await;
+        Ok(())
+    }
+
+    /// Another leader may have written since the comparison began.
+    fn confirm(&self, end: LeaderEnd) {
+        if self
+            .partition
+            .leader_end()
+            .is_some_and(|it| it.leader_epoch == end.leader_epoch)
+        {
+            self.partition.confirm_end();
+        }
+    }
+}
+
+/// Whether the segment reaches beyond the log's end, and is not of a leader before the one of the log's last record.
+fn may_continue(segment: &Segment, lineage: &Lineage) -> bool {
+    lineage.end_offset <= segment.end_offset
+        && lineage.epoch_at(lineage.end_offset - 1) <= segment.epoch_at(segment.end_offset)
 }

@@ -7,6 +7,8 @@
 //! While a deleted topic can come back, its segments stay. The broker's note of the deletion is the reason afterwards, because a snapshot
 //! may have replaced the record by then.
 //!
+//! The copies of a restore have no metadata until it is complete. They go if its topic is deleted before that.
+//!
 //! Whatever else has no owner is reported, and stays until an operator removes it.
 
 use std::{
@@ -15,8 +17,9 @@ use std::{
     sync::Arc,
 };
 
+use network::clock;
 use replication::{
-    cluster::{ClusterImage, TieringEnd},
+    cluster::{ClusterImage, Removal, TieringEnd},
     controller::restore::keeps_remote_segments,
     partition::Partition,
     partitions::is_tiered,
@@ -25,6 +28,7 @@ use storage::properties::encode_uuid;
 use tiered::{
     index::{Index, Summary},
     metadata::TOPIC,
+    restoring::NO_WRITES,
     segment::{PartitionId, Segment, State},
 };
 use tracing::{info, warn};
@@ -34,6 +38,9 @@ use super::{Error, Task, Tiering, deleting::BATCH_MAX, id_of, stop_if};
 use crate::process::lock;
 
 const LOG: &str = "sordini::broker::tiering::sweeping";
+
+/// For so long after the deletion of its topic, a restore that still runs may add objects (ms).
+const RESTORE_LINGER_MS: i64 = 10 * 60 * 1000;
 
 impl Tiering {
     /// Brings the index up to date, and deletes the segments of topics whose tiering has ended.
@@ -54,6 +61,7 @@ impl Tiering {
                 let deleted = tiering.finish_deletion(&summary).await;
                 tiering.check_sweep(&summary, deleted);
             }
+            tiering.sweep_restores().await;
         });
     }
 
@@ -90,16 +98,13 @@ impl Tiering {
         let (index, read) = self.read_all().await?;
         let mut summaries = self.blocking(move || Ok(index.summaries()?)).await?;
         let image = self.host.image();
-        let is_led = |at: i32| {
-            read.contains(&at)
-                && image
-                    .partition(TOPIC, at)
-                    .is_some_and(|it| it.leader == self.host.node_id())
-        };
         summaries.retain(|it| {
             !has_tiered(&image, it.partition)
                 && self.is_kept_for_undelete(it.partition) != Some(true)
-                && self.metadata_partition(it.partition).is_ok_and(is_led)
+                && self
+                    .metadata_partition(it.partition)
+                    .is_ok_and(|at| read.contains(&at))
+                && self.leads_metadata_of(&image, it.partition)
         });
         Ok(summaries)
     }
@@ -139,20 +144,69 @@ impl Tiering {
                 self.delete(batch).await?;
             }
         }
-        if self.recorded_end(&self.host.image(), id) == Some(TieringEnd::Deleted) {
-            self.confirm(id, TieringEnd::Deleted).await?;
-            // A former leader may have uploaded these after their segment was deleted.
-            for object in self
-                .remote
-                .bucket
-                .list(&summary.topic, id, |_, _| true)
-                .await?
-            {
-                self.remote.bucket.delete_object(&object).await?;
-                info!(target: LOG, %object, "deleted an object of a deleted topic");
+        // A former leader may have uploaded objects after their segment was deleted.
+        self.delete_all_objects(&summary.topic, id).await.map(drop)
+    }
+
+    /// Does nothing, and returns `false`, unless the deletion of the topic allows it.
+    async fn delete_all_objects(&self, topic: &str, id: PartitionId) -> Result<bool, Error> {
+        if self.recorded_end(&self.host.image(), id) != Some(TieringEnd::Deleted) {
+            return Ok(false);
+        }
+        self.confirm(id, TieringEnd::Deleted).await?;
+        for listed in self.remote.bucket.inventory_of(topic, id).await? {
+            self.remote.bucket.delete_listed(&listed).await?;
+            info!(target: LOG, objects = %listed, "deleted the objects of a deleted topic");
+        }
+        Ok(true)
+    }
+
+    async fn sweep_restores(&self) {
+        let (image, none) = (self.host.image(), ClusterImage::empty(""));
+        let is_restore = |it: &&Arc<Removal>| {
+            it.configs
+                .get(NO_WRITES.0)
+                .is_some_and(|it| it == NO_WRITES.1)
+        };
+        lock(&self.remote.swept_restores).retain(|it| image.removal(it.topic_id).is_some());
+        for Removal {
+            topic, timestamp, ..
+        } in image
+            .removals_since(&none)
+            .filter(is_restore)
+            .map(|it| &**it)
+        {
+            let is_final = timestamp.saturating_add(RESTORE_LINGER_MS) < clock::now();
+            for &index in topic.partitions.keys() {
+                let id = PartitionId {
+                    topic_id: topic.id,
+                    index,
+                };
+                if !self.leads_metadata_of(&image, id)
+                    || lock(&self.remote.swept_restores).contains(&id)
+                {
+                    continue;
+                }
+                match self.delete_all_objects(&topic.name, id).await {
+                    Ok(true) if is_final => drop(lock(&self.remote.swept_restores).insert(id)),
+                    Ok(_) => (),
+                    Err(err) => self.report(
+                        "delete the copies of a restore that was given up",
+                        &topic.name,
+                        index,
+                        &err,
+                    ),
+                }
             }
         }
-        Ok(())
+    }
+
+    fn leads_metadata_of(&self, image: &ClusterImage, id: PartitionId) -> bool {
+        let partition = self
+            .metadata_partition(id)
+            .ok()
+            .and_then(|at| image.partition(TOPIC, at));
+        partition.is_some_and(|it| it.leader == self.host.node_id())
     }
 
     /// The record that allows the deletion of a partition's segments now.

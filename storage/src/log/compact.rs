@@ -7,7 +7,7 @@
 use std::{
     collections::HashMap,
     io::IoSlice,
-    sync::{Arc, MutexGuard, PoisonError, TryLockError},
+    sync::{Arc, MutexGuard, PoisonError, TryLockError, atomic::Ordering},
 };
 
 use protocol::batch::{Batch, BatchError, Header, Scanned, Scanner};
@@ -177,6 +177,13 @@ impl Log {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Discards the result of a compaction that is under way, and of all later ones, so that the log keeps its size.
+    #[doc(hidden)]
+    pub fn end_compaction(&self) {
+        let _no_swap = self.removing();
+        self.is_compaction_ended.store(true, Ordering::Relaxed);
+    }
+
     /// False if the log was truncated since.
     fn note_cleaned(&self, cleaned: i64, truncations: u64) -> Result<bool, Error> {
         // Keeps truncation out.
@@ -207,7 +214,10 @@ impl Log {
             };
             sources.iter().all(known)
         };
-        if !unchanged || self.place.is_abandoned() {
+        if !unchanged
+            || self.place.is_abandoned()
+            || self.is_compaction_ended.load(Ordering::Relaxed)
+        {
             return Ok(false);
         }
         copy.rename_to(Stage::Swap)?;

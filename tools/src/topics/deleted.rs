@@ -1,7 +1,10 @@
 //! `sordini topics --list --deleted` and `--undelete`. Kafka's tool has neither.
 
 use chrono::{DateTime, SecondsFormat};
-use client::{Client, undelete::DeletedTopic};
+use client::{
+    Client,
+    undelete::{Decisions, DeletedTopic},
+};
 use storage::properties::{decode_uuid, encode_uuid};
 
 use super::Options;
@@ -65,7 +68,12 @@ pub(super) async fn undelete(
         decode_uuid(id).ok_or_else(|| Failure::Refused(format!("'{id}' is not a topic id")))
     };
     let topic_id = options.topic_id.as_deref().map(decode).transpose()?;
-    let done = client.undelete_topic(name, topic_id).await?;
+    let decisions = Decisions {
+        is_partial: options.partial,
+        commit: options.commit_producers.clone(),
+        abort: options.abort_producers.clone(),
+    };
+    let done = client.undelete_topic(name, topic_id, decisions).await?;
     let (partitions, records) = (done.partition_count, done.record_count);
     console.line(&format!(
         "Undeleted topic {name} with {partitions} partition(s) and {records} record(s)."

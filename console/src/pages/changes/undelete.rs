@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use client::undelete::Decisions;
 use maud::html;
 use storage::properties::encode_uuid;
 
@@ -70,7 +71,7 @@ async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let plan = Plan::new(&cx, command, back, move |_, _| async move {
         let done = user
             .client_within(TIMEOUT)
-            .undelete_topic(&name, Some(id))
+            .undelete_topic(&name, Some(id), Decisions::default())
             .await?;
         Ok(format!(
             "Undeleted the topic {name}. {}",
