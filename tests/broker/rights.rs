@@ -415,6 +415,7 @@ fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
     let undelete = Call::Undelete {
         topic: TOPIC.to_owned(),
         topic_id: None,
+        decisions: Default::default(),
     };
     let singles = rights().into_iter().map(|right| vec![right]);
     for granted in singles.chain([vec![ALTER, (ResourceType::TOPIC, Operation::CREATE)]]) {

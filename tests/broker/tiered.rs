@@ -10,6 +10,7 @@ mod console;
 mod copying;
 mod crashes;
 mod guards;
+mod histories;
 mod index_disk;
 mod losses;
 mod outages;

@@ -1,6 +1,7 @@
 //! Deleted topics: how long their files stay, and how they come back. The tool is the client.
 
 mod cluster;
+mod transactions;
 
 use std::{
     fs,
@@ -9,7 +10,7 @@ use std::{
 };
 
 use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
-use protocol::{batch::Builder, error::ErrorCode};
+use protocol::error::ErrorCode;
 
 use crate::{
     common::{Client, TestBroker, batch, nodes::Nodes, topic_name, values, wait::until},
@@ -192,29 +193,6 @@ fn the_retention_in_force_counts_for_earlier_deletions_too() {
             && entries(&broker.dir.path().join("data"), ".sordini_note_").is_empty()
     });
     assert_refused(broker.address, "No broker has a deleted topic 't'.");
-}
-
-#[test]
-fn an_open_transaction_is_pointed_out() {
-    let broker = TestBroker::start_with(&[("transaction.partition.verification.enable", "false")]);
-    let mut client = broker.client();
-    client.create_topic("t", 1);
-    let mut builder = Builder::new().producer(7, 0, 0).transactional();
-    builder.push(1_700_000_000_000, None, Some(b"a"), &[]);
-    let records = builder.build().expect("a batch").bytes().clone();
-    let request = crate::common::produce_request("t", 0, records);
-    let request =
-        request.with_transactional_id(Some(kafka_protocol::messages::TransactionalId("x".into())));
-    assert_eq!(
-        client.call(9, &request).responses[0].partition_responses[0].error_code,
-        0
-    );
-    delete(broker.address, "t");
-    let output = undelete(broker.address, "t");
-    assert!(
-        output.contains("WARNING: Partition 0: a transaction was open"),
-        "{output}"
-    );
 }
 
 #[test]

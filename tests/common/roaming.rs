@@ -85,7 +85,7 @@ impl Link {
     ) -> Option<R::Response> {
         let mut client = match self.client.take() {
             Some(client) => client,
-            None => self.find()?,
+            None => self.wanted.connect(&self.bootstrap)?,
         };
         let answer = client.try_call(version, request).ok()?;
         match ErrorCode::try_from_code(code(&answer)) {
@@ -104,16 +104,16 @@ impl Link {
             }
         }
     }
-
-    fn find(&self) -> Option<Client> {
-        let addresses = self.bootstrap.values();
-        let mut brokers = addresses.filter_map(|address| Client::try_connect(*address).ok());
-        let id = brokers.find_map(|mut broker| self.wanted.ask(&mut broker))?;
-        Client::try_connect(*self.bootstrap.get(&id)?).ok()
-    }
 }
 
 impl Wanted {
+    pub(crate) fn connect(self, bootstrap: &Bootstrap) -> Option<Client> {
+        let addresses = bootstrap.values();
+        let mut brokers = addresses.filter_map(|address| Client::try_connect(*address).ok());
+        let id = brokers.find_map(|mut broker| self.ask(&mut broker))?;
+        Client::try_connect(*bootstrap.get(&id)?).ok()
+    }
+
     /// Who it is, if this broker knows.
     fn ask(self, broker: &mut Client) -> Option<i32> {
         let (key_type, key) = match self {

@@ -16,6 +16,7 @@ use nix::sys::signal::Signal;
 use protocol::batch::Header;
 
 use crate::{
+    bucket::Bucket,
     case::{Case, Disk},
     common::{
         Client, batch,
@@ -58,7 +59,8 @@ pub(crate) struct Cluster {
     /// The nodes that were started since the outage, each with the size of its log file before.
     started: BTreeMap<i32, usize>,
     pub(crate) disks: BTreeMap<i32, Arc<SmallDisk>>,
-    setting: &'static str,
+    pub(crate) bucket: Option<Bucket>,
+    settings: Vec<String>,
 }
 
 pub(crate) fn is_synced((topic, _): Partition) -> bool {
@@ -73,8 +75,15 @@ pub(crate) fn eventually<T, E: Display>(mut check: impl FnMut() -> Result<T, E>)
 
 impl Cluster {
     /// All nodes are down, and have the disks that they will return with. `None` if the machine has no small file systems.
-    pub(crate) fn after(case: &Case, program: Program) -> Option<Self> {
-        let mut cluster = Self::new(case, program, "auto.create.topics.enable=false")?;
+    pub(crate) fn after(case: &Case, program: Program, bucket: Option<Bucket>) -> Option<Self> {
+        let mut settings = bucket.as_ref().map(Bucket::settings).unwrap_or_default();
+        settings.push("auto.create.topics.enable=false".to_owned());
+        let mut cluster = Self::with(case, program, settings)?;
+        cluster.bucket = bucket;
+        if let Some(bucket) = &mut cluster.bucket {
+            bucket.begin(&mut cluster.nodes.client(1), cluster.nodes.bootstrap());
+            bucket.until_grown();
+        }
         let with = |disk| Vec::from_iter(case.ids().filter(|id| case.disk(*id) == disk));
         cluster.write();
         // As after a minute of running. A disk that has lost the `.lock` of this start shows too easily what has happened.
@@ -90,6 +99,7 @@ impl Cluster {
             for id in with(Disk::Snapshot).iter().filter(|id| ids.contains(id)) {
                 cluster.disks[id].take_snapshot();
             }
+            cluster.bucket.iter().for_each(Bucket::until_grown);
             cluster.write();
             let epoch = cluster
                 .note(ids[0])
@@ -110,7 +120,11 @@ impl Cluster {
     }
 
     /// All nodes run with this further setting, and the topics have no records.
-    pub(crate) fn new(case: &Case, program: Program, setting: &'static str) -> Option<Self> {
+    pub(crate) fn new(case: &Case, program: Program, setting: &str) -> Option<Self> {
+        Self::with(case, program, vec![setting.to_owned()])
+    }
+
+    fn with(case: &Case, program: Program, settings: Vec<String>) -> Option<Self> {
         let mut nodes = Nodes::new();
         nodes.environment = vec![("PROGRAM", SORDINI)];
         if program == Program::Kafka {
@@ -138,7 +152,8 @@ impl Cluster {
             held: BTreeMap::new(),
             started: BTreeMap::new(),
             disks,
-            setting,
+            bucket: None,
+            settings,
         };
         case.ids().for_each(|id| cluster.run(id, false));
         cluster.nodes.until("all brokers serve", 1, |it| {
@@ -271,15 +286,16 @@ impl Cluster {
         };
         // A node with an empty disk waits for the first timeout, and the last node that stops for the second. Setting them keeps a
         // busy machine from fencing a node sooner.
-        self.nodes.start_but(
-            id,
-            &[
-                &self.voters(),
-                "broker.session.timeout.ms=9000",
-                "controller.quorum.fetch.timeout.ms=3000",
-                self.setting,
-            ],
-        );
+        let voters = self.voters();
+        let own = [
+            &*voters,
+            "broker.session.timeout.ms=9000",
+            "controller.quorum.fetch.timeout.ms=3000",
+        ];
+        let settings = own
+            .into_iter()
+            .chain(self.settings.iter().map(String::as_str));
+        self.nodes.start_but(id, &Vec::from_iter(settings));
     }
 
     fn stop(&mut self, id: i32) {

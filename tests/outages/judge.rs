@@ -11,6 +11,7 @@ use std::{
 };
 
 use crate::{
+    bucket::Bucket,
     case::{Case, Disk},
     cluster::{Cluster, Partition, Program, eventually, is_synced},
     common::{fetch_request, values, wait::becomes_true},
@@ -34,7 +35,8 @@ pub(crate) struct Outcome {
 
 /// `None` if the machine cannot run the case.
 pub(crate) fn judge(case: &Case) -> Option<Outcome> {
-    let mut cluster = Cluster::after(case, Program::Sordini)?;
+    let bucket = tiered::IS_BUILT.then(|| Bucket::new(case.disks.len()));
+    let mut cluster = Cluster::after(case, Program::Sordini, bucket)?;
     let mut has_served_early = false;
     let mut has_controller = false;
     for ids in returns(case) {
@@ -83,6 +85,9 @@ pub(crate) fn judge(case: &Case) -> Option<Outcome> {
                 .then_some(())
                 .ok_or(format!("{partition:?} does not serve {count} records"))
         });
+    }
+    if let Some(bucket) = &cluster.bucket {
+        bucket.run_tools(&cluster);
     }
     Some(Outcome {
         step,

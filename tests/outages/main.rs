@@ -3,6 +3,7 @@
 //! ```text
 //! case       the disks of one outage, the list of all outages, and what each proves       pure
 //! cluster    the nodes, their records, and the outage itself
+//! bucket     a tiered topic with a running producer, and the tools for it
 //! judge      the rules, the same for every case
 //! operator   takes the step that a node's message names
 //! stories    outages with writes or an operator in between
@@ -13,6 +14,7 @@
 
 #![allow(clippy::print_stdout, reason = "the outcomes are the output")]
 
+mod bucket;
 mod case;
 mod cluster;
 #[path = "../common/mod.rs"]
@@ -109,7 +111,7 @@ fn apache_kafka_serves_all_records_of_no_partition_for_which_sordini_waits() {
         Case::of(&[Backup, Killed, Never]),
     ];
     run_all(cases.into(), 2, |case| {
-        let served = |program| Some(judge::served_whole(Cluster::after(case, program)?));
+        let served = |program| Some(judge::served_whole(Cluster::after(case, program, None)?));
         let (ours, theirs) = (served(Program::Sordini)?, served(Program::Kafka)?);
         println!(
             "{case}: all records of {} partitions by sordini, of {} by Apache Kafka",

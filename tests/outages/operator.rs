@@ -14,6 +14,20 @@ const FOLDER: &str = "__cluster_metadata-0";
 
 /// What `sordini leader-election --dry-run` shows. `None` if no controller responds.
 pub(crate) fn dry_run(cluster: &Cluster) -> Option<BTreeMap<Partition, Description>> {
+    let partitions = cluster.partitions();
+    let known = |(topic, index, it): (String, _, _)| {
+        Some((*partitions.iter().find(|it| **it == (&topic, index))?, it))
+    };
+    Some(
+        dry_run_of_all(cluster)?
+            .into_iter()
+            .filter_map(known)
+            .collect(),
+    )
+}
+
+/// Includes the tiered topic and the internal ones.
+fn dry_run_of_all(cluster: &Cluster) -> Option<Vec<(String, i32, Description)>> {
     let request = ElectLeadersRequest::default()
         .with_election_type(DRY_RUN)
         .with_topic_partitions(None)
@@ -22,10 +36,9 @@ pub(crate) fn dry_run(cluster: &Cluster) -> Option<BTreeMap<Partition, Descripti
         .client(cluster.started()[0])?
         .try_call(2, &request)
         .ok()?;
-    let partitions = cluster.partitions();
-    let known =
-        |(topic, index, it)| Some((*partitions.iter().find(|it| **it == (topic, index))?, it));
-    (response.error_code == 0).then(|| Description::all_in(&response).filter_map(known).collect())
+    let all =
+        Description::all_in(&response).map(|(topic, index, it)| (topic.to_owned(), index, it));
+    (response.error_code == 0).then(|| all.collect())
 }
 
 /// Will the partition wait for as long as only these brokers run?
@@ -44,18 +57,49 @@ pub(crate) fn is_needed(waiting: &Description, running: &[i32]) -> bool {
 pub(crate) fn elect(cluster: &Cluster) -> bool {
     let waiting = eventually(|| dry_run(cluster).ok_or("there is no controller"));
     for ((topic, index), description) in &waiting {
-        let choices = description
-            .replicas
-            .iter()
-            .filter_map(|it| Some((it.log?.given_up, it.broker_id)));
-        let (_, id) = choices
-            .min()
-            .unwrap_or_else(|| panic!("no choice: {description:?}"));
-        let arguments =
-            format!("--election-type unclean --topic {topic} --partition {index} --replica {id}");
-        leader_election(cluster, &arguments).expect("it is elected");
+        elect_best(cluster, topic, *index, description).expect("it is elected");
     }
     !waiting.is_empty()
+}
+
+/// The same for all other topics. Fails while a partition waits.
+pub(crate) fn elect_others(cluster: &Cluster) -> Result<(), String> {
+    let waiting = dry_run_of_all(cluster).ok_or("there is no controller")?;
+    let running = cluster.started();
+    for (topic, index, description) in waiting.iter().filter(|it| is_needed(&it.2, &running)) {
+        // The metadata of remote segments is given up only for a broker that is gone for good.
+        if elect_best(cluster, topic, *index, description)
+            .is_err_and(|it| it.contains("unregister"))
+        {
+            let address = cluster.nodes.addresses(running[0])[0];
+            for id in cluster.case.ids().filter(|id| !running.contains(id)) {
+                sordini(&format!(
+                    "cluster unregister --bootstrap-server {address} --id {id}"
+                ))?;
+            }
+        }
+    }
+    waiting
+        .is_empty()
+        .then_some(())
+        .ok_or(format!("{waiting:?}"))
+}
+
+fn elect_best(
+    cluster: &Cluster,
+    topic: &str,
+    index: i32,
+    description: &Description,
+) -> Result<String, String> {
+    let choices = description
+        .replicas
+        .iter()
+        .filter_map(|it| Some((it.log?.given_up, it.broker_id)));
+    let (_, id) = choices.min().ok_or(format!("no choice: {description:?}"))?;
+    leader_election(
+        cluster,
+        &format!("--election-type unclean --topic {topic} --partition {index} --replica {id}"),
+    )
 }
 
 pub(crate) fn leader_election(cluster: &Cluster, arguments: &str) -> Result<String, String> {

@@ -50,7 +50,7 @@ fn two_voters_without_their_volumes_elect_no_controller_and_work_with_them() {
 
 #[test]
 fn revert_replays_the_journal_of_a_directory_without_metadata() {
-    let Some(cluster) = Cluster::after(&Case::of(&[LostPower]), Program::Sordini) else {
+    let Some(cluster) = Cluster::after(&Case::of(&[LostPower]), Program::Sordini, None) else {
         return;
     };
     assert!(cluster.stored(1, SYNCED) < cluster.acknowledged);
@@ -71,9 +71,11 @@ fn revert_replays_the_journal_of_a_directory_without_metadata() {
 /// The last records are seconds old, so no checkpoint of node 3 calls them committed.
 #[test]
 fn what_is_cut_after_a_forced_election_is_kept() {
-    let Some(mut cluster) =
-        Cluster::after(&Case::of(&[LostPower, LostPower, Killed]), Program::Sordini)
-    else {
+    let Some(mut cluster) = Cluster::after(
+        &Case::of(&[LostPower, LostPower, Killed]),
+        Program::Sordini,
+        None,
+    ) else {
         return;
     };
     (1..=2).for_each(|id| cluster.start(id));
@@ -208,7 +210,7 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
 }
 
 fn after(case: &Case) -> Cluster {
-    Cluster::after(case, Program::Sordini).expect("it needs no file system")
+    Cluster::after(case, Program::Sordini, None).expect("it needs no file system")
 }
 
 /// How many records a node has in `.cut` files that its log names.

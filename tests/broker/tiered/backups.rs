@@ -1,13 +1,13 @@
 //! Old copies of the metadata, and replaced disks. What a node does not know stays in the bucket.
 
-use std::{fs, path::Path, process::Command};
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
 
 use hyper::Method;
 use protocol::error::ErrorCode;
 
 use super::{
     check::MANIFEST,
-    cluster::{Cluster, FAST_ROUNDS, NOT_TIERED, TIERED},
+    cluster::{Cluster, NOT_TIERED, TIERED},
     partition::{EARLIEST, LATEST},
     s3::Fault,
     until, until_equal,
@@ -46,6 +46,18 @@ fn check_restored_metadata(first_configs: &[(&str, &str)]) {
     cluster.pass_rounds(1);
     assert_eq!(cluster.objects(), objects);
     cluster.nodes.until_told(&[1], "unknown or not tiered");
+    cluster.spawn("clean --execute").output();
+    assert_eq!(cluster.objects(), objects);
+    let (of_later, of_others): (BTreeSet<_>, BTreeSet<_>) =
+        objects.into_iter().partition(|it| it.starts_with("later-"));
+    let id = &of_later.first().unwrap()["later-".len()..][..22];
+    cluster.expect(
+        &format!("clean --topic-id {id} --execute"),
+        0,
+        &["have 12 records", "Deleted 2 segments."],
+    );
+    let objects = of_others;
+    assert_eq!(cluster.objects(), objects);
 
     cluster.restart(1);
     cluster.configure(&[TIERED]);
@@ -73,11 +85,11 @@ fn a_backup_that_runs_beside_its_node_deletes_nothing() {
     real.offload(&mut t, 2);
     let objects = real.objects();
 
-    drill.settings = [&real.settings[..], &[FAST_ROUNDS.to_owned()]].concat();
+    drill.settings.clone_from(&real.settings);
     drill.start(1);
-    let is_whole = || objects.is_subset(&real.objects());
-    until(|| !is_whole() || drill.nodes.log(1).contains("objects without metadata"));
-    assert!(is_whole());
+    drill.nodes.until_told(&[1], "goes on after them");
+    drill.pass_rounds(1);
+    assert!(objects.is_subset(&real.objects()));
     real.check(&mut t, 0);
 }
 
@@ -131,7 +143,7 @@ fn an_empty_log_without_remote_segments_is_served_long_before_the_next_round() {
     cluster.check(&mut t, 0);
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     // A file may go while it is copied.
     until(|| {
         let _ = fs::remove_dir_all(to);

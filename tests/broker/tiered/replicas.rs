@@ -200,16 +200,27 @@ fn after_an_unclean_election_the_losing_segments_are_not_read() {
     let mut t = cluster.create_on("t", &[2, 3], &unclean);
     cluster.offload(&mut t, 1);
     cluster.stop(3);
-    cluster.offload(&mut t, 3);
-    cluster.stop(2);
-
-    cluster.start(3);
-    cluster.until_leader(3);
+    // Broker 3 takes records before the bucket has those of broker 2. Otherwise it would go on after them.
+    cluster.configure(&[("remote.log.copy.disable", "true"), NO_LOCAL_LIMIT]);
+    t.write_segments(3);
+    let mut hand_over = |from, to| {
+        cluster.stop(from);
+        cluster.start(to);
+        cluster.until_leader(to);
+    };
+    hand_over(2, 3);
     t.truncate(8);
-    cluster.check(&mut t, 0);
     // Only losing records reach this time.
     let losing_time = t.time_of(20);
     t.time_zero -= 60_000;
+    t.write();
+    hand_over(3, 2);
+    cluster.configure(&[("remote.log.copy.disable", "false"), LOCAL_LIMIT]);
+    cluster.until_offloaded(&t);
+    cluster.stop(2);
+    cluster.start(3);
+    cluster.until_leader(3);
+    cluster.check(&mut t, 0);
     cluster.offload(&mut t, 2);
     cluster.until_bucket_has(&[0, 6, 6, 12, 12, 18]);
     cluster.check(&mut t, 0);

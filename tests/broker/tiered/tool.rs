@@ -1,7 +1,7 @@
 //! `sordini tiered`, as a process.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::Write,
     ops::Range,
@@ -12,8 +12,11 @@ use std::{
 use bytes::Bytes;
 use hyper::Method;
 use protocol::{batch::Builder, error::ErrorCode, records::remote_log::RemoteLogRecord};
-use serde_json::json;
-use storage::{producers::Producers, properties::encode_uuid};
+use serde_json::{Value, json};
+use storage::{
+    producers::Producers,
+    properties::{decode_uuid, encode_uuid},
+};
 use tempfile::NamedTempFile;
 use tiered::{
     metadata::{self, TOPIC as METADATA_TOPIC},
@@ -31,14 +34,14 @@ use super::{
 use crate::common::produce_request;
 
 /// The exit codes besides 0.
-const FAILED: i32 = 1;
-const PROBLEMS: i32 = 3;
+pub(super) const FAILED: i32 = 1;
+pub(super) const PROBLEMS: i32 = 3;
 
 /// The id of a topic that no cluster has.
 const OLD_ID: Uuid = Uuid::from_u128(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
 
 /// A command that runs. It is killed when it is dropped.
-struct Running {
+pub(super) struct Running {
     child: Option<Child>,
     _config: NamedTempFile,
 }
@@ -61,6 +64,7 @@ fn verify_names_missing_damaged_and_unknown_objects_and_changes_nothing() {
     alter(&cluster.path_of(&keys[2]), |it| it.truncate(9));
     alter(&cluster.path_of(&keys[3]), |it| it[800] ^= 1);
     let unknown = plant(cluster.bucket.path(), &cluster.segment("t", 0, 0..6));
+    fs::remove_file(cluster.path_of(&format!("{unknown}{MANIFEST}"))).unwrap();
     plant(cluster.bucket.path(), &old_segment(0, 0..6));
     let (before, records) = (contents(cluster.bucket.path()), cluster.metadata().len());
 
@@ -223,58 +227,66 @@ fn objects_under_an_earlier_prefix_get_custom_metadata() {
 }
 
 #[test]
-fn clean_deletes_only_what_the_log_does_not_need_and_other_topic_ids_only_by_name() {
+fn clean_deletes_only_second_copies_and_failed_uploads_and_the_rest_only_by_name() {
     let cluster = Cluster::one(&[]);
     let mut t = cluster.create_offloaded(3);
     let (root, owned) = (cluster.bucket.path(), cluster.objects());
-    let duplicate = plant(root, &cluster.segment("t", 0, 0..4));
-    let foreign = plant(root, &old_segment(0, 0..6));
-    // The only other copy of these offsets is damaged, or is of an earlier leader.
-    let spare = plant(root, &cluster.segment("t", 0, 6..12));
+    let [
+        (_, second),
+        (_, spare),
+        (_, empty),
+        (unfinished_segment, unfinished),
+    ] = [0, 1, 2, 2].map(|at| cluster.duplicate(at));
+    for key in [
+        format!("{empty}{LOG}"),
+        format!("{empty}{MANIFEST}"),
+        format!("{unfinished}{MANIFEST}"),
+    ] {
+        fs::remove_file(cluster.path_of(&key)).unwrap();
+    }
+    // The only other copy of the spare's offsets.
     let damaged = cluster.path_of(&cluster.remote_segments("t")[1].key(LOG));
-    alter(&damaged, |it| it[800] ^= 1);
-    let later = plant(root, &cluster.segment("t", 9, 12..16));
+    alter(&damaged, |it| it[100] ^= 1);
+    let foreign = plant(root, &old_segment(0, 0..6));
+    let other = plant(root, &cluster.segment("t", 0, 0..4));
     let before = cluster.objects();
+    let keys = |stems: &[&String]| {
+        let is_meant = |key: &&String| stems.iter().any(|it| key.starts_with(*it));
+        BTreeSet::from_iter(before.iter().filter(is_meant).cloned())
+    };
 
     let lines = [
-        format!("DELETE {duplicate}"),
+        format!("DELETE {second}"),
+        format!("DELETE {empty}"),
         format!("KEEP {spare}"),
-        format!("KEEP {later}"),
+        format!("KEEP {unfinished}"),
     ];
-    cluster.expect(
-        "clean",
-        PROBLEMS,
-        &[
-            &lines[0],
-            &lines[1],
-            &lines[2],
-            "Add --execute to delete 1 segment.",
-        ],
-    );
-    assert_eq!(cluster.objects(), before);
-    cluster.expect("clean --execute", PROBLEMS, &["Deleted 1 segment."]);
-    assert_eq!(
-        Vec::from_iter(&before - &cluster.objects()),
-        [INDEXES, LOG, MANIFEST].map(|it| duplicate.clone() + it)
-    );
-
+    let lines = Vec::from_iter(lines.iter().map(String::as_str).chain([
+        "offsets 0 to 3, 4 records",
+        "Add --execute to delete 2 segments.",
+    ]));
+    cluster.expect("clean", PROBLEMS, &lines);
     let own_id = encode_uuid(cluster.describe(1, "t").topic_id);
     cluster.expect(
         &format!("clean --topic-id {own_id} --execute"),
         FAILED,
         &["is the id of this cluster's topic t"],
     );
-    alter(&damaged, |it| it[800] ^= 1);
-    let command = format!("clean --topic-id {} --execute", encode_uuid(OLD_ID));
-    cluster.expect(
-        &command,
-        PROBLEMS,
-        &[&format!("DELETE {foreign}"), "Deleted 2 segments."],
+    assert_eq!(cluster.objects(), before);
+
+    let named = format!(
+        "clean --topic-id {} --segment {} --execute",
+        encode_uuid(OLD_ID),
+        encode_uuid(unfinished_segment.id)
     );
-    assert_eq!(
-        Vec::from_iter(&cluster.objects() - &owned),
-        [INDEXES, LOG, MANIFEST].map(|it| later.clone() + it)
-    );
+    cluster.expect(&named, 0, &["have 6 records", "Deleted 2 segments."]);
+    assert_eq!(&before - &cluster.objects(), keys(&[&foreign, &unfinished]));
+    cluster.expect("clean --execute", PROBLEMS, &["Deleted 2 segments."]);
+    assert_eq!(&cluster.objects() - &owned, keys(&[&spare, &other]));
+    alter(&damaged, |it| it[100] ^= 1);
+    cluster.expect("clean --execute", PROBLEMS, &["Deleted 1 segment."]);
+    assert_eq!(&cluster.objects() - &owned, keys(&[&other]));
+    until_equal(|| t.error_at(6), None);
     cluster.check(&mut t, 0);
 }
 
@@ -283,8 +295,7 @@ fn clean_records_the_deletion_of_a_segment_whose_topic_is_unknown() {
     let cluster = Cluster::one(&[]);
     let segment = old_segment(0, 0..6);
     plant(cluster.bucket.path(), &segment);
-    let finished = metadata::updated(&segment, State::CopyFinished, 1, 0);
-    cluster.append_metadata(&segment, &[metadata::started(&segment), finished]);
+    cluster.record_finished(&[segment]);
     cluster.expect(
         "verify",
         0,
@@ -292,8 +303,13 @@ fn clean_records_the_deletion_of_a_segment_whose_topic_is_unknown() {
     );
     cluster.expect(
         "clean --execute",
+        PROBLEMS,
+        &["may be the only copy", "There is nothing to delete."],
+    );
+    cluster.expect(
+        &format!("clean --topic-id {} --execute", encode_uuid(OLD_ID)),
         0,
-        &["this may be the only copy", "Deleted 1 segment."],
+        &["Deleted 1 segment."],
     );
     assert_eq!(
         (cluster.objects().len(), cluster.remote_segments("t").len()),
@@ -305,19 +321,118 @@ fn clean_records_the_deletion_of_a_segment_whose_topic_is_unknown() {
 fn clean_decides_again_before_it_deletes() {
     let cluster = Cluster::one_with_s3(&[]);
     cluster.create_offloaded(1);
-    let segment = cluster.segment("t", 0, 0..6);
-    let manifest = plant(cluster.bucket.path(), &segment) + MANIFEST;
-    let objects = cluster.objects();
+    let (segment, stem) = cluster.duplicate(0);
+    let (objects, manifest) = (cluster.objects(), stem + MANIFEST);
     cluster
         .s3()
         .fail(Fault::HoldRequest, move |it| it.key == manifest);
     let clean = cluster.spawn("clean --execute");
     until_equal(|| cluster.s3().held(), 1);
-    let finished = metadata::updated(&segment, State::CopyFinished, 1, 0);
-    cluster.append_metadata(&segment, &[metadata::started(&segment), finished]);
+    cluster.record_finished(&[segment]);
     cluster.s3().heal();
     clean.expect(PROBLEMS, &["Deleted 0 segments.", "Left 1 segment"]);
     assert_eq!(cluster.objects(), objects);
+}
+
+#[test]
+fn a_key_that_ends_a_listing_is_named_with_the_way_round() {
+    let cluster = Cluster::one_with_s3(&[]);
+    cluster.create_offloaded(1);
+    fs::write(cluster.path_of("their\tfile"), "foreign").unwrap();
+    let said = cluster.expect("verify", FAILED, &["\"their\\tfile\"", "--topic"]);
+    assert!(!said.contains("endpoint"), "{said}");
+    cluster.expect("verify --topic t", 0, &["Checked 1 segment"]);
+}
+
+#[test]
+fn restore_needs_only_the_batches_of_a_segment() {
+    fn end_at(manifest: &mut Vec<u8>, change: fn(i64) -> i64) {
+        let mut json: Value = serde_json::from_slice(manifest).unwrap();
+        let end = &mut json["remoteLogSegmentMetadata"]["endOffset"];
+        *end = change(end.as_i64().unwrap()).into();
+        *manifest = json.to_string().into();
+    }
+    /// `None` removes the object.
+    type Damage = Option<fn(&mut Vec<u8>)>;
+    let damages: [(&str, &str, Damage); 6] = [
+        ("flipped", INDEXES, Some(|it| it[10] ^= 1)),
+        ("no-indexes", INDEXES, None),
+        ("no-manifest", MANIFEST, None),
+        ("short", MANIFEST, Some(|it| end_at(it, |end| end - 2))),
+        ("long", MANIFEST, Some(|it| end_at(it, |end| end + 8))),
+        ("invalid", MANIFEST, Some(|it| end_at(it, |_| -1))),
+    ];
+    let cluster = Cluster::one(&[]);
+    let mut t = cluster.create(&[]);
+    let [mut aborted, mut committed] = ["aborted", "committed"].map(|name| t.begin(name));
+    for _ in 0..3 {
+        t.write_in(&mut aborted);
+        t.write_in(&mut committed);
+    }
+    t.abort(aborted);
+    t.commit(committed);
+    t.write_until(30);
+    cluster.until_offloaded(&t);
+    let (end, segments) = (
+        cluster.local_segments(1, &t)[0],
+        cluster.remote_segments("t"),
+    );
+
+    for ((name, suffix, damage), step) in damages.into_iter().zip([1, 2].into_iter().cycle()) {
+        let source = tempfile::tempdir().unwrap();
+        super::backups::copy(cluster.bucket.path(), source.path());
+        // Every segment, or every other from the last one.
+        for segment in segments.iter().rev().step_by(step) {
+            let path = source.path().join(segment.key(suffix));
+            damage.map_or_else(|| fs::remove_file(&path).unwrap(), |it| alter(&path, it));
+        }
+        let (_file, restore) = restore_from(
+            source.path(),
+            &format!("--topic t --as {name} --read-records --execute"),
+        );
+        cluster.expect(&restore, 0, &["REPAIR", "Restored"]);
+        let mut copy = cluster.successor(&t, name, end, end);
+        cluster.check(&mut copy, 0);
+        assert_eq!(copy.offset(copy.time_of(8)), 8, "{name}");
+    }
+    cluster.expect("verify --read-records", 0, &[]);
+}
+
+#[test]
+fn restore_exits_with_3_if_it_leaves_out_records_at_either_end() {
+    let cluster = Cluster::one(&[]);
+    cluster.create_offloaded(3);
+    for (at, suffixes) in [(0, &[LOG][..]), (2, &[LOG]), (2, &[LOG, INDEXES])] {
+        let source = tempfile::tempdir().unwrap();
+        super::backups::copy(cluster.bucket.path(), source.path());
+        for suffix in suffixes {
+            fs::remove_file(
+                source
+                    .path()
+                    .join(cluster.remote_segments("t")[at].key(suffix)),
+            )
+            .unwrap();
+        }
+        let (_file, restore) = restore_from(source.path(), "--topic t --as copy");
+        cluster.expect(&restore, PROBLEMS, &["SKIPPED copy-0"]);
+    }
+}
+
+#[test]
+fn the_copies_of_a_restore_go_with_its_topic() {
+    let cluster = Cluster::one_with_s3(&[]);
+    cluster.create_offloaded(3);
+    let objects = cluster.objects();
+    cluster.s3().fail(Fault::HoldResponse, |it| {
+        it.key.starts_with("copy-") && it.key.contains("00012-")
+    });
+    let restore = cluster.spawn("restore --topic t --as copy --concurrency 1 --execute");
+    until(|| 0 < cluster.s3().held());
+    drop(restore);
+    cluster.s3().heal();
+    assert_ne!(cluster.objects(), objects);
+    cluster.delete_topic("copy");
+    until_equal(|| cluster.objects(), objects);
 }
 
 #[test]
@@ -570,13 +685,13 @@ fn the_objects_of_aivens_plug_in_are_restored_and_rebuilt() {
 }
 
 impl Cluster {
-    /// Runs `sordini tiered`, and asserts its exit code and that its output has each of the texts.
+    /// Runs `sordini tiered`, and asserts its exit code and that its output has each of the texts. Returns the output.
     #[track_caller]
-    fn expect(&self, command: &str, code: i32, texts: &[&str]) {
-        self.spawn(command).expect(code, texts);
+    pub(super) fn expect(&self, command: &str, code: i32, texts: &[&str]) -> String {
+        self.spawn(command).expect(code, texts)
     }
 
-    fn spawn(&self, command: &str) -> Running {
+    pub(super) fn spawn(&self, command: &str) -> Running {
         let mut config = NamedTempFile::new().unwrap();
         config
             .write_all(self.settings.join("\n").as_bytes())
@@ -616,6 +731,63 @@ impl Cluster {
             .produce(batch.build().unwrap().bytes().clone(), None);
     }
 
+    /// What the manifests in the bucket say of the segments of a topic, by start offset.
+    pub(super) fn segments_in_bucket(&self, topic: &str) -> Vec<Segment> {
+        let describe = |key: &String| {
+            let manifest: Value =
+                serde_json::from_slice(&fs::read(self.path_of(key)).unwrap()).unwrap();
+            let it = &manifest["remoteLogSegmentMetadata"];
+            let (id, number) = (&it["remoteLogSegmentId"], |name: &str| {
+                it[name].as_i64().unwrap()
+            });
+            let uuid = |text: &Value| decode_uuid(text.as_str().unwrap()).unwrap();
+            let mut segment = old_segment(0, number("startOffset")..number("endOffset") + 1);
+            (segment.id, segment.partition.topic_id) =
+                (uuid(&id["id"]), uuid(&id["topicIdPartition"]["topicId"]));
+            segment.size_bytes = manifest["chunkIndex"]["originalFileSize"].as_u64().unwrap();
+            segment
+        };
+        let keys = self.objects();
+        keys.iter()
+            .filter(|it| it.starts_with(topic) && it.ends_with(MANIFEST))
+            .map(describe)
+            .collect()
+    }
+
+    pub(super) fn record_finished(&self, segments: &[Segment]) {
+        let values = segments.iter().flat_map(|it| {
+            [
+                metadata::started(it),
+                metadata::updated(it, State::CopyFinished, 1, 0),
+            ]
+        });
+        self.append_metadata(&segments[0], &Vec::from_iter(values));
+    }
+
+    /// Copies the objects of the segment of `t` at this position under another id. Returns the copy, and its key without a suffix.
+    fn duplicate(&self, at: usize) -> (Segment, String) {
+        let (name, id) = (self.remote_segments("t").remove(at).name, Uuid::new_v4());
+        let old = &name[name.len() - 22..];
+        let stem = name.replace(old, &encode_uuid(id));
+        for suffix in SUFFIXES {
+            let mut content = fs::read(self.path_of(&format!("{name}{suffix}"))).unwrap();
+            if suffix == MANIFEST {
+                content = String::from_utf8(content)
+                    .unwrap()
+                    .replace(old, &encode_uuid(id))
+                    .into();
+            }
+            fs::write(self.path_of(&format!("{stem}{suffix}")), content).unwrap();
+        }
+        (
+            self.segments_in_bucket("t")
+                .into_iter()
+                .find(|it| it.id == id)
+                .unwrap(),
+            stem,
+        )
+    }
+
     /// As [`old_segment`], for a topic of the cluster.
     fn segment(&self, topic: &str, epoch: i32, offsets: Range<i64>) -> Segment {
         let mut segment = old_segment(epoch, offsets);
@@ -652,13 +824,22 @@ impl Cluster {
 
 impl Running {
     #[track_caller]
-    fn expect(mut self, code: i32, texts: &[&str]) {
-        let output = self.child.take().unwrap().wait_with_output().unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert_eq!(output.status.code(), Some(code), "{said}");
+    fn expect(self, code: i32, texts: &[&str]) -> String {
+        let (found, said) = self.output();
+        assert_eq!(found, Some(code), "{said}");
         for text in texts {
             assert!(said.contains(text), "no {text:?} in\n{said}");
         }
+        said
+    }
+
+    /// The exit code, and all that the command has printed.
+    pub(super) fn output(mut self) -> (Option<i32>, String) {
+        let output = self.child.take().unwrap().wait_with_output().unwrap();
+        (
+            output.status.code(),
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+        )
     }
 }
 

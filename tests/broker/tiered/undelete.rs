@@ -1,6 +1,9 @@
 //! The remote segments of a deleted topic that can come back.
 
-use super::cluster::{BROKER, Cluster};
+use super::{
+    cluster::{BROKER, Cluster},
+    tool::FAILED,
+};
 use crate::{
     tools::run,
     undelete::{assert_refused, undelete},
@@ -19,6 +22,20 @@ fn a_tiered_topic_comes_back_with_its_remote_segments() {
     for id in [1, 2, 3] {
         cluster.pass_rounds(id);
     }
+    let objects = cluster.objects();
+    cluster.spawn("clean --execute").output();
+    assert_eq!(cluster.objects(), objects);
+    cluster.expect(
+        "verify",
+        0,
+        &["of a deleted topic that can still be undeleted"],
+    );
+    let id = &objects.first().unwrap()["t-".len()..][..22];
+    cluster.expect(
+        &format!("clean --topic-id {id} --execute"),
+        FAILED,
+        &["can still be undeleted"],
+    );
     cluster.restart(1);
     cluster.until_in_sync();
     undelete(cluster.nodes.addresses(1)[0], "t");

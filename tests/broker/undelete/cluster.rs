@@ -2,11 +2,16 @@
 
 use std::net::SocketAddr;
 
+use protocol::batch::Builder;
+
 use super::{assert_refused, delete, entries, listed, read, strings, topics, undelete, write};
-use crate::common::{
-    nodes::{METADATA, Nodes, brokers},
-    roaming::{are_in_sync, leader},
-    wait::{until, until_equal},
+use crate::{
+    common::{
+        nodes::{METADATA, Nodes, brokers},
+        roaming::{are_in_sync, leader},
+        wait::{until, until_equal},
+    },
+    tools::run,
 };
 
 const KEPT: &str = "sordini.deleted.topic.retention.ms=3600000";
@@ -14,8 +19,8 @@ const KEPT: &str = "sordini.deleted.topic.retention.ms=3600000";
 /// No node replays a deletion at its start.
 const SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=1";
 
-struct Cluster {
-    nodes: Nodes,
+pub(super) struct Cluster {
+    pub(super) nodes: Nodes,
     settings: &'static [&'static str],
 }
 
@@ -30,7 +35,7 @@ impl Cluster {
     }
 
     /// Has `t` on all nodes, led by node 1, with the records a, b and c.
-    fn with_topic(settings: &'static [&'static str]) -> Self {
+    pub(super) fn with_topic(settings: &'static [&'static str]) -> Self {
         let cluster = Self::new(settings);
         let mut client = cluster.nodes.client(1);
         client.create_topic_replicated(
@@ -59,12 +64,12 @@ impl Cluster {
             .until("it is fenced", witness, |it| !brokers(it).contains(&id));
     }
 
-    fn address(&self, id: i32) -> SocketAddr {
+    pub(super) fn address(&self, id: i32) -> SocketAddr {
         self.nodes.addresses(id)[0]
     }
 
     /// Deletes `t`, and returns when these nodes have renamed their logs.
-    fn delete(&self, ids: &[i32]) {
+    pub(super) fn delete(&self, ids: &[i32]) {
         delete(self.address(ids[0]), "t");
         for id in ids {
             let dir = self.nodes.home(*id).join(METADATA);
@@ -225,4 +230,129 @@ fn the_copy_of_an_earlier_deletion_is_not_used() {
     cluster.start(&[1, 2, 3], 3);
     until_equal(|| listed(cluster.address(3)).len(), 0);
     assert_refused(cluster.address(3), "No broker has a deleted topic 't'.");
+}
+
+#[test]
+fn a_compacted_log_that_lacks_a_segment_comes_back_only_as_a_partial_one() {
+    let cluster = Cluster::new(&[KEPT]);
+    let (mut client, address) = (cluster.nodes.client(1), cluster.address(1));
+    client.create_topic_replicated(
+        "t",
+        &[1],
+        &[
+            ("cleanup.policy", "compact"),
+            ("internal.segment.bytes", "100"),
+        ],
+    );
+    for key in ["a", "b", "c"] {
+        let mut batch = Builder::new();
+        batch.push(
+            1_700_000_000_000,
+            Some(key.as_bytes()),
+            Some(key.as_bytes()),
+            &[],
+        );
+        let batch = batch.build().expect("a record").bytes().clone();
+        until(|| {
+            client.produce("t", 0, batch.clone()).responses[0].partition_responses[0].error_code
+                == 0
+        });
+    }
+    cluster.delete(&[1]);
+    let folder = &entries(&cluster.nodes.home(1).join(METADATA), "t-0.")[0];
+    std::fs::remove_file(folder.join(format!("{:020}.log", 1))).expect("it is there");
+    assert_refused(
+        address,
+        "the copy on broker 1 has lost records since the deletion",
+    );
+
+    let output = undelete(address, "t --partial");
+    assert!(
+        output.contains(
+            "had 210 bytes from offset 0 to 3. Broker 1 has 140 bytes from offset 0 to 3."
+        ),
+        "{output}"
+    );
+    assert_eq!(
+        [0, 1].map(|offset| read(&mut client, 0, offset)),
+        [["a"], ["c"]]
+    );
+}
+
+#[test]
+fn a_partial_undelete_takes_a_copy_that_was_out_of_sync() {
+    let mut cluster = Cluster::with_topic(&[KEPT]);
+    cluster.stop(3, 1);
+    cluster.write(1, "missed");
+    cluster.delete(&[1, 2]);
+    cluster.start(&[3], 3);
+    for id in [1, 2] {
+        let folder = &entries(&cluster.nodes.home(id).join(METADATA), "t-0.")[0];
+        std::fs::remove_dir_all(folder).expect("it is there");
+    }
+    assert_refused(cluster.address(1), "--partial");
+    let output = undelete(cluster.address(1), "t --partial");
+    assert!(
+        output.contains("from offset 0 to 4. Broker 3 has"),
+        "{output}"
+    );
+    cluster.write(1, "later");
+    cluster.check(0, &["a", "b", "c", "later"]);
+}
+
+#[test]
+fn no_replica_comes_back_on_a_broker_that_is_unregistered() {
+    let mut cluster = Cluster::new(&[KEPT]);
+    let address = cluster.address(1);
+    topics(address, "--create --topic t --replica-assignment 1:3").expect("it is created");
+    topics(address, "--create --topic u --replica-assignment 1,3").expect("it is created");
+    write(&mut cluster.nodes.client(1), 0, &["a"]);
+    cluster.delete(&[1, 3]);
+    delete(address, "u");
+    cluster.stop(3, 1);
+    let (_, error, code) = run(
+        &[
+            "cluster",
+            "unregister",
+            "-b",
+            &address.to_string(),
+            "--id",
+            "3",
+        ],
+        "",
+    );
+    assert_eq!(code, 0, "{error}");
+    let replicas = |topic: &str| {
+        let described = topics(address, &format!("--describe --topic {topic}")).expect("it exists");
+        let lists = described
+            .split("Replicas: ")
+            .skip(1)
+            .filter_map(|it| it.split_whitespace().next());
+        Vec::from_iter(lists.map(str::to_owned))
+    };
+
+    let output = undelete(address, "t");
+    assert_eq!(replicas("t"), ["1,2"], "{output}");
+    until(|| are_in_sync(&mut cluster.nodes.client(1)));
+    assert_eq!(
+        cluster.nodes.log_of(2, "t-0"),
+        cluster.nodes.log_of(1, "t-0")
+    );
+
+    let output = undelete(address, "u --partial");
+    assert!(
+        output.contains("Partition 1: no copy can be read, so it begins empty."),
+        "{output}"
+    );
+    assert_eq!(replicas("u"), ["1", "2"]);
+    until(|| {
+        cluster
+            .nodes
+            .client(2)
+            .produce("u", 1, crate::common::batch(&["new"]))
+            .responses[0]
+            .partition_responses[0]
+            .error_code
+            == 0
+    });
 }
