@@ -32,7 +32,7 @@ use crate::{
 const TOPIC: &str = "tiered";
 
 /// Between two transactions, and after an error.
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(200);
 
 type Records = BTreeSet<(i64, String)>;
 
@@ -55,7 +55,7 @@ impl Bucket {
     pub(crate) fn settings(&self) -> Vec<String> {
         let (factor, min_isr) = (self.node_count, self.node_count.div_ceil(2));
         let settings = format!(
-            "remote.log.storage.system.enable=true remote.log.manager.task.interval.ms=200 log.retention.check.interval.ms=200 log.retention.ms=-1 \
+            "remote.log.storage.system.enable=true remote.log.manager.task.interval.ms=400 log.retention.check.interval.ms=400 log.retention.ms=-1 \
              rsm.config.storage.root={} rlmm.config.remote.log.metadata.topic.num.partitions=1 \
              rlmm.config.remote.log.metadata.topic.replication.factor={factor} rlmm.config.remote.log.metadata.topic.min.isr={min_isr} \
              transaction.state.log.num.partitions=1 transaction.state.log.replication.factor={factor} transaction.state.log.min.isr={min_isr}",
@@ -69,7 +69,7 @@ impl Bucket {
         let configs = [
             ("remote.storage.enable", "true"),
             ("local.retention.bytes", "1"),
-            ("internal.segment.bytes", "300"),
+            ("internal.segment.bytes", "200"),
         ];
         client.create_topic_replicated(
             TOPIC,
@@ -112,7 +112,7 @@ impl Bucket {
         };
         let mut before = (self.records(), readable());
         for command in ["verify", "rebuild --execute", "clean --execute"] {
-            let mut tool = Command::new(SORDINI);
+            let mut tool = Command::new(&*SORDINI);
             tool.env_clear()
                 .arg("tiered")
                 .args(command.split(' '))

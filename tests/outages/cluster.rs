@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
+    env,
     fmt::Display,
     fs,
     path::{Path, PathBuf},
     process::Command,
-    sync::Arc,
+    sync::{Arc, LazyLock},
     thread,
     time::Duration,
 };
@@ -37,7 +38,10 @@ const TOPICS: [(&str, usize); 4] = [
 ];
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/outages");
-pub(crate) const SORDINI: &str = env!("CARGO_BIN_EXE_sordini");
+/// An optimized program runs all cases in less than half the time.
+pub(crate) static SORDINI: LazyLock<String> = LazyLock::new(|| {
+    env::var("OUTAGES_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_sordini").to_owned())
+});
 const STARTED: &str = "Kafka Server started";
 
 pub(crate) type Partition = (&'static str, i32);
@@ -126,10 +130,10 @@ impl Cluster {
 
     fn with(case: &Case, program: Program, settings: Vec<String>) -> Option<Self> {
         let mut nodes = Nodes::new();
-        nodes.environment = vec![("PROGRAM", SORDINI)];
+        nodes.environment = vec![("PROGRAM", &SORDINI)];
         if program == Program::Kafka {
             nodes.has_default_timeouts = true;
-            let inherit = |name| Some((name, &*std::env::var(name).ok()?.leak()));
+            let inherit = |name| Some((name, &*env::var(name).ok()?.leak()));
             nodes.environment = ["PATH", "HOME", "COMPAT_CACHE"]
                 .into_iter()
                 .filter_map(inherit)
@@ -282,7 +286,7 @@ impl Cluster {
         self.nodes.program = match self.program {
             Program::Kafka => Path::new(SCRIPTS).join("kafka"),
             Program::Sordini if has_rebooted => Path::new(SCRIPTS).join("rebooted"),
-            Program::Sordini => SORDINI.into(),
+            Program::Sordini => PathBuf::from(&*SORDINI),
         };
         // A node with an empty disk waits for the first timeout, and the last node that stops for the second. Setting them keeps a
         // busy machine from fencing a node sooner.

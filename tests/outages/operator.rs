@@ -188,7 +188,7 @@ pub(crate) fn config(cluster: &Cluster, id: i32, more: &str) -> String {
 
 /// Runs a tool, and returns all that it prints.
 pub(crate) fn sordini(arguments: &str) -> Result<String, String> {
-    let output = Command::new(SORDINI)
+    let output = Command::new(&*SORDINI)
         .env_clear()
         .args(arguments.split(' '))
         .output()

@@ -29,7 +29,7 @@ use replication::{
     controller::leader_epochs::Raise,
     partition::{LeaderEnd, Partition},
 };
-use storage::{log::LogState, producers::Producers};
+use storage::{checkpoint::parse_epochs, log::LogState, producers::Producers};
 use tiered::{
     bucket::{self, Listed},
     history::{self, History},
@@ -57,7 +57,7 @@ const CONCURRENCY: usize = 8;
 struct Comparison<'a> {
     tiering: &'a Tiering,
     partition: &'a Arc<Partition>,
-    /// The last attempt has found a segment beyond the log's end.
+    /// An attempt has found a segment beyond the log's end.
     is_behind: AtomicBool,
 }
 
@@ -347,15 +347,14 @@ impl Comparison<'_> {
     /// Restored metadata gives out producer ids again. With the state of its predecessor, a producer's batch could pass for a duplicate.
     async fn state_after(&self, segment: &Segment) -> Result<LogState, Error> {
         let files = self.tiering.remote.bucket.aux_state(segment).await?;
-        let mut producers = Producers::decode(&files.producer_snapshot).map_err(|why| {
-            Error::Damaged(format!(
-                "the producer snapshot at offset {} is damaged: {why}",
-                segment.next_offset()
-            ))
-        })?;
+        let offset = segment.next_offset();
+        let damaged =
+            |why| Error::Damaged(format!("the state at offset {offset} is damaged: {why}"));
+        let mut producers = Producers::decode(&files.producer_snapshot).map_err(damaged)?;
         producers.keep_only_open_transactions();
+        parse_epochs(&files.leader_epochs).map_err(|_| damaged("its leader epochs are invalid"))?;
         Ok(LogState {
-            offset: segment.next_offset(),
+            offset,
             leader_epochs: files.leader_epochs,
             producer_snapshot: producers.encode().into(),
         })

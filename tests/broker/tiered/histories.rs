@@ -112,6 +112,11 @@ fn a_backup_that_starts_without_its_bucket_takes_writes_and_both_runs_stay_reada
         PROBLEMS,
         &[&format!("the history {id} is left out")],
     );
+    cluster.expect(
+        &format!("restore --topic t --history {id} --as new --execute"),
+        FAILED,
+        &["Choose another name"],
+    );
     assert_eq!(read(&cluster, "new"), t.written(0, UNCOMMITTED)[..30]);
     cluster.expect(
         &format!("restore --topic t --history {id} --as old --execute"),

@@ -386,10 +386,8 @@ fn restore_needs_only_the_batches_of_a_segment() {
             let path = source.path().join(segment.key(suffix));
             damage.map_or_else(|| fs::remove_file(&path).unwrap(), |it| alter(&path, it));
         }
-        let (_file, restore) = restore_from(
-            source.path(),
-            &format!("--topic t --as {name} --read-records --execute"),
-        );
+        let (_file, restore) =
+            restore_from(source.path(), &format!("--topic t --as {name} --execute"));
         cluster.expect(&restore, 0, &["REPAIR", "Restored"]);
         let mut copy = cluster.successor(&t, name, end, end);
         cluster.check(&mut copy, 0);
@@ -682,6 +680,21 @@ fn the_objects_of_aivens_plug_in_are_restored_and_rebuilt() {
         }
     }
     cluster.expect("verify --read-records", 0, &["Checked 4 segments"]);
+
+    let source = tempfile::tempdir().unwrap();
+    super::backups::copy(&aiven, source.path());
+    for key in files_under(source.path())
+        .iter()
+        .filter(|it| it.ends_with(INDEXES))
+    {
+        fs::remove_file(source.path().join(key)).unwrap();
+    }
+    let (_file, restore) =
+        restore_from(source.path(), "--topic compressed --as salvaged --execute");
+    cluster.expect(&restore, 0, &["REPAIR", "Restored"]);
+    let mut partition = Partition::new(cluster.bootstrap(), "salvaged", 0);
+    partition.end = 10;
+    assert_eq!(partition.read(0, COMMITTED).len(), 4);
 }
 
 impl Cluster {

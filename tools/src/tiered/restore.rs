@@ -116,48 +116,39 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let existing = session.cluster.survey.topics.get(name).map(|it| it.id);
     let listed = source::of_one_topic(listed, &options, existing)?;
 
-    let (topic, segments, problem_count) = match stage(&session.cluster.survey, name, &listed)? {
+    let stage = stage(&session.cluster.survey, name, &listed, &options.history)?;
+    let existing = match stage {
+        Stage::NoTopic => None,
+        Stage::Copying(topic) | Stage::Recording(topic) => Some(topic),
         Stage::Complete => {
             return session
                 .progress
                 .line(&format!("The topic {name} is restored already."));
         }
-        Stage::Recording(topic) => {
-            session.progress.line(&format!(
-                "All segments of {name} are copied, and the topic still refuses writes."
-            ))?;
-            if !options.execute {
-                return session
-                    .progress
-                    .line("Nothing was changed. Add --execute to complete the restore.");
-            }
-            (topic, copied_segments(&mut session, name, topic).await?, 0)
-        }
-        stage => {
-            let existing = match stage {
-                Stage::Copying(topic) => Some(topic),
-                _ => None,
-            };
-            let plan = Plan::read(&source, &listed, &options, &mut session.progress).await?;
-            let partition_count =
-                plan.partition_count(existing.map(|it| it.partition_count).or(options.partitions))?;
-            for line in plan.preview(name, partition_count) {
-                session.progress.line(&line)?;
-            }
-            if existing.is_none() {
-                create(&mut session, name, partition_count, &options).await?;
-            }
-            if !options.execute {
-                session
-                    .progress
-                    .line("Nothing was changed. Add --execute to restore the topic.")?;
-                return conclude(plan.problem_count());
-            }
+    };
+    let plan = Plan::read(&source, &listed, &options, &mut session.progress).await?;
+    let partition_count =
+        plan.partition_count(existing.map(|it| it.partition_count).or(options.partitions))?;
+    for line in plan.preview(name, partition_count) {
+        session.progress.line(&line)?;
+    }
+    if existing.is_none() {
+        create(&mut session, name, partition_count, &options).await?;
+    }
+    if !options.execute {
+        session.progress.line(&match stage {
+            Stage::Recording(_) => format!("All segments of {name} are copied, and it still refuses writes. Add --execute to complete the restore."),
+            _ => "Nothing was changed. Add --execute to restore the topic.".to_owned(),
+        })?;
+        return conclude(plan.problem_count());
+    }
+    let (topic, segments) = match stage {
+        Stage::Recording(topic) => (topic, copied_segments(&mut session, name, topic).await?),
+        _ => {
             let topic = until_empty_and_closed(&mut session, name).await?;
             (
                 topic,
                 copy_all(&mut session, &source, &plan, name, topic).await?,
-                plan.problem_count(),
             )
         }
     };
@@ -166,7 +157,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     session.progress.line(&format!(
         "Restored the topic {name}. It accepts writes, and has no retention limit."
     ))?;
-    conclude(problem_count)
+    conclude(plan.problem_count())
 }
 
 impl Options {
@@ -184,19 +175,20 @@ impl Options {
     }
 }
 
-fn stage(survey: &Survey, name: &str, source: &[Listed]) -> Result<Stage, Failure> {
+/// A topic that has another history than the `named` ones is not the one to restore.
+fn stage(survey: &Survey, name: &str, source: &[Listed], named: &[Uuid]) -> Result<Stage, Failure> {
     let Some(&topic) = survey.topics.get(name) else {
         return Ok(Stage::NoTopic);
     };
-    let origins: HashSet<u64> = source
-        .iter()
-        .map(|it| restoring::origin(it.id(), Uuid::nil()))
-        .collect();
     let mut segments = survey.segments();
     segments.retain(|it| it.partition.topic_id == topic.id);
-    let has_copies = segments
+    let origins: HashSet<u64> = segments
         .iter()
-        .any(|it| origins.contains(&restoring::origin(it.id, topic.id)));
+        .map(|it| restoring::origin(it.id, topic.id))
+        .collect();
+    let is_copied = |id: Uuid| origins.contains(&restoring::origin(id, Uuid::nil()));
+    let has_copies =
+        source.iter().map(Listed::id).any(is_copied) && named.iter().copied().all(is_copied);
     let is_empty = topic
         .partitions()
         .all(|id| survey.bounds.get(&id).is_none_or(|it| it.end == 0));
