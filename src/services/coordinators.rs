@@ -2,6 +2,7 @@
 
 mod groups;
 pub(crate) mod markers;
+pub(crate) mod outcomes;
 pub(crate) mod regex_resolver;
 mod remote;
 pub(crate) mod runtime;

@@ -10,17 +10,10 @@ use coordinator::{
     Producer,
     transaction::outcomes::{Outcome, Search},
 };
-use protocol::{
-    error::ErrorCode, records::transaction::TransactionRecord, topic_name::TRANSACTIONS,
-};
+use protocol::error::ErrorCode;
 use replication::undelete::{Choice, Deletion, Ending, OpenTransaction};
 
-use crate::broker::Broker;
-
-const FETCH_MAX_BYTES: i32 = 1 << 20;
-
-/// The largest decompressed batch of `__transaction_state`.
-const RECORDS_SIZE_MAX: usize = 64 << 20;
+use crate::{broker::Broker, services::coordinators::outcomes};
 
 /// The operator's `decisions` count only where the outcome is not known.
 pub(super) async fn endings(
@@ -59,7 +52,7 @@ pub(super) async fn endings(
         )
     });
     let mut search = Search::new(&deletion.topic, deletion.timestamp, wanted);
-    let unreadable = read(broker, &mut search).await.err();
+    let unreadable = outcomes::read(broker, &mut search).await.err();
 
     let (mut endings, mut unknown) = (Vec::new(), BTreeSet::new());
     for (Choice { index, .. }, transaction) in open {
@@ -89,7 +82,7 @@ pub(super) async fn endings(
         let ids = Vec::from_iter(unknown.iter().map(i64::to_string)).join(",");
         let advice = match unreadable {
             Some(code) => format!(
-                "{TRANSACTIONS} cannot be read ({code:?}), so try again. If it is lost, decide"
+                "The coordinators' log cannot be read ({code:?}), so try again. If it is lost, decide"
             ),
             None => "Decide".to_owned(),
         };
@@ -99,35 +92,4 @@ pub(super) async fn endings(
         )));
     }
     Ok(endings)
-}
-
-async fn read(broker: &Broker, search: &mut Search) -> Result<(), ErrorCode> {
-    let image = broker.image();
-    for index in image
-        .topic(TRANSACTIONS)
-        .iter()
-        .flat_map(|it| it.partitions.keys())
-    {
-        let leader = broker.leader(TRANSACTIONS, *index)?;
-        let (mut offset, end) = (leader.start_offset().await?, leader.end_offset().await?);
-        while offset < end {
-            let batches = leader.fetch(offset, FETCH_MAX_BYTES).await?;
-            let next_offset = batches.last().map(|it| it.header().next_offset());
-            offset = next_offset
-                .filter(|it| offset < *it)
-                .ok_or(ErrorCode::OffsetNotAvailable)?;
-            for batch in batches.iter().filter(|it| !it.header().is_control()) {
-                for record in batch
-                    .records(RECORDS_SIZE_MAX)
-                    .map_err(|_| ErrorCode::CorruptMessage)?
-                {
-                    let record = record.map_err(|_| ErrorCode::CorruptMessage)?;
-                    let record =
-                        TransactionRecord::decode(record.key.unwrap_or_default(), record.value);
-                    search.apply(record.map_err(|_| ErrorCode::CorruptMessage)?);
-                }
-            }
-        }
-    }
-    Ok(())
 }

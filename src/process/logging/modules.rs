@@ -93,6 +93,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini_replication::controller::voters::reception",
     "sordini_replication::controller::voters::waiting",
     "sordini_replication::metadata::follower",
+    "sordini_replication::partition::ending",
     "sordini_replication::partition::following",
     "sordini_replication::partitions",
     "sordini_replication::partitions::applying",
