@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use protocol::{
-    batch::{Batch, Header},
+    batch::{Batch, Header, TimestampType},
     records::control::ControlRecord,
 };
 
@@ -339,7 +339,8 @@ impl Producers {
             Origin::Offsets { standing } => (standing, false),
             _ => (VerificationGuard::Unverified, true),
         };
-        if is_client && let Some(duplicate) = duplicate(producer, header) {
+        let bumps = matches!(origin, Origin::Transaction { bumps: true, .. });
+        if is_client && let Some(duplicate) = duplicate(producer, header, bumps) {
             return Ok(Verdict::Duplicate(duplicate));
         }
         if header.is_transactional() && !self.is_guard_valid(guard, header, producer) {
@@ -354,7 +355,6 @@ impl Producers {
                 current: producer.epoch,
             });
         }
-        let bumps = matches!(origin, Origin::Transaction { bumps: true, .. });
         if is_client && (!in_sequence(producer, header, bumps) || self.overtakes(header)) {
             return Err(Error::OutOfOrderSequence {
                 producer_id: header.producer_id,
@@ -542,15 +542,19 @@ pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<(i64, Producer)>, &'static st
     Ok(producers)
 }
 
-fn duplicate(producer: &Producer, header: &Header) -> Option<Remembered> {
+fn duplicate(producer: &Producer, header: &Header, bumps: bool) -> Option<Remembered> {
     if header.producer_epoch != producer.epoch {
         return None;
     }
     let (first, last) = (header.base_sequence, header.last_sequence());
+    // A coordinator that has lost the end of its log gives out an epoch again, and a new batch would be acknowledged and dropped. Older
+    // clients may give a retry new timestamps, so only those of transaction version 2 are told apart by them.
+    let keeps_time = bumps && header.timestamp_type() == TimestampType::CreateTime;
     producer
         .batches
         .iter()
         .find(|batch| batch.first_sequence() == first && batch.last_sequence == last)
+        .filter(|batch| !keeps_time || batch.timestamp == header.max_timestamp)
         .copied()
 }
 
@@ -664,6 +668,29 @@ mod tests {
         producers.announce(&header(ID, 0, 5), NOW);
         assert!(!may_write(&producers, &header(ID, 0, 8)));
         assert!(may_write(&producers, &header(ID, 0, 5)));
+    }
+
+    /// The coordinator's log has lost its end, so it has given out the epoch again.
+    #[test]
+    fn another_transaction_with_the_same_epoch_and_sequence_is_no_duplicate() {
+        let (mut producers, first) = (Producers::default(), header(ID, 5, 0));
+        write(&mut producers, &first);
+        let origin = Origin::Transaction {
+            standing: VerificationGuard::Open,
+            bumps: true,
+        };
+        assert!(matches!(
+            producers.check(&first, None, origin),
+            Ok(Verdict::Duplicate(_))
+        ));
+        let later = Header {
+            max_timestamp: NOW + 1,
+            ..first
+        };
+        assert!(matches!(
+            producers.check(&later, None, origin),
+            Err(Error::OutOfOrderSequence { .. })
+        ));
     }
 
     #[test]
