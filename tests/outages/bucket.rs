@@ -1,13 +1,17 @@
 //! A tiered topic with a transactional producer that runs through the outage, and the tools that an operator runs afterwards.
 //!
 //! No tool may lose a record that was readable or restorable before it ran. If `verify` finds no problem, all of the bucket is readable.
+//! The producer goes on, and loses none of the records that are acknowledged while the tools run.
 
 use std::{
     collections::BTreeSet,
     fs,
     path::Path,
     process::Command,
-    sync::mpsc::{self, RecvTimeoutError},
+    sync::{
+        Arc, Mutex,
+        mpsc::{self, RecvTimeoutError},
+    },
     thread::{self, JoinHandle},
     time::Duration,
 };
@@ -39,6 +43,7 @@ type Records = BTreeSet<(i64, String)>;
 pub(crate) struct Bucket {
     dir: TempDir,
     node_count: usize,
+    acknowledged: Arc<Mutex<Records>>,
     /// The producer stops when the sender is dropped.
     producer: Option<(mpsc::Sender<()>, JoinHandle<()>)>,
 }
@@ -48,6 +53,7 @@ impl Bucket {
         Self {
             dir: tempfile::tempdir().expect("a directory"),
             node_count,
+            acknowledged: Arc::default(),
             producer: None,
         }
     }
@@ -77,6 +83,7 @@ impl Bucket {
             &configs,
         );
         let (running, stop) = mpsc::channel();
+        let acknowledged = Arc::clone(&self.acknowledged);
         let produce = move || {
             let mut count = 0;
             let mut goes_on = || {
@@ -84,7 +91,7 @@ impl Bucket {
                 (stop.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout)).then_some(count)
             };
             while goes_on().is_some() {
-                produce_until_error(&bootstrap, &mut goes_on);
+                produce_until_error(&bootstrap, &acknowledged, &mut goes_on);
             }
         };
         self.producer = Some((running, thread::spawn(produce)));
@@ -111,6 +118,7 @@ impl Bucket {
             })
         };
         let mut before = (self.records(), readable());
+        self.acknowledged.lock().unwrap().clear();
         for command in ["verify", "rebuild --execute", "clean --execute"] {
             let mut tool = Command::new(&*SORDINI);
             tool.env_clear()
@@ -137,6 +145,19 @@ impl Bucket {
             );
             before = (restorable, readable);
         }
+        eventually(|| {
+            let acknowledged = self.acknowledged.lock().unwrap().len();
+            (0 < acknowledged)
+                .then_some(())
+                .ok_or("the producer does not go on")
+        });
+        self.until_grown();
+        let acknowledged = self.acknowledged.lock().unwrap().clone();
+        let lost = &acknowledged - &readable();
+        assert!(
+            lost.is_empty(),
+            "these were acknowledged after the outage, and are lost: {lost:?}"
+        );
     }
 
     /// The records of the segments that have a manifest.
@@ -168,6 +189,7 @@ impl Drop for Bucket {
 /// Commits two of three transactions. `next` pauses, and gives the next value unless the producer must stop.
 fn produce_until_error(
     bootstrap: &Bootstrap,
+    acknowledged: &Mutex<Records>,
     next: &mut impl FnMut() -> Option<u32>,
 ) -> Option<()> {
     let (name, is_done) = (TransactionalId(TOPIC.into()), |code| {
@@ -192,14 +214,13 @@ fn produce_until_error(
         );
         let request = produce_request(TOPIC, 0, batch.build()?.bytes().clone())
             .with_transactional_id(Some(name.clone()));
-        is_done(
-            leader
-                .try_call(12, &request.with_timeout_ms(1000))
-                .ok()?
-                .responses[0]
-                .partition_responses[0]
-                .error_code,
-        )?;
+        let mut response = leader.try_call(12, &request.with_timeout_ms(1000)).ok()?;
+        let written = response.responses.remove(0).partition_responses.remove(0);
+        is_done(written.error_code)?;
+        acknowledged
+            .lock()
+            .unwrap()
+            .insert((written.base_offset, value.to_string()));
         let request = EndTxnRequest::default()
             .with_transactional_id(name.clone())
             .with_producer_id(id)
