@@ -74,6 +74,24 @@ impl Partition {
         self.doubt.is_held.load(Relaxed)
     }
 
+    /// Holds a log that has been released.
+    ///
+    /// # Errors
+    /// [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still gives `expected`.
+    #[doc(hidden)]
+    pub fn hold_at(&self, expected: LeaderEnd) -> Result<(), Error> {
+        let _role = self.lock()?;
+        self.hold_locked(expected)
+    }
+
+    fn hold_locked(&self, expected: LeaderEnd) -> Result<(), Error> {
+        if self.leader_end() != Some(expected) {
+            return Err(Error::FencedLeaderEpoch);
+        }
+        self.hold_if_tiered(true);
+        Ok(())
+    }
+
     /// Lets the leader serve the log, although its end may be unconfirmed.
     #[doc(hidden)]
     pub fn release(&self) {
@@ -100,10 +118,7 @@ impl Partition {
         now: i64,
     ) -> Result<usize, Error> {
         let mut role = self.lock()?;
-        if self.leader_end() != Some(expected) {
-            return Err(Error::FencedLeaderEpoch);
-        }
-        self.hold_if_tiered(true);
+        self.hold_locked(expected)?;
         let log = self.log();
         // A crash in here leaves a log without records, which is resumed again.
         let own_start = log.start_offset();

@@ -151,6 +151,8 @@ impl Comparison<'_> {
             if may_continue(&history.last, &lineage)
                 && self.is_beginning_of(&history, &lineage).await?
             {
+                // A record that is written from now on would have the offset of one that gets metadata.
+                partition.hold_at(end)?;
                 let is_unrecorded: HashSet<_> = unrecorded.iter().map(|it| it.id).collect();
                 let missing = history.whole().filter(|it| is_unrecorded.contains(&it.id));
                 tiering.record_found(&Vec::from_iter(missing)).await?;
@@ -249,8 +251,18 @@ impl Comparison<'_> {
     async fn is_beginning_of(&self, history: &History, lineage: &Lineage) -> Result<bool, Error> {
         let (log, offset) = (self.partition.log(), lineage.end_offset - 1);
         let theirs = &history.lineage;
-        if lineage.end_offset <= log.start_offset().max(theirs.start_offset()) {
+        if lineage.end_offset <= log.start_offset() {
             return Ok(true);
+        }
+        if lineage.end_offset <= theirs.start_offset() {
+            // The history has deleted these offsets. The records were its own unless they were written after it.
+            let written_at = move || {
+                let local = log.local_segments(offset)?;
+                Ok(local.first().map(|it| log.modified(it)).transpose()?)
+            };
+            return Ok(
+                self.tiering.blocking(written_at).await? <= Some(history.last.event_timestamp_ms)
+            );
         }
         let local = log.local_start_offset().max(theirs.start_offset())..lineage.end_offset;
         if lineage

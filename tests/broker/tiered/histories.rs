@@ -235,6 +235,28 @@ fn clean_keeps_a_history_that_a_new_log_has_grown_past() {
 }
 
 #[test]
+fn new_records_below_the_start_of_the_lost_history_stay_readable() {
+    let mut cluster =
+        Cluster::one_with_s3(&["rlmm.config.remote.log.metadata.consume.wait.ms=2000"]);
+    let mut t = cluster.create_offloaded(2);
+    t.delete_records(12);
+    cluster.offload(&mut t, 1);
+    cluster.until_bucket_has(&[12]);
+    lose_data(&mut cluster, &t);
+    cluster.s3().fail(AWAY, |_| true);
+    cluster.start(1);
+    t.truncate(0);
+    t.write();
+    cluster.s3().heal();
+    until(|| {
+        ["another history beyond", "goes on after them"]
+            .iter()
+            .any(|it| cluster.nodes.log(1).contains(it))
+    });
+    cluster.check(&mut t, 0);
+}
+
+#[test]
 fn a_replica_that_is_elected_uncleanly_goes_on_after_the_bucket() {
     let mut cluster = Cluster::three(&[]);
     let mut t = cluster.create_on("t", &[2, 3], &[("unclean.leader.election.enable", "true")]);

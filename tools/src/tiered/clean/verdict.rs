@@ -129,7 +129,8 @@ impl<'a> Judge<'a> {
         let Some(segment) = candidate.segment() else {
             let id = encode_uuid(listed.id());
             return keep(&format!(
-                "it is incomplete or damaged, and may have records that nothing else has. `restore --as` copies what is whole, and `clean --segment {id}` deletes it"
+                "it is incomplete or damaged, and may have records that nothing else has. `restore --as` copies what is whole, \
+                 and `clean --segment {id}` deletes it"
             ));
         };
         let not_local = segment.start_offset..segment.next_offset().min(bounds.local_start);
