@@ -504,6 +504,9 @@ fn start_load(nodes: &Nodes) -> (Sender<()>, JoinHandle<i32>) {
 #[track_caller]
 fn fill(nodes: &Nodes, leader: i32, topic: &str, size_bytes: usize) {
     let (mut client, value) = (nodes.client(leader), "x".repeat(RECORD_BYTES));
+    // A cluster responds to CreateTopics before the leader has opened the log.
+    let fetch = crate::common::fetch_request(topic, 0, 0).with_max_wait_ms(0);
+    until(|| client.call(12, &fetch).responses[0].partitions[0].error_code == 0);
     for _ in 0..size_bytes / RECORD_BYTES {
         let produced = client.produce(topic, 0, batch(&[&value]));
         assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
