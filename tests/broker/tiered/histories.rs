@@ -154,12 +154,16 @@ fn a_segment_of_the_lost_run_does_not_count_as_the_copy_of_a_new_one() {
     t.truncate(8);
     t.write_segments(3);
     cluster.record_finished(&lost[1..]);
-    cluster.s3().heal();
+    // An upload that has begun before would make a true copy.
+    cluster.s3().fail(AWAY, |it| {
+        it.method == Method::PUT && it.key.starts_with("t-")
+    });
     cluster.pass_rounds(1);
     assert_eq!(cluster.local_segments(1, &t), [6, 12, 18, 24]);
     cluster
         .nodes
         .until_told(&[1], "has other records than the log");
+    cluster.s3().heal();
 
     let id = word_after(&cluster.expect("verify", PROBLEMS, &[]), "of the history ");
     cluster.expect(
