@@ -26,14 +26,12 @@ use std::{
 };
 
 use balancer::Mode;
+use cluster::{ClusterImage, ResourceKind};
 use config::{Config, Ignored, Refused};
+use controller::active::Controller;
 use coordinator::group::GroupCoordinator;
 use network::{clock, oauth::jwks};
-use replication::{
-    cluster::{ClusterImage, ResourceKind},
-    controller::Controller,
-    replica::throttle::Throttle,
-};
+use replication::replica::throttle::Throttle;
 use tokio::{sync::Notify, task::JoinHandle};
 use tracing::{error, warn};
 
@@ -116,7 +114,7 @@ fn relocation_rate(config: &Config) -> Option<u64> {
 impl Broker {
     /// What decides about the cluster, if that is in this process. Else clients' requests are passed on before a handler
     /// sees them.
-    pub(crate) fn controller(&self) -> Result<&Controller, replication::error::Error> {
+    pub(crate) fn controller(&self) -> Result<&Controller, controller::error::Error> {
         self.link().decisions()
     }
 

@@ -23,19 +23,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster::{Broker, ClusterImage, Endpoint};
 use config::Config;
-use network::{clock, stream::Security};
-use replication::{
-    cluster::{Broker, ClusterImage, Endpoint},
-    controller::{
-        Controller, brokers,
-        brokers::Registration,
+use controller::{
+    active::Controller,
+    decisions::{
+        brokers::{self, Registration},
         disks,
         recovery::Intact,
         sessions::{Heartbeat, Sessions, Step, Succession},
     },
     error::{Reason, Refusal},
 };
+use network::{clock, stream::Security};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
@@ -349,7 +349,7 @@ impl ActiveController {
         cause: Cause,
         id: i32,
         epoch: i64,
-    ) -> Result<Result<(), Refusal>, replication::error::Error> {
+    ) -> Result<Result<(), Refusal>, controller::error::Error> {
         let served = self.image().brokers.get(&id).is_some_and(|it| !it.fenced);
         let fenced = match cause {
             Cause::Witnessed(_) => self.controller.fence_witnessed(id, epoch).await?,
@@ -518,11 +518,11 @@ impl ActiveController {
     }
 
     /// Those of the epoch in which this controller is active.
-    fn sessions(&self) -> Result<MutexGuard<'_, Sessions>, replication::error::Error> {
+    fn sessions(&self) -> Result<MutexGuard<'_, Sessions>, controller::error::Error> {
         let mut sessions = lock(&self.sessions);
         // Read under the lock, so that sessions do not begin again after this controller has stepped down.
         let epoch = *self.controller.active().borrow();
-        let epoch = epoch.ok_or(replication::error::Error::NotController { leader: None })?;
+        let epoch = epoch.ok_or(controller::error::Error::NotController { leader: None })?;
         let image = self.image();
         let others = image.brokers.values().map(|broker| &**broker);
         let others = others.filter(|broker| !self.is_own(broker.id));

@@ -21,11 +21,11 @@ use std::{
 };
 
 use arc_swap::{ArcSwap, Guard};
+use cluster::ClusterImage;
 use config::Config;
 use network::clock;
 use protocol::ApiKey;
 use replication::{
-    cluster::ClusterImage,
     partition::Partition,
     partitions::{Missing, Partitions},
 };

@@ -4,7 +4,7 @@ use std::{
     io::ErrorKind, os::unix::fs::MetadataExt, path::Path, process::ExitCode, time::Duration,
 };
 
-use replication::error::Error;
+use controller::error::Error;
 use sordini::{
     Config, Failure, StartError,
     cli::{self, Exit},

@@ -95,7 +95,7 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// The directories of the crates below `src/`.
-const CRATES: [&str; 14] = [
+const CRATES: [&str; 15] = [
     "protocol",
     "security",
     "storage",
@@ -104,6 +104,7 @@ const CRATES: [&str; 14] = [
     "network",
     "cluster",
     "balancer",
+    "controller",
     "replication",
     "config",
     "coordinator",
@@ -313,8 +314,11 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
 
 /// `network::task` says why.
 #[test]
-fn the_node_and_replication_start_tasks_behind_trait_objects() {
-    for path in ["src", "replication/src"].into_iter().flat_map(sources) {
+fn the_node_the_controller_and_replication_start_tasks_behind_trait_objects() {
+    for path in ["src", "controller/src", "replication/src"]
+        .into_iter()
+        .flat_map(sources)
+    {
         let text = code(&path);
         for word in ["tokio::spawn(", "tokio::task::spawn_blocking("] {
             assert!(!text.contains(word), "{} uses {word}", name(&path));

@@ -9,7 +9,7 @@
 //!   and the group coordinator follow that difference. The unit is a topic: a change of one partition walks all partitions of its
 //!   topic.
 //!
-//! The crate has no IO and no runtime. It also has the types that `config` and `coordinator` pass to `replication`: [`NewTopic`],
+//! The crate has no IO and no runtime. It also has the types that `config` and `coordinator` pass to `controller`: [`NewTopic`],
 //! [`settings`] and [`throttle`].
 
 #[doc(hidden)]
@@ -49,6 +49,7 @@ pub use self::{
     replay::ReplayError,
     resource::{Resource, ResourceKind},
     tables::PlainTables,
+    tiering::{enables_tiering, is_tiered},
     topic::{
         LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, Topic, UNASSIGNED_DIRECTORY,
         is_assigned, may_be_online,

@@ -5,9 +5,10 @@
 
 use std::sync::Arc;
 
+use protocol::topic_name;
 use uuid::Uuid;
 
-use crate::{ClusterImage, ResourceKind};
+use crate::{ClusterImage, Configs, ResourceKind, Topic};
 
 pub(crate) const ENABLE: &str = "remote.storage.enable";
 
@@ -21,6 +22,18 @@ pub enum TieringEnd {
     Deleted,
     /// At this time of the controller's clock, in ms since the epoch. The topic may have become tiered again since.
     Disabled(i64),
+}
+
+/// Whether the topic has `remote.storage.enable=true`. Apache Kafka accepts that for a coordinator's topic, and ignores it.
+pub fn is_tiered(image: &ClusterImage, topic: &Topic) -> bool {
+    image.enables_tiering(&topic.name) == Some(true) && !topic_name::is_internal(&topic.name)
+}
+
+/// Whether a topic's overrides have `remote.storage.enable=true`.
+#[doc(hidden)]
+pub fn enables_tiering(overrides: &Configs) -> bool {
+    let value = overrides.get(ENABLE);
+    value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
 impl ClusterImage {

@@ -8,10 +8,10 @@ use axum::{
 };
 use bytes::Bytes;
 use client::{Client, Settings};
+use cluster::ClusterImage;
 use config::Config;
 use futures_util::future::join_all;
 use network::peer::relay::{self, Relay};
-use replication::cluster::ClusterImage;
 use security::acl::access::Access;
 use serde_json::Value;
 

@@ -4,9 +4,9 @@ use std::{fmt, io, net::SocketAddr, sync::Arc};
 
 use axum::http;
 use bytes::Bytes;
+use cluster::ClusterImage;
 use config::{Config, HttpListener};
 use futures_util::future::BoxFuture;
-use replication::cluster::ClusterImage;
 use security::{acl::access::Access, http::Credentials, principal::Principal};
 
 /// A broker. The calls that take a [`User`] are authorized where they are served.

@@ -8,6 +8,8 @@ pub mod clock;
 #[doc(hidden)]
 pub mod disk_lock;
 pub mod http;
+#[doc(hidden)]
+pub mod mutex;
 pub mod oauth;
 pub mod peer;
 pub mod run_queue;

@@ -4,7 +4,7 @@
 //! that has been replaced, and moves as ever if only the controllers are gone.
 //!
 //! - A session lasts from the last heartbeat that the active controller has had.
-//! - [Witnesses](crate::controller::witnesses) can end it after [`SILENCE_MS`]. Their responses to this broker's own probes show that
+//! - [Witnesses](controller::decisions::witnesses) can end it after [`SILENCE_MS`]. Their responses to this broker's own probes show that
 //!   they have no reason. One response is not enough, because the controller may take the other witness's word alone.
 //!   A broker that is cut off just as the ring changes may not know its witnesses, and then holds its lease for too long.
 //! - A lease that has expired begins again only when the broker has applied the metadata that the controller had at a later heartbeat.
@@ -14,8 +14,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
-
-use crate::controller::witnesses::SILENCE_MS;
+use controller::decisions::witnesses::SILENCE_MS;
 
 /// The tagged field of a BrokerHeartbeat response with a [`Grant`]. An empty one in the request asks for it.
 pub const TAG: i32 = 20_002;

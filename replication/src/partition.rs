@@ -39,6 +39,8 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use self::resuming::LeaderEnd;
+use cluster::{EndedTransaction, NO_LEADER};
+
 pub use self::{deleting::checkpoint_start_offsets, error::Error};
 use self::{
     marker::Marker,
@@ -46,7 +48,6 @@ use self::{
 };
 use crate::{
     admission::{Admitted, Rules},
-    cluster::{EndedTransaction, NO_LEADER},
     replica::leader::Leader,
     watermark::{Waiter, Watermark},
 };
@@ -208,7 +209,7 @@ pub struct Partition {
     flush_messages: AtomicI64,
     /// As the leader, this process may have acknowledged records below this offset before they were replicated (`acks=1`).
     acknowledged_end: AtomicI64,
-    /// The leader is [provisional](crate::controller::recovery).
+    /// The leader is [provisional](controller::decisions::recovery).
     has_provisional_leader: AtomicBool,
     /// When such a leader has first told this follower to truncate (ms), or 0.
     disputed_at: AtomicI64,

@@ -25,6 +25,10 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use cluster::ClusterImage;
+pub use cluster::is_tiered;
+use controller::decisions::directories::{Place, knows_directories};
+use network::mutex::lock;
 use storage::{
     checkpoint::Offsets,
     directory::{Directory, Found, State},
@@ -33,7 +37,6 @@ use tokio::sync::{Notify, watch};
 use tracing::{error, warn};
 use uuid::Uuid;
 
-pub(crate) use self::tiered::enables_tiering;
 use self::{
     deleted::{Deleted, Doomed},
     index::{Index, Slot},
@@ -43,15 +46,8 @@ use self::{
 pub use self::{
     index::{Missing, TopicPartitions},
     relocation::Relocation,
-    tiered::is_tiered,
 };
 use crate::{
-    cluster::ClusterImage,
-    controller::{
-        self,
-        directories::{Place, knows_directories},
-    },
-    mutex::lock,
     partition::{Config, Partition},
     replica::fetchers::Fetchers,
 };
@@ -374,13 +370,18 @@ impl Partitions {
 
 fn is_metadata_log(name: &str) -> bool {
     name.rsplit_once('-')
-        .is_some_and(|(topic, _)| topic == controller::TOPIC)
+        .is_some_and(|(topic, _)| topic == controller::metadata::log::TOPIC)
 }
 
 #[cfg(test)]
 mod tests {
     use std::{sync::atomic::AtomicI64, time::Duration};
 
+    use cluster::{METADATA_VERSION, ResourceKind};
+    use controller::decisions::undelete::{
+        decide,
+        plan::{HOLD_MS, Plan, choose},
+    };
     use network::stream::Security;
     use protocol::{
         batch::TimestampType,
@@ -394,10 +395,7 @@ mod tests {
     use super::*;
     use crate::{
         admission::Rules,
-        cluster::{METADATA_VERSION, ResourceKind},
-        controller::undelete::decide,
         replica::fetchers::{Limits, Settings},
-        undelete::{HOLD_MS, Plan, choose},
     };
 
     const NODE: i32 = 1;

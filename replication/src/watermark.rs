@@ -8,9 +8,8 @@ use std::sync::{
     atomic::{AtomicI64, AtomicUsize, Ordering},
 };
 
+use network::mutex::lock;
 use tokio::sync::Notify;
-
-use crate::mutex::lock;
 
 /// An offset that only advances, except by [`Watermark::reset`].
 #[derive(Debug)]

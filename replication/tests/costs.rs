@@ -8,11 +8,11 @@ use std::{
     collections::BTreeMap,
 };
 
+use cluster::{ClusterImage, ResourceKind};
 use protocol::records::metadata::{
     ClientQuotaRecord, ConfigRecord, DelegationTokenRecord, EntityData, MetadataRecord,
     TopicRecord, UserScramCredentialRecord,
 };
-use sordini_replication::cluster::{ClusterImage, ResourceKind};
 use uuid::Uuid;
 
 #[test]

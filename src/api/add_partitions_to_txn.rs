@@ -14,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use cluster::ClusterImage;
 use config::{Config, TopicChange};
 use coordinator::{
     Producer,
@@ -30,7 +31,6 @@ use kafka_protocol::messages::{
     },
 };
 use protocol::error::ErrorCode;
-use replication::cluster::ClusterImage;
 use security::acl::{Operation, access::Forbidden};
 
 use crate::{broker::Broker, request::Context};

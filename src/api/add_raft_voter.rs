@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
+use controller::active::NewVoter;
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
-use replication::controller::NewVoter;
 use security::acl::Operation;
 
 use super::kraft;

@@ -1,9 +1,9 @@
 //! AllocateProducerIds (key 67), v0: a block of producer ids, for a broker to hand out.
 
+use controller::decisions::producer_ids::Block;
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, ProducerId,
 };
-use replication::controller::producer_ids::Block;
 
 use crate::{controller::ActiveController, request::Error};
 

@@ -4,12 +4,12 @@
 //!
 //! Versions: v1 flexible.
 
+use controller::decisions::quotas::Alteration;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterClientQuotasResponse,
     alter_client_quotas_request::EntryData as Asked,
     alter_client_quotas_response::{EntityData, EntryData},
 };
-use replication::controller::quotas::Alteration;
 use security::acl::Operation;
 
 use super::config_resource::TAKING_EFFECT_MAX_MS;

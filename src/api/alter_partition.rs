@@ -5,13 +5,13 @@
 //! Versions: v3 says with which epoch each member fetches, so that one that has been restarted since is not taken for
 //! what it was (KIP-903).
 
+use controller::decisions::{
+    isr::{Granted, Member, Wish},
+    leader_epochs::{self, Raise},
+};
 use kafka_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request as asked,
     alter_partition_response::{PartitionData, TopicData},
-};
-use replication::controller::{
-    isr::{Granted, Member, Wish},
-    leader_epochs::{self, Raise},
 };
 use uuid::Uuid;
 

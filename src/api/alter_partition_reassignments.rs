@@ -6,13 +6,13 @@
 
 use balancer::status::{Call, Status};
 use client::balancing::TAG;
+use controller::{decisions::reassignments::Reassignment, error::Refusal};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
     alter_partition_reassignments_response::{
         ReassignablePartitionResponse, ReassignableTopicResponse,
     },
 };
-use replication::{controller::reassignments::Reassignment, error::Refusal};
 use security::acl::Operation;
 use tracing::info;
 
@@ -109,7 +109,7 @@ async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<S
         Operation::DESCRIBE
     })?;
     let controller = broker.link().active();
-    let controller = controller.ok_or(replication::error::Error::NotController { leader: None })?;
+    let controller = controller.ok_or(controller::error::Error::NotController { leader: None })?;
     let described = call.to_string();
     let status = controller.call_balancer(call).await?;
     if is_change {

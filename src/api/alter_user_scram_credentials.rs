@@ -2,11 +2,11 @@
 //!
 //! The client sends salt and salted password, never the password itself.
 
+use controller::decisions::scram::{Change, NewCredential};
 use kafka_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     alter_user_scram_credentials_response::AlterUserScramCredentialsResult,
 };
-use replication::controller::scram::{Change, NewCredential};
 use security::acl::Operation;
 
 use crate::{

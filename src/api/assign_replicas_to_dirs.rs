@@ -3,12 +3,13 @@
 //! A tagged field of sordini's own carries the broker's load for the balancer, in a request without directories.
 
 use balancer::load::{self, Report};
+use cluster::ClusterImage;
+use controller::decisions::directories::Place;
 use kafka_protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
     assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
 };
 use protocol::error::ErrorCode;
-use replication::{cluster::ClusterImage, controller::directories::Place};
 use uuid::Uuid;
 
 use crate::{controller::ActiveController, request::Error};

@@ -7,17 +7,15 @@
 
 use balancer::load;
 use bytes::Bytes;
+use controller::decisions::{
+    disks,
+    recovery::BrokerReport,
+    sessions::Heartbeat,
+    witnesses::{self, Report},
+};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 use protocol::messages::cordoned_log_dirs;
-use replication::{
-    controller::{
-        disks,
-        recovery::BrokerReport,
-        sessions::Heartbeat,
-        witnesses::{self, Report},
-    },
-    lease::{self, Grant},
-};
+use replication::lease::{self, Grant};
 use uuid::Uuid;
 
 use crate::{

@@ -4,15 +4,13 @@
 //!
 //! A tagged field of sordini's own names the logs that an unclean stop has left intact.
 
+use cluster::Endpoint;
+use controller::decisions::{
+    brokers::{Registration, SupportedFeature},
+    recovery::{self, Intact},
+};
 use kafka_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 use protocol::error::ErrorCode;
-use replication::{
-    cluster::Endpoint,
-    controller::{
-        brokers::{Registration, SupportedFeature},
-        recovery::{self, Intact},
-    },
-};
 use tracing::warn;
 
 use crate::controller::ActiveController;

@@ -1,6 +1,7 @@
 //! What OffsetCommit and TxnOffsetCommit have in common: topics that are not there, or not for the client, are refused before the group is asked,
 //! and stand first in the answer, as a real broker has it.
 
+use cluster::ClusterImage;
 use kafka_protocol::{
     messages::{
         offset_commit_request::OffsetCommitRequestTopic,
@@ -14,7 +15,6 @@ use protocol::{
         TxnOffsetCommitRequestTopic, TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
     },
 };
-use replication::cluster::ClusterImage;
 use security::acl::Operation;
 use uuid::Uuid;
 

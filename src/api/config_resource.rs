@@ -8,13 +8,13 @@ use std::{
     collections::{HashMap, HashSet},
 };
 
+use cluster::{Resource, ResourceKind};
 use config::Refused;
-use kafka_protocol::protocol::StrBytes;
-use replication::{
-    cluster::{Resource, ResourceKind},
-    controller::config::{OperationKind, changed_list},
-    error::{self as controller, Refusal},
+use controller::{
+    decisions::configs::{OperationKind, changed_list},
+    error::{Error as ControllerError, Refusal},
 };
+use kafka_protocol::protocol::StrBytes;
 use security::acl::{Operation, access::Forbidden};
 
 use super::payload_checks::Started;
@@ -131,7 +131,7 @@ impl Outcomes {
     /// Puts what the controller says of the accepted changes in their places.
     pub(crate) fn decided(
         mut self,
-        decided: Result<Vec<Result<(), Refusal>>, controller::Error>,
+        decided: Result<Vec<Result<(), Refusal>>, ControllerError>,
     ) -> Outcomes {
         match decided {
             Ok(decided) => {

@@ -2,9 +2,9 @@
 //!
 //! Versions: v3 for another owner than the client itself (KIP-373).
 
+use controller::decisions::tokens::NewToken;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 use protocol::{error::ErrorCode, records::metadata::DelegationTokenRecord};
-use replication::controller::tokens::NewToken;
 use security::{acl::Operation, principal::Principal};
 use storage::properties::encode_uuid;
 use uuid::Uuid;

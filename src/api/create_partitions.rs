@@ -7,13 +7,13 @@
 use std::collections::HashMap;
 
 use config::TopicChange;
+use controller::{decisions::topics::MorePartitions, error::Refusal};
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreatePartitionsResponse, TopicName,
     create_partitions_request::CreatePartitionsTopic,
     create_partitions_response::CreatePartitionsTopicResult,
 };
 use protocol::error::ErrorCode;
-use replication::{controller::topics::MorePartitions, error::Refusal};
 use security::acl::{Operation, access::Forbidden};
 
 use super::mutations::Mutations;

@@ -13,6 +13,10 @@
 
 use std::{collections::HashMap, sync::Arc};
 
+use controller::{
+    decisions::topics::{Created, NewTopic, PARTITIONS_MAX},
+    error::{Reason, Refusal},
+};
 use kafka_protocol::{
     messages::{
         CreateTopicsRequest, CreateTopicsResponse, TopicName,
@@ -22,13 +26,6 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::error::ErrorCode;
-use replication::{
-    controller::{
-        self,
-        topics::{Created, NewTopic, PARTITIONS_MAX},
-    },
-    error::{Reason, Refusal},
-};
 use security::acl::access::Forbidden;
 
 use super::{mutations::Mutations, payload_checks::Started, undelete};
@@ -148,7 +145,7 @@ async fn create(
     // The controllers' log is not a topic a client can have.
     let (forbidden, allowed): (Vec<_>, Vec<_>) = topics
         .iter()
-        .partition(|topic| &**topic.name == controller::TOPIC);
+        .partition(|topic| &**topic.name == controller::metadata::log::TOPIC);
     debug_assert!(forbidden.len() <= 1, "repeated names have been set apart");
     let new = allowed.into_iter().map(new_topic).collect();
     let created = ctx
@@ -161,9 +158,9 @@ async fn create(
     Ok(topics
         .iter()
         .filter_map(|topic| match &**topic.name {
-            controller::TOPIC => Some(Err(Refusal::invalid_request(format!(
+            controller::metadata::log::TOPIC => Some(Err(Refusal::invalid_request(format!(
                 "Creation of internal topic {} is prohibited.",
-                controller::TOPIC
+                controller::metadata::log::TOPIC
             ))
             .into())),
             _ => created.next().map(|outcome| outcome.map_err(Error::from)),

@@ -14,15 +14,15 @@ use std::{
     sync::Arc,
 };
 
+use cluster::{ClusterImage, Topic};
 use config::TopicChange;
+use controller::{
+    decisions::topics::TopicRef,
+    error::{Reason, Refusal},
+};
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName, delete_topics_request::DeleteTopicState,
     delete_topics_response::DeletableTopicResult,
-};
-use replication::{
-    cluster::{ClusterImage, Topic},
-    controller::topics::TopicRef,
-    error::{Reason, Refusal},
 };
 use security::acl::Operation;
 use storage::properties::encode_uuid;

@@ -4,15 +4,15 @@
 
 use std::collections::BTreeMap;
 
+use cluster::QuotaEntity;
+use controller::{
+    decisions::quotas::{Filter, Match},
+    error::{Reason, Refusal},
+};
 use kafka_protocol::messages::{
     DescribeClientQuotasRequest, DescribeClientQuotasResponse,
     describe_client_quotas_request::ComponentData,
     describe_client_quotas_response::{EntityData, EntryData, ValueData},
-};
-use replication::{
-    cluster::QuotaEntity,
-    controller::quotas::{Filter, Match},
-    error::{Reason, Refusal},
 };
 use security::{
     acl::Operation,

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeMap;
 
+use cluster::ClusterImage;
 use kafka_protocol::{
     messages::{
         BrokerId, DescribeClusterRequest, DescribeClusterResponse,
@@ -18,7 +19,6 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::error::ErrorCode;
-use replication::cluster::ClusterImage;
 use security::acl::Operation;
 
 use super::operations;

@@ -14,7 +14,12 @@ use std::{
     sync::Arc,
 };
 
+use cluster::{ClusterImage, ResourceKind};
 use config::{Config, Entry, Kind};
+use controller::{
+    decisions::topics,
+    error::{Reason, Refusal},
+};
 use kafka_protocol::{
     messages::{
         DescribeConfigsRequest, DescribeConfigsResponse,
@@ -24,11 +29,6 @@ use kafka_protocol::{
         },
     },
     protocol::StrBytes,
-};
-use replication::{
-    cluster::{ClusterImage, ResourceKind},
-    controller::topics,
-    error::{Reason, Refusal},
 };
 use security::acl::Operation;
 

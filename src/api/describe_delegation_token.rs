@@ -3,6 +3,7 @@
 //! Versions: v3 who has asked for each token (KIP-373).
 
 use config::DelegationTokens;
+use controller::decisions::tokens::is_owner_or_renewer;
 use kafka_protocol::messages::{
     DescribeDelegationTokenRequest, DescribeDelegationTokenResponse,
     describe_delegation_token_response::{
@@ -10,7 +11,6 @@ use kafka_protocol::messages::{
     },
 };
 use protocol::records::metadata::DelegationTokenRecord;
-use replication::controller::tokens::is_owner_or_renewer;
 use security::{acl::Operation, principal::Principal};
 
 use super::{create_delegation_token::REQUESTER, tokens};

@@ -12,12 +12,12 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use controller::active::{Quorum, VoterState};
 use kafka_protocol::messages::{
     BrokerId, DescribeQuorumRequest, DescribeQuorumResponse,
     describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData},
 };
 use protocol::error::ErrorCode;
-use replication::controller::{self, Quorum, VoterState};
 use security::acl::Operation;
 use tracing::error;
 use uuid::Uuid;
@@ -45,7 +45,7 @@ pub(crate) async fn handle(
     }
     let asks_for_it_alone = match &req.topics[..] {
         [topic] => {
-            *topic.topic_name == *controller::TOPIC
+            *topic.topic_name == *controller::metadata::log::TOPIC
                 && matches!(&topic.partitions[..], [only] if only.partition_index == 0)
         }
         _ => false,

@@ -9,6 +9,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster::{ClusterImage, PartitionInfo};
 use kafka_protocol::{
     messages::{
         BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, TopicName,
@@ -20,7 +21,6 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use protocol::{error::ErrorCode, topic_name};
-use replication::cluster::{ClusterImage, PartitionInfo};
 use security::acl::Operation;
 
 use super::operations;

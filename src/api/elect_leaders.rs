@@ -9,16 +9,9 @@
 
 use std::collections::HashSet;
 
-use kafka_protocol::{
-    messages::{
-        ElectLeadersRequest, ElectLeadersResponse, TopicName,
-        elect_leaders_response::{PartitionResult, ReplicaElectionResult},
-    },
-    protocol::StrBytes,
-};
-use replication::{
-    cluster::{ClusterImage, Topic},
-    controller::{
+use cluster::{ClusterImage, Topic};
+use controller::{
+    decisions::{
         leaders::{Elected, Election},
         recovery::{
             Reports,
@@ -26,6 +19,13 @@ use replication::{
         },
     },
     error::Refusal,
+};
+use kafka_protocol::{
+    messages::{
+        ElectLeadersRequest, ElectLeadersResponse, TopicName,
+        elect_leaders_response::{PartitionResult, ReplicaElectionResult},
+    },
+    protocol::StrBytes,
 };
 use security::acl::Operation;
 

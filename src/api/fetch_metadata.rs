@@ -8,6 +8,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use cluster::ClusterImage;
+use controller::active::{Fetched, Quorum};
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, TopicName,
     fetch_request::FetchPartition,
@@ -17,10 +19,6 @@ use kafka_protocol::messages::{
     },
 };
 use protocol::error::ErrorCode;
-use replication::{
-    cluster::ClusterImage,
-    controller::{self, Fetched, Quorum},
-};
 use tracing::error;
 
 use crate::{
@@ -92,9 +90,12 @@ pub(crate) async fn handle(
         }
     };
     let topic = match ctx.version < TOPIC_IDS {
-        true => FetchableTopicResponse::default()
-            .with_topic(TopicName(controller::TOPIC.to_owned().into())),
-        false => FetchableTopicResponse::default().with_topic_id(controller::TOPIC_ID),
+        true => FetchableTopicResponse::default().with_topic(TopicName(
+            controller::metadata::log::TOPIC.to_owned().into(),
+        )),
+        false => {
+            FetchableTopicResponse::default().with_topic_id(controller::metadata::log::TOPIC_ID)
+        }
     };
     let response = FetchResponse::default().with_responses(vec![topic.with_partitions(vec![data])]);
     if ctx.version < ENDPOINTS {
@@ -106,8 +107,8 @@ pub(crate) async fn handle(
 
 fn is_metadata(ctx: &Context, name: &TopicName, id: uuid::Uuid) -> bool {
     match ctx.version < TOPIC_IDS {
-        true => **name == *controller::TOPIC,
-        false => id == controller::TOPIC_ID,
+        true => **name == *controller::metadata::log::TOPIC,
+        false => id == controller::metadata::log::TOPIC_ID,
     }
 }
 
@@ -169,7 +170,7 @@ fn partition_response(
 enum Found {
     Records(bytes::Bytes),
     /// The follower must load this snapshot, and then fetch from its end offset.
-    Snapshot(controller::SnapshotId),
+    Snapshot(controller::metadata::checkpoint::SnapshotId),
     /// The follower's log has diverged, and it must truncate to the end of this epoch.
     Divergence {
         epoch: i32,

@@ -8,7 +8,6 @@ use kafka_protocol::messages::{
     fetch_snapshot_response::{LeaderIdAndEpoch, PartitionSnapshot, SnapshotId, TopicSnapshot},
 };
 use protocol::error::ErrorCode;
-use replication::controller;
 use tracing::error;
 
 use crate::controller::ActiveController;
@@ -26,7 +25,7 @@ pub(crate) fn handle(
         return refused(ErrorCode::InconsistentClusterId);
     }
     let requested = match &req.topics[..] {
-        [topic] if *topic.name == *controller::TOPIC => &topic.partitions[..],
+        [topic] if *topic.name == *controller::metadata::log::TOPIC => &topic.partitions[..],
         _ => &[],
     };
     let [requested @ RequestedSnapshot { partition: 0, .. }] = requested else {
@@ -60,7 +59,7 @@ fn partition_response(
     if !controller.decisions().is_active() {
         return refused(ErrorCode::NotLeaderOrFollower);
     }
-    let id = controller::SnapshotId {
+    let id = controller::metadata::checkpoint::SnapshotId {
         end_offset: requested.snapshot_id.end_offset,
         epoch: requested.snapshot_id.epoch,
     };

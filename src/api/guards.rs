@@ -3,8 +3,8 @@
 //! `__remote_log_metadata` is guarded only while it is in use, that is, while it describes a remote segment. If this node cannot read
 //! all of it, or has no index of it, the topic counts as in use while any topic is tiered.
 
+use cluster::is_tiered;
 use config::TopicChange;
-use replication::partitions::is_tiered;
 
 use crate::{broker::Broker, request::Context};
 

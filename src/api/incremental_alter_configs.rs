@@ -5,14 +5,14 @@
 //! - The level of a logger is set or taken back ([`super::loggers`]).
 //! - A resource is altered as a whole or not at all, and each is answered on its own.
 
+use controller::{
+    decisions::configs::{Operation, OperationKind},
+    error::Refusal,
+};
 use kafka_protocol::messages::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
     incremental_alter_configs_response::AlterConfigsResourceResponse,
-};
-use replication::{
-    controller::config::{Operation, OperationKind},
-    error::Refusal,
 };
 
 use super::{

@@ -10,12 +10,9 @@
 
 use std::collections::BTreeMap;
 
+use controller::error::{Reason, Refusal};
 use kafka_protocol::{messages::TopicName, protocol::StrBytes};
 use protocol::{error::ErrorCode, records::control::VoterEndpoint};
-use replication::{
-    controller,
-    error::{Reason, Refusal},
-};
 use uuid::Uuid;
 
 use crate::{
@@ -144,7 +141,7 @@ pub(super) fn refusal(err: &Error) -> (i16, Option<StrBytes>) {
 }
 
 pub(super) fn not_active() -> Error {
-    replication::error::Error::NotController { leader: None }.into()
+    controller::error::Error::NotController { leader: None }.into()
 }
 
 fn invalid(why: impl Into<String>) -> Error {
@@ -152,7 +149,7 @@ fn invalid(why: impl Into<String>) -> Error {
 }
 
 pub(super) fn topic_name() -> TopicName {
-    TopicName(controller::TOPIC.into())
+    TopicName(controller::metadata::log::TOPIC.into())
 }
 
 /// The partition of a Vote, BeginQuorumEpoch or EndQuorumEpoch request. An error if the request is for another cluster, or for

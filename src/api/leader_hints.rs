@@ -1,7 +1,7 @@
 //! Where the leaders are that an answer names in this broker's place (KIP-951): the client goes there without asking for
 //! metadata first.
 
-use replication::cluster::{self, Endpoint};
+use cluster::{self, Endpoint};
 
 use crate::broker::Broker;
 

@@ -8,12 +8,12 @@
 
 use std::collections::BTreeSet;
 
+use cluster::{ClusterImage, ResourceKind};
 use kafka_protocol::messages::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
     list_config_resources_response::ConfigResource,
 };
 use protocol::error::ErrorCode;
-use replication::cluster::{ClusterImage, ResourceKind};
 use security::acl::Operation;
 
 use super::config_resource::{BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC};

@@ -3,6 +3,7 @@
 //! No topics in the request (null) means all of them. A partition that is not moving, or not there, is
 //! left out of the answer.
 
+use cluster::{PartitionInfo, Topic};
 use kafka_protocol::{
     messages::{
         BrokerId, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, TopicName,
@@ -12,7 +13,6 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use replication::cluster::{PartitionInfo, Topic};
 use security::acl::Operation;
 
 use crate::{

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use controller::error::{Reason, Refusal};
 use kafka_protocol::{
     messages::{
         describe_configs_response::DescribeConfigsResourceResult,
@@ -12,7 +13,6 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use replication::error::{Reason, Refusal};
 use tracing::warn;
 
 use super::{

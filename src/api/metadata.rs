@@ -14,13 +14,13 @@
 
 use std::{collections::HashSet, sync::Arc};
 
+use cluster::{ClusterImage, NO_LEADER, PartitionInfo, Topic};
 use kafka_protocol::messages::{
     MetadataRequest, MetadataResponse, TopicName,
     metadata_request::MetadataRequestTopic,
     metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic},
 };
 use protocol::{error::ErrorCode, topic_name};
-use replication::cluster::{ClusterImage, NO_LEADER, PartitionInfo, Topic};
 use security::acl::Operation;
 
 use super::operations;

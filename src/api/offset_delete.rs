@@ -4,13 +4,13 @@
 //!   refuses there is nothing in the answer but its code.
 //! - What the members of a living group read is refused, partition by partition (GROUP_SUBSCRIBED_TO_TOPIC).
 
+use cluster::ClusterImage;
 use kafka_protocol::messages::{
     OffsetDeleteRequest, OffsetDeleteResponse,
     offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
     offset_delete_response::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic},
 };
 use protocol::error::ErrorCode;
-use replication::cluster::ClusterImage;
 use security::acl::Operation;
 
 use super::merge::merged;

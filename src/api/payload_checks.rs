@@ -4,12 +4,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use cluster::ResourceKind;
+use controller::error::{Reason, Refusal};
 use kafka_protocol::messages::{RequestKind, create_topics_request::CreatableTopic};
 use protocol::schema_validation::{Check, Validation};
-use replication::{
-    cluster::ResourceKind,
-    error::{Reason, Refusal},
-};
 
 use super::{
     alter_configs,

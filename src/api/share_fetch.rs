@@ -453,10 +453,7 @@ impl Response for Acquired {
     }
 }
 
-pub(super) fn endpoint(
-    broker: &replication::cluster::Broker,
-    endpoint: &replication::cluster::Endpoint,
-) -> NodeEndpoint {
+pub(super) fn endpoint(broker: &cluster::Broker, endpoint: &cluster::Endpoint) -> NodeEndpoint {
     NodeEndpoint {
         node_id: broker.id,
         host: endpoint.host.clone().into(),

@@ -8,6 +8,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use controller::{decisions::topics::NewTopic, error::Reason};
 use coordinator::group::streams::{Heartbeat, MISSING_INTERNAL_TOPICS, SOON_MS, topics};
 use protocol::{
     error::ErrorCode,
@@ -15,7 +16,6 @@ use protocol::{
     streams::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse},
     topic_name,
 };
-use replication::{controller::topics::NewTopic, error::Reason};
 use security::acl::Operation;
 
 use crate::{broker::Broker, request::Context};

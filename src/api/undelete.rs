@@ -1,4 +1,4 @@
-//! Listing and [undeleting](replication::undelete) deleted topics: the calls in a tagged field of CreateTopics (key 19), v5-v7.
+//! Listing and [undeleting](controller::decisions::undelete::plan) deleted topics: the calls in a tagged field of CreateTopics (key 19), v5-v7.
 //!
 //! The broker that receives a client's call serves it, because only brokers can reach each other. It asks all brokers for their copies,
 //! and has them hold those only if the undelete can succeed. The topics of such a request are ignored.
@@ -12,14 +12,14 @@ use client::{
     Refusal,
     undelete::{Call, Decisions, DeletedTopic, TAG, Undeleted, response},
 };
+use cluster::ClusterImage;
+use controller::decisions::undelete::{
+    check, is_outdated,
+    plan::{Choice, Deletion, Ending, HOLD_MS, Plan, choose},
+};
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use network::clock;
 use protocol::error::ErrorCode;
-use replication::{
-    cluster::ClusterImage,
-    controller::undelete::{check, is_outdated},
-    undelete::{Choice, Deletion, Ending, HOLD_MS, Plan, choose},
-};
 use security::acl::Operation;
 use storage::properties::encode_uuid;
 use tiered::segment::PartitionId;

@@ -5,13 +5,13 @@
 //! Versions: v0 says "downgrade" with a flag, v1 how risky it may be, and `validate_only`; v2 has no
 //! results per feature any more.
 
+use controller::{
+    decisions::features::{Direction, Update},
+    error::{Reason, Refusal},
+};
 use kafka_protocol::messages::{
     UpdateFeaturesRequest, UpdateFeaturesResponse, update_features_request::FeatureUpdateKey,
     update_features_response::UpdatableFeatureResult,
-};
-use replication::{
-    controller::features::{Direction, Update},
-    error::{Reason, Refusal},
 };
 use security::acl::Operation;
 

@@ -4,12 +4,13 @@
 
 use std::cmp::Ordering;
 
+use controller::active::NewVoter;
 use kafka_protocol::messages::{
     BrokerId, UpdateRaftVoterRequest, UpdateRaftVoterResponse,
     update_raft_voter_response::CurrentLeader,
 };
 use protocol::error::ErrorCode;
-use replication::{controller::NewVoter, partition};
+use replication::partition;
 
 use super::kraft::{self, Leader};
 use crate::{controller::ActiveController, request::Error};

@@ -1,6 +1,7 @@
 //! The SCRAM accounts and delegation tokens that clients authenticate with.
 
-use replication::{cluster::ClusterImage, controller::tokens};
+use cluster::ClusterImage;
+use controller::decisions::tokens;
 use security::{
     principal::Principal,
     sasl::{

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use cluster::ClusterImage;
 use config::FirstTopic;
-use replication::{
-    cluster::ClusterImage,
-    controller::topics::NewTopic,
+use controller::{
+    decisions::topics::NewTopic,
     error::{Reason, Refusal},
 };
 use tracing::{info, warn};

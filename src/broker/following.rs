@@ -3,10 +3,10 @@
 use std::sync::{Arc, atomic::AtomicI64};
 
 use arc_swap::ArcSwap;
+use cluster::ResourceKind;
 use config::Config;
 use network::{clock, stream::Security};
 use replication::{
-    cluster::ResourceKind,
     partition::Name,
     replica::fetchers::{Fetchers, Settings},
 };

@@ -4,7 +4,7 @@
 //!
 //! - The directory's partitions are suspended. They respond with KAFKA_STORAGE_ERROR, and nobody waits for their locks.
 //! - Fetchers and periodic tasks are replaced, and connections that are stuck are closed. They may serve other directories too.
-//! - Heartbeats report the directory, and the controller lets [other replicas take over](replication::controller::disks). The same report
+//! - Heartbeats report the directory, and the controller lets [other replicas take over](controller::decisions::disks). The same report
 //!   names the directories that lack [room].
 //! - A broker that cannot apply metadata reports that it cannot lead, and sends clients to the others for Metadata.
 //! - A controller whose metadata directory hangs leaves the quorum to the others.
@@ -22,8 +22,8 @@ use std::{
     },
 };
 
+use controller::decisions::disks::{Report, State};
 use network::{clock, task};
-use replication::controller::disks::{Report, State};
 use storage::directory::{Directory, Progress};
 use tokio::sync::watch;
 use tracing::{error, info};

@@ -14,8 +14,8 @@ use std::{
     },
 };
 
+use cluster::Endpoint;
 use config::Config;
-use replication::cluster::Endpoint;
 use tokio::{
     runtime::Handle,
     sync::{mpsc, watch},

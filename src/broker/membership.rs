@@ -21,24 +21,24 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::{self, ClusterImage};
 use config::features;
-use kafka_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
-    broker_registration_request::{Feature, Listener},
-};
-use network::{clock, stream::Security};
-use protocol::{error::ErrorCode, messages::cordon_log_dirs};
-use replication::{
-    cluster::{self, ClusterImage},
-    controller::{
+use controller::{
+    decisions::{
         brokers::Registration,
         disks,
         recovery::{self, Intact},
         witnesses,
     },
     error::{Error, Reason, Refusal},
-    lease::{self, Grant, Lease},
 };
+use kafka_protocol::messages::{
+    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
+    broker_registration_request::{Feature, Listener},
+};
+use network::{clock, stream::Security};
+use protocol::{error::ErrorCode, messages::cordon_log_dirs};
+use replication::lease::{self, Grant, Lease};
 use storage::directory::Directory;
 use tracing::warn;
 

@@ -5,8 +5,8 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use cluster::Endpoint;
 use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
-use replication::cluster::Endpoint;
 
 use super::Broker;
 use crate::request::Context;

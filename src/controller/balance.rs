@@ -1,9 +1,9 @@
-//! Elections that nobody asks for: see [`replication::controller::balance`].
+//! Elections that nobody asks for: see [`controller::decisions::preferred_leaders`].
 
 use std::{future::Future, time::Duration};
 
 use config::Config;
-use replication::{controller::recovery::description, error::Error};
+use controller::{decisions::recovery::description, error::Error};
 use tracing::warn;
 
 use super::ActiveController;

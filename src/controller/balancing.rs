@@ -15,13 +15,13 @@ use balancer::{
     status::{Call, Status},
     tasks::Update,
 };
+use cluster::{ClusterImage, Configs, Resource, ResourceKind};
 use config::Config;
-use network::{clock, task};
-use replication::{
-    cluster::{ClusterImage, Configs, Resource, ResourceKind},
-    controller::config::{Operation, OperationKind},
+use controller::{
+    decisions::configs::{Operation, OperationKind},
     error::{Error as ControllerError, Refusal},
 };
+use network::{clock, task};
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 

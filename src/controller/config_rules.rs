@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwap;
+use cluster::{Resource, ResourceKind};
 use config::{Config, InternalTopic, Kind, Refused, TopicChange};
-use replication::{
-    cluster::{Resource, ResourceKind},
-    controller::config::ConfigRules,
+use controller::{
+    decisions::configs::ConfigRules,
     error::{Reason, Refusal},
 };
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use replication::cluster::ClusterImage;
+use cluster::ClusterImage;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Cause {

@@ -13,10 +13,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use replication::{
-    cluster::{Broker, ClusterImage, Endpoint},
-    controller::Controller,
-};
+use cluster::{Broker, ClusterImage, Endpoint};
+use controller::active::Controller;
 use tokio::task::{AbortHandle, JoinSet};
 use tracing::warn;
 

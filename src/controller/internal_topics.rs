@@ -4,12 +4,10 @@
 //! cannot be made leaves every group and every transactional producer waiting. So the keys default to 1 there, unless the node's
 //! configuration shows that other brokers are to come: a topic keeps the replicas that it was created with.
 
+use cluster::{ClusterImage, ResourceKind, Topic};
 use config::{Config, InternalTopic};
+use controller::decisions::topics::NewTopic;
 use protocol::topic_name;
-use replication::{
-    cluster::{ClusterImage, ResourceKind, Topic},
-    controller::topics::NewTopic,
-};
 
 pub(super) const MIN_ISR: &str = "min.insync.replicas";
 pub(crate) const OFFSETS_REPLICATION_FACTOR: &str = "offsets.topic.replication.factor";

@@ -7,8 +7,8 @@ use std::{
 };
 
 use balancer::load::{FEATURE, Report, Reports};
+use cluster::ClusterImage;
 use network::clock;
-use replication::cluster::ClusterImage;
 use tokio::sync::{Notify, watch};
 
 use crate::process::lock;

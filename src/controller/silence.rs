@@ -1,9 +1,9 @@
-//! Fences brokers that their witnesses report as silent. [`replication::controller::witnesses`] has the rules.
+//! Fences brokers that their witnesses report as silent. [`controller::decisions::witnesses`] has the rules.
 
 use std::sync::{Arc, Mutex};
 
+use controller::decisions::witnesses::{Evidence, Report};
 use network::{clock, task};
-use replication::controller::witnesses::{Evidence, Report};
 use tokio::sync::Notify;
 use tracing::warn;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use cluster::{ClusterImage, ResourceKind};
 use config::Config;
 use protocol::topic_name;
-use replication::cluster::{ClusterImage, ResourceKind};
 
 use super::internal_topics::{
     OFFSETS_REPLICATION_FACTOR, Replicas, SHARE_STATE_REPLICATION_FACTOR, STATE_LOG_MIN_ISR,

@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, ProduceRequest,
     TopicName,
@@ -18,7 +19,6 @@ use network::{clock, task};
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::{
     admission,
-    cluster::ClusterImage,
     partition::{Error as PartitionError, Isolation, Partition, Source},
 };
 use storage::producers::Origin;

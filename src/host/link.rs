@@ -11,6 +11,18 @@ use std::{
 };
 
 use bytes::{BufMut, Bytes, BytesMut};
+use controller::{
+    active::Controller,
+    decisions::{
+        directories::Place,
+        leader_epochs::{self, Raise},
+        producer_ids::Block,
+        topics::NewTopic,
+    },
+    error::{Error, Reason, Refusal},
+    metadata::Way,
+    quorum::voters::Voters,
+};
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest, BrokerId,
     CreateTopicsRequest, EnvelopeRequest, EnvelopeResponse, TopicName, alter_partition_request,
@@ -19,18 +31,6 @@ use kafka_protocol::messages::{
     create_topics_response::CreatableTopicResult,
 };
 use protocol::{error::ErrorCode, principal};
-use replication::{
-    controller::{
-        Controller,
-        directories::Place,
-        leader_epochs::{self, Raise},
-        producer_ids::Block,
-        topics::NewTopic,
-        voters::Voters,
-    },
-    error::{Error, Reason, Refusal},
-    metadata::Way,
-};
 use tracing::debug;
 
 use self::request::{ControllerRequest, HandOver};

@@ -5,7 +5,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use replication::cluster::ClusterImage;
+use cluster::ClusterImage;
 use tokio::sync::watch;
 use tracing::warn;
 

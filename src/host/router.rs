@@ -17,16 +17,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use config::Config;
+use controller::metadata::{Active, Images, Way};
 use network::{
     peer::{self, Peer},
     stream::{Caller, Security},
 };
 use protocol::{ApiKey, error::ErrorCode, program::Program};
-use replication::{
-    cluster::ClusterImage,
-    metadata::{Active, Images, Way},
-};
 use tokio::{sync::watch, time::sleep};
 
 pub(crate) use self::requests::Outbound;

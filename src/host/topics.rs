@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use network::task;
-use replication::{
-    controller::topics::NewTopic,
+use controller::{
+    decisions::topics::NewTopic,
     error::{Reason, Refusal},
 };
+use network::task;
 use tracing::{info, warn};
 
 use super::Host;

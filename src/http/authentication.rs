@@ -8,10 +8,10 @@
 
 use std::sync::Arc;
 
+use cluster::ClusterImage;
 use config::{HttpListener, Sasl, Users};
 use console::node::Visitor;
 use network::{clock, task};
-use replication::cluster::ClusterImage;
 use security::{
     http::Credentials,
     sasl::{Mechanism, Secret, scram::Hash, shown, verifier::Verifier},

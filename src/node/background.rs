@@ -7,9 +7,10 @@ use std::{
     time::Duration,
 };
 
+use cluster::ClusterImage;
 use config::TopicChange;
 use network::{clock, task};
-use replication::{cluster::ClusterImage, partition::Partition};
+use replication::partition::Partition;
 use storage::{
     directory::{Directory, Flushed},
     error::Error,

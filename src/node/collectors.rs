@@ -22,11 +22,9 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use controller::metadata::Task;
 use network::clock;
-use replication::{
-    metadata::Task,
-    partition::{Leadership, Partition},
-};
+use replication::partition::{Leadership, Partition};
 
 use self::{fetchers::FetchRates, quorum::Quorum, stalls::Stalls, workers::Workers};
 use crate::{

@@ -4,10 +4,10 @@ use std::{fmt, io, pin::Pin, sync::Arc};
 
 use axum::http;
 use bytes::Bytes;
+use cluster::ClusterImage;
 use config::{Config, HttpListener};
 use console::node::{Login, Node, Request, User, Visitor};
 use protocol::{ApiKey, between_brokers::ConsoleRequest, error::ErrorCode};
-use replication::cluster::ClusterImage;
 use security::{acl::access::Access, http::Credentials};
 
 use crate::{

@@ -11,7 +11,7 @@ use std::{
 
 use config::{Config, TopicChange};
 use network::{clock, task};
-use replication::{controller, partition::Partition};
+use replication::partition::Partition;
 use storage::{
     directory::{
         Directory,
@@ -54,7 +54,7 @@ struct Keeper {
 pub(super) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<Spaces> {
     let topics = config.clone();
     let classify = move |log: &str| match log.rsplit_once('-') {
-        Some((controller::TOPIC, _)) => Class::Metadata,
+        Some((controller::metadata::log::TOPIC, _)) => Class::Metadata,
         Some((topic, _)) if topics.internal_topic(topic).is_some() => Class::State,
         _ => Class::Records,
     };

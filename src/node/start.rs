@@ -20,21 +20,21 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use cluster::Endpoint;
 use config::{Config, Users, features};
-use network::{clock, oauth::jwks, stream::Security, task};
-use replication::{
-    cluster::Endpoint,
-    controller::{
-        Controller, ControllerConfig, History,
+use controller::{
+    active::{Controller, ControllerConfig},
+    decisions::{
         brokers::{Registration, SupportedFeature},
-        check_logs_belong_to, recovery,
+        recovery,
         scram::credential_record,
         topics::{self, Defaults},
-        voters::Voters,
         witnesses,
     },
-    metadata,
+    metadata::{self, log::History},
+    quorum::{existing_logs::check_logs_belong_to, voters::Voters},
 };
+use network::{clock, oauth::jwks, stream::Security, task};
 use security::sasl::scram::{Credential, ITERATIONS, new_salt};
 use storage::{
     directory::{self, Directory},

@@ -5,18 +5,14 @@
 
 use std::fmt;
 
+use controller::error::{Reason, Refusal};
 use protocol::{
     batch::BatchError,
     error::ErrorCode,
     validate::{self, RecordErrors, RecordReason},
 };
 use registry::validation::Fault;
-use replication::{
-    admission::Refusal as Inadmissible,
-    error::{Reason, Refusal},
-    partition,
-    partitions::Missing,
-};
+use replication::{admission::Refusal as Inadmissible, partition, partitions::Missing};
 use security::acl::access::Forbidden;
 
 /// How many record errors a message spells out, as Apache Kafka does.
@@ -105,7 +101,7 @@ pub(crate) enum Error {
     /// The controller will not do it.
     Refused(Refusal),
     /// The controller cannot do it.
-    Controller(replication::error::Error),
+    Controller(controller::error::Error),
 }
 
 impl From<partition::Error> for Error {
@@ -138,8 +134,8 @@ impl From<Refusal> for Error {
     }
 }
 
-impl From<replication::error::Error> for Error {
-    fn from(err: replication::error::Error) -> Self {
+impl From<controller::error::Error> for Error {
+    fn from(err: controller::error::Error) -> Self {
         Self::Controller(err)
     }
 }
@@ -157,8 +153,8 @@ impl Error {
     }
 
     pub(crate) fn code(&self) -> ErrorCode {
+        use controller::error::Error as C;
         use partition::Error as P;
-        use replication::error::Error as C;
         use storage::error::Error as S;
         match self {
             Self::Share(code) => *code,

@@ -23,10 +23,10 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use cluster::{ClusterImage, Map, QuotaEntity};
 use config::QuotaWindows;
 use kafka_protocol::protocol::StrBytes;
 use network::clock;
-use replication::cluster::{ClusterImage, Map, QuotaEntity};
 use security::{
     principal::Principal,
     quotas::{buckets::Buckets, key::Key, rate::Rate, rules::Rules, tokens::Tokens},

@@ -30,6 +30,7 @@ use std::{
 };
 
 use config::Sasl;
+use controller::quorum::voters::Voters;
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
 use network::{clock, stream::Stream};
 use protocol::{
@@ -40,7 +41,6 @@ use protocol::{
     request::{self, Body, Header, Request},
     response,
 };
-use replication::controller::voters::Voters;
 use security::{acl::Operation, principal::Principal};
 use tokio::{
     io::{AsyncReadExt, Interest},

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use controller::metadata::Way;
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestKind as Req};
 use protocol::{
     ApiKey,
@@ -10,7 +11,6 @@ use protocol::{
     request::{Body, Header, Request},
     versions,
 };
-use replication::metadata::Way;
 
 use super::{
     dispatch::{self, dispatch},

@@ -14,9 +14,9 @@ use std::{
 };
 
 use config::{Config, Sasl};
+use controller::quorum::voters::{KEYS, Voters};
 use network::{clock, stream::Stream, task};
 use protocol::frame::Inbox;
-use replication::controller::voters::{KEYS, Voters};
 use security::acl::authorizer::Authorizer;
 use tokio::{
     io::AsyncReadExt,

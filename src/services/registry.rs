@@ -33,6 +33,7 @@ use std::{
 
 use arc_swap::{ArcSwap, Guard};
 use bytes::Bytes;
+use cluster::{ClusterImage, ResourceKind};
 use config::Config;
 use hyper::http;
 use network::task;
@@ -44,7 +45,6 @@ use registry::{
     state::State,
     validation::subjects,
 };
-use replication::cluster::{ClusterImage, ResourceKind};
 use security::{
     acl::{self, access::Access},
     principal::Principal,

@@ -34,6 +34,7 @@ use std::{
     time::Duration,
 };
 
+use cluster::ResourceKind;
 use config::{OffsetReset, ShareGroupConfig};
 use coordinator::{
     share::{
@@ -45,7 +46,6 @@ use coordinator::{
 use network::{clock, task};
 use protocol::error::ErrorCode;
 use replication::{
-    cluster::ResourceKind,
     partition::{Isolation, Partition},
     watermark::{Waiter, Watermark},
 };

@@ -27,13 +27,13 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use cluster::{ClusterImage, ResourceKind};
 use config::client_metrics::{Client, Subscription};
 use network::task;
 use protocol::{
     compression::{Compression, DecompressError, decompress},
     error::ErrorCode,
 };
-use replication::cluster::{ClusterImage, ResourceKind};
 use storage::properties::encode_uuid;
 use tokio::{sync::Semaphore, time::timeout};
 use tracing::warn;

@@ -45,13 +45,11 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use cluster::ClusterImage;
 use config::TieringConfig;
 use network::{clock, task};
 use protocol::batch::Header;
-use replication::{
-    cluster::ClusterImage,
-    partition::{self, Partition},
-};
+use replication::partition::{self, Partition};
 use storage::log::Log;
 use tiered::{
     bucket::{self, Bucket},

@@ -16,7 +16,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, jwk::Jwk};
 use kafka_protocol::messages::{
     CreateDelegationTokenRequest, MetadataRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
-use replication::stream::Stream;
+use network::stream::Stream;
 use security::{sasl::oauthbearer::Message, tls};
 use serde_json::{Value, json};
 use tokio::{io::AsyncReadExt, net::TcpListener};

@@ -7,10 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use controller::decisions::witnesses::TAG;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use network::{peer::Peer, stream::Caller};
 use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
-use replication::controller::witnesses::TAG;
 use sordini::Config;
 use tokio::runtime::Builder;
 

@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
     AlterConfigsRequest, DescribeClusterRequest,
     alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
-use replication::{
+use network::{
     peer::{self, Peer},
     stream::{Security, Stream},
 };

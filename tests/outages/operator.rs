@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fs, process::Command};
 
+use controller::decisions::recovery::description::{DRY_RUN, Description, Replica};
 use kafka_protocol::messages::ElectLeadersRequest;
-use replication::controller::recovery::description::{DRY_RUN, Description, Replica};
 
 use crate::{
     case::Disk,

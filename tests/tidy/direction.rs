@@ -8,8 +8,8 @@ use super::{CRATES, code, is_in_word, name, read, root, sources};
 const CRATE_ARROWS: [&str; 7] = [
     "src -> console, tools -> client -> config -> network -> security -> protocol",
     "src -> coordinator -> config",
-    "console, tools -> registry, replication",
-    "replication -> balancer, network, storage",
+    "console, tools -> controller, registry",
+    "src -> replication -> controller -> balancer, network, storage",
     "config -> balancer -> cluster -> security",
     "config -> tiered -> storage -> protocol",
     "registry -> protocol",

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use client::{Refusal, by_topic, refused};
+use controller::decisions::recovery::description;
 use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
 use network::text_file;
 use protocol::error::ErrorCode;
-use replication::controller::recovery::description;
 use serde_json::Value;
 
 use crate::{Connection, Failure, console::Console, json_file};

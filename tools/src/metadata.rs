@@ -9,8 +9,8 @@ use std::{
 use chrono::DateTime;
 use clap::{Args, Subcommand};
 use config::{Config, Sources};
+use controller::quorum::recover::{self, Plan, Source};
 use protocol::records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode};
-use replication::controller::restore::{self, Plan, Source};
 use storage::{
     directory, disk,
     properties::{Identity, decode_uuid, encode_uuid},
@@ -186,12 +186,12 @@ fn read_sources(
     console: &mut Console,
 ) -> Result<Vec<Source>, Failure> {
     let mut sources = Vec::new();
-    let own = restore::own_folder(&*disk::real(), &config.metadata_log_dir).map_err(refused)?;
+    let own = recover::own_folder(&*disk::real(), &config.metadata_log_dir).map_err(refused)?;
     if own.exists() {
         match Source::read(&own, cluster_id) {
             Ok(source) => sources.extend(source),
             // Damage may be why the command is run.
-            Err(replication::error::Error::Corrupt(why)) => {
+            Err(controller::error::Error::Corrupt(why)) => {
                 console.error(&format!("This node's own metadata cannot be used: {why}"))
             }
             Err(err) => return Err(refused(err)),
@@ -308,7 +308,7 @@ fn risks(sources: &[Source], chosen: &Source, config: &Config) -> Vec<String> {
             Vec::from_iter(unknown).join(", ")
         ));
     }
-    let silent = restore::brokers_without_reports(chosen);
+    let silent = recover::brokers_without_reports(chosen);
     if !silent.is_empty() {
         lines.push(format!(
             "The brokers {silent:?} ran Apache Kafka or an earlier release. Their partitions get leaders only when they run this one."
@@ -394,7 +394,7 @@ fn voters(
     }
     for voter in &mut voters {
         let id = voter.voter_id;
-        let recorded = restore::recorded_voters(source)
+        let recorded = recover::recorded_voters(source)
             .iter()
             .find(|it| it.voter_id == id);
         if let Some(listed) = config

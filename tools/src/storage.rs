@@ -7,9 +7,12 @@ use std::{path::PathBuf, sync::Arc};
 
 use clap::{Args, Subcommand};
 use config::{Config, InitialController, Sources, features};
+use controller::{
+    metadata::checkpoint::write_beginning,
+    quorum::formatted::{format_initial_controllers, format_standalone},
+};
 use network::clock;
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
-use replication::controller::{format_initial_controllers, format_standalone, write_beginning};
 use storage::{
     directory::{self, Directory},
     disk,

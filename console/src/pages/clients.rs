@@ -6,10 +6,10 @@ mod own_view;
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use axum::{Router, routing::get};
+use cluster::ClusterImage;
 use maud::{Markup, html};
 use network::clock;
 use protocol::error::ErrorCode;
-use replication::cluster::ClusterImage;
 use security::acl::Operation;
 
 use self::{

@@ -5,8 +5,8 @@ pub(super) mod sentence;
 use std::{cmp::Reverse, collections::HashMap};
 
 use axum::{Router, routing::get};
+use cluster::NO_LEADER;
 use maud::{Markup, html};
-use replication::cluster::NO_LEADER;
 use security::acl::Operation;
 
 use self::sentence::{label, repeats, sentence};

@@ -7,19 +7,22 @@ use axum::{
     response::{IntoResponse, Redirect, Response},
     routing::get,
 };
+use cluster::ResourceKind;
 use config::ShareGroupConfig;
 use futures_util::future::join4;
 use maud::{Markup, html};
 use network::clock;
-use replication::cluster::ResourceKind;
 use security::acl::{Operation, ResourceType};
 
-use super::groups::{
-    coordinator_of, inspect,
-    list::{Age, Listing, Row, age_cell, age_ms},
-    members, records, state_badge,
+use super::{
+    groups::{
+        coordinator_of, inspect,
+        list::{Age, Listing, Row, age_cell, age_ms},
+        members, records, state_badge,
+    },
+    topics::command,
+    words::known,
 };
-use super::{topics::command, words::known};
 use crate::{
     context::Cx,
     reports::groups::{Group, Log, Next, Outcomes, QueuePartition, Queues, SHARE},

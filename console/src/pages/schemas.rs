@@ -6,10 +6,10 @@ pub(super) mod subjects;
 use std::collections::BTreeMap;
 
 use axum::{Router, http::StatusCode, routing::get};
+use cluster::ResourceKind;
 use futures_util::future::{join_all, try_join_all, try_join3};
 use maud::{Markup, html};
 use protocol::schema_validation::{Check, Strategy};
-use replication::cluster::ResourceKind;
 
 use self::subjects::{Reference, Version, compatibility, encoded, found, meaning, path, versions};
 use crate::{

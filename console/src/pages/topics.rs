@@ -15,9 +15,9 @@ use std::{
 };
 
 use axum::{Router, http::StatusCode, routing::get};
+use cluster::Topic;
 use config::Config;
 use maud::{Markup, html};
-use replication::cluster::Topic;
 
 use self::health::State;
 use super::{

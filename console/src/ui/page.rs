@@ -6,8 +6,8 @@ use axum::{
     http::StatusCode,
     response::{Html, IntoResponse, Response},
 };
+use cluster::ResourceKind;
 use maud::{DOCTYPE, Markup, html};
-use replication::cluster::ResourceKind;
 
 use super::{Failure, fragment, url};
 use crate::{

@@ -5,6 +5,8 @@
 
 use std::{path::PathBuf, sync::atomic::Ordering};
 
+use cluster::PartitionInfo;
+use controller::decisions::recovery::{LogEnd, Report, has_provisional_leader};
 use protocol::batch::Batch;
 use storage::{
     error::Error as StorageError,
@@ -13,11 +15,7 @@ use storage::{
 use tracing::{error, info, warn};
 
 use super::{Error, Partition, readers::Event};
-use crate::{
-    cluster::PartitionInfo,
-    controller::recovery::{LogEnd, Report, has_provisional_leader},
-    replica::follower::{self, EpochEnd, Position, Wanted},
-};
+use crate::replica::follower::{self, EpochEnd, Position, Wanted};
 
 /// How long a follower keeps records that a provisional leader lacks, so that the controller can compare the two logs (ms).
 const DISPUTE_MS: u64 = 5000;

@@ -8,9 +8,10 @@ use std::{
     time::Instant,
 };
 
+use controller::decisions::isr::Member;
+
 use super::{Error, Isolation, Leadership, Partition, Role, readers::Event};
 use crate::{
-    controller::isr::Member,
     replica::leader::{FollowerChanges, NotAReplica, Position},
     watermark::Waiter,
 };

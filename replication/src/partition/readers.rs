@@ -8,10 +8,10 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering},
 };
 
+use network::mutex::lock;
 use tokio::sync::Notify;
 
 use super::{Isolation, Partition};
-use crate::mutex::lock;
 
 /// The partitions of a reader that have changed. The reader gives each partition a number.
 #[derive(Debug, Default)]

@@ -9,6 +9,8 @@ use std::{
     thread,
 };
 
+use cluster::{Broker, ClusterImage, Configs, PartitionInfo, Resource, ResourceKind, Topic};
+use network::mutex::lock;
 use protocol::topic_name;
 use storage::directory::Directory;
 use tracing::{error, info, warn};
@@ -21,11 +23,7 @@ use super::{
     tiered,
     undeleting::Restored,
 };
-use crate::{
-    cluster::{Broker, ClusterImage, Configs, PartitionInfo, Resource, ResourceKind, Topic},
-    mutex::lock,
-    partition::{Config, Leadership, Name, Partition},
-};
+use crate::partition::{Config, Leadership, Name, Partition};
 
 /// Fewer logs than this are opened one after the other: a thread costs as much as a few logs.
 const PARALLEL_MIN: usize = 16;

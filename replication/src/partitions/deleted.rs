@@ -12,7 +12,9 @@ use std::{
     sync::Arc,
 };
 
-use network::clock;
+use cluster::Configs;
+use controller::decisions::undelete::plan::{Deletion, LogCopy};
+use network::{clock, mutex::lock};
 use serde::{Deserialize, Serialize};
 use storage::{
     directory::{Directory, State},
@@ -24,12 +26,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::Partitions;
-use crate::{
-    cluster::Configs,
-    mutex::lock,
-    partition::Home,
-    undelete::{Deletion, LogCopy},
-};
+use crate::partition::Home;
 
 /// [`Doomed::at`] until the first image has brought the dynamic configuration.
 const UNDATED: i64 = i64::MAX;

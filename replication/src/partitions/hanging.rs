@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use network::mutex::lock;
 use storage::directory::Directory;
 
 use super::{
     Partitions,
     applying::{leadership, limit_min_isr},
 };
-use crate::{mutex::lock, partition::Partition};
+use crate::partition::Partition;
 
 impl Partitions {
     /// Marks `directory` as hung. Its partitions refuse all requests from now on. Never waits. Call [`Self::replace_fetchers`] next.

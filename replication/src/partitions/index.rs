@@ -2,13 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use cluster::{Map, Topic};
 use storage::directory::Directory;
 use uuid::Uuid;
 
-use crate::{
-    cluster::{Map, Topic},
-    partition::Partition,
-};
+use crate::partition::Partition;
 
 /// The partitions of one topic that this broker has.
 #[derive(Debug, Clone)]

@@ -1,11 +1,14 @@
 //! Setting aside the logs of replicas that this broker no longer has.
 //!
-//! - The logs of a deleted topic get a note, so that they can [come back](crate::undelete). The note precedes the renames.
+//! - The logs of a deleted topic get a note, so that they can [come back](controller::decisions::undelete::plan). The note precedes the renames.
 //! - Only a deletion that the running broker has replayed removes files. A log whose topic has vanished with a snapshot, or while the
 //!   broker was down, becomes a stray one and stays: the controllers may have lost its records.
 
 use std::{collections::HashMap, sync::Arc};
 
+use cluster::{ClusterImage, Removal};
+use controller::decisions::undelete::plan::{Deletion, LogCopy};
+use network::mutex::lock;
 use storage::{
     directory::{Directory, State},
     log::{Log, Shutdown},
@@ -17,12 +20,7 @@ use super::{
     Applied, Partitions,
     deleted::{Doomed, Kept, Note, keys},
 };
-use crate::{
-    cluster::{ClusterImage, Removal},
-    mutex::lock,
-    partition::{Home, Partition},
-    undelete::{Deletion, LogCopy},
-};
+use crate::partition::{Home, Partition};
 
 /// A log that still has its name.
 struct Leaving {
@@ -126,7 +124,7 @@ impl Partitions {
         let id = removal.topic.id;
         let deleted = lock(&self.deleted);
         let keeps_remote =
-            deleted.retention_ms.is_some() && super::enables_tiering(&removal.configs);
+            deleted.retention_ms.is_some() && cluster::enables_tiering(&removal.configs);
         let is_noted = deleted
             .topics
             .range(keys(id))

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use cluster::EndedTransaction;
 use storage::{
     directory::{Directory, State},
     error::Error,
@@ -11,10 +12,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{Doomed, index::Slot};
-use crate::{
-    cluster::EndedTransaction,
-    partition::{Config, Home, Leadership, Name, Partition},
-};
+use crate::partition::{Config, Home, Leadership, Name, Partition};
 
 /// A log to be opened or begun.
 pub(super) struct Opening {

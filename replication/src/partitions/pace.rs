@@ -8,7 +8,9 @@ use std::{
     time::Duration,
 };
 
-use crate::{mutex::lock, replica::throttle::Throttle};
+use network::mutex::lock;
+
+use crate::replica::throttle::Throttle;
 
 /// Waiting is cut into pieces, because the move may be called off, or the limit changed.
 const NAP: Duration = Duration::from_millis(50);

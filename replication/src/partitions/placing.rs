@@ -8,6 +8,8 @@
 
 use std::sync::Arc;
 
+use cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo, is_assigned, may_be_online};
+use controller::metadata::log::LOG_NAME;
 use storage::{
     directory::{Directory, space::Purpose},
     disk::Space,
@@ -15,11 +17,7 @@ use storage::{
 use uuid::Uuid;
 
 use super::{Missing, Partitions};
-use crate::{
-    cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo, is_assigned, may_be_online},
-    metadata::log::LOG_NAME,
-    partition::Partition,
-};
+use crate::partition::Partition;
 
 impl Partitions {
     /// The directory that the image says, if it works.

@@ -1,10 +1,13 @@
-//! A broker's part in [unclean recovery](crate::controller::recovery): the note of what a power cut leaves intact, and the reports.
+//! A broker's part in [unclean recovery](controller::decisions::recovery): the note of what a power cut leaves intact, and the reports.
 //!
 //! The note is in the log directories and names a broker epoch. It counts only for that epoch, so a copy from an earlier process claims
 //! nothing.
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use cluster::{Broker, ClusterImage, Topic};
+use controller::decisions::recovery::{BrokerReport, Report, wants_reports};
+use network::mutex::lock;
 use storage::directory::{Directory, Registration};
 use tokio::sync::watch;
 use tracing::error;
@@ -14,12 +17,7 @@ use super::{
     Partitions,
     index::{Slot, TopicPartitions},
 };
-use crate::{
-    cluster::{Broker, ClusterImage, Topic},
-    controller::recovery::{BrokerReport, Report, wants_reports},
-    mutex::lock,
-    partition::Config,
-};
+use crate::partition::Config;
 
 /// The note in the log directories.
 #[derive(Default)]

@@ -21,7 +21,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use network::task;
+use network::{mutex::lock, task};
 use protocol::batch::{Batch, BatchError, Header};
 use storage::{
     directory::{Directory, State, space::Purpose},
@@ -32,10 +32,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 use super::{Checkpointed, Doomed, Partitions, pace::Pace};
-use crate::{
-    mutex::lock,
-    partition::{Home, Partition},
-};
+use crate::partition::{Home, Partition};
 
 /// Read and written at a time.
 const CHUNK: usize = 1 << 20;

@@ -6,14 +6,13 @@
 
 use std::sync::Arc;
 
-use protocol::topic_name;
+use cluster::{ClusterImage, ResourceKind, Topic, is_tiered};
 use tracing::{error, info};
 
 use super::{
     Applied, Partitions,
     index::{Index, Slot, TopicPartitions},
 };
-use crate::cluster::{ClusterImage, Configs, ResourceKind, Topic};
 
 pub(super) const ENABLE: &str = "remote.storage.enable";
 
@@ -86,16 +85,4 @@ impl Partitions {
         info!(topic = &*topic.name, "the topic is no longer tiered");
         true
     }
-}
-
-/// Whether the topic has `remote.storage.enable=true`. Apache Kafka accepts that for a coordinator's topic, and ignores it.
-pub fn is_tiered(image: &ClusterImage, topic: &Topic) -> bool {
-    image.enables_tiering(&topic.name) == Some(true) && !topic_name::is_internal(&topic.name)
-}
-
-/// Whether a topic's overrides have `remote.storage.enable=true`.
-pub(crate) fn enables_tiering(overrides: &Configs) -> bool {
-    overrides
-        .get(ENABLE)
-        .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }

@@ -1,4 +1,4 @@
-//! A broker's part in an [undelete](crate::undelete): it reports its copies, holds them, and restores them when an image says so.
+//! A broker's part in an [undelete](controller::decisions::undelete::plan): it reports its copies, holds them, and restores them when an image says so.
 //!
 //! A replica that was chosen for its copy and cannot restore it is offline. An empty log in its place would make the other replicas
 //! truncate theirs. Only a partial undelete takes what is left of a flawed copy, or begins an empty log.
@@ -8,6 +8,12 @@ use std::{
     sync::Arc,
 };
 
+use cluster::{ClusterImage, PartitionInfo, Topic};
+use controller::decisions::undelete::{
+    is_outdated,
+    plan::{HOLD_MS, Holder, LogCopy, OpenTransaction, Report},
+};
+use network::mutex::lock;
 use storage::{
     directory::Returning,
     error::Error,
@@ -22,12 +28,6 @@ use super::{
     index::{Index, Slot},
     keeping::describe,
     opening::set_aside,
-};
-use crate::{
-    cluster::{ClusterImage, PartitionInfo, Topic},
-    controller::undelete::is_outdated,
-    mutex::lock,
-    undelete::{HOLD_MS, Holder, LogCopy, OpenTransaction, Report},
 };
 
 /// The high watermarks of restored logs, by their names.

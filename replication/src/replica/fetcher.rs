@@ -24,7 +24,11 @@ use bytes::Bytes;
 use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, fetch_request::ReplicaState,
 };
-use network::{peer, peer::Peer, stream::Caller};
+use network::{
+    mutex::lock,
+    peer::{self, Peer},
+    stream::Caller,
+};
 use protocol::error::ErrorCode;
 use storage::directory::space::{Class, Purpose};
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -40,10 +44,7 @@ use super::{
     starts::StartOffsets,
     starved::Starved,
 };
-use crate::{
-    mutex::lock,
-    partition::{Error as PartitionError, Partition, committing::flush_together},
-};
+use crate::partition::{Error as PartitionError, Partition, committing::flush_together};
 
 /// The newest version of Fetch that is sent.
 const FETCH: i16 = 18;

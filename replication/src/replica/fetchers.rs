@@ -20,7 +20,9 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use network::stream::Security;
+use cluster::NO_LEADER;
+pub use cluster::settings::Limits;
+use network::{mutex::lock, stream::Security};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
@@ -31,13 +33,7 @@ use super::{
     moves::Budget,
     throttle::Throttle,
 };
-use crate::{
-    cluster::NO_LEADER,
-    mutex::lock,
-    partition::{Error as PartitionError, Name, Partition},
-};
-
-pub use cluster::settings::Limits;
+use crate::partition::{Error as PartitionError, Name, Partition};
 
 /// How this broker fetches from others.
 pub struct Settings {

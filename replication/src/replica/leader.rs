@@ -21,7 +21,7 @@
 
 use std::fmt;
 
-use crate::controller::isr::Member;
+use controller::decisions::isr::Member;
 
 /// A follower's position from its fetch, with its state in the cluster image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,10 +1,9 @@
 //! The follower that has sent a Fetch, as the cluster image knows it.
 
+use cluster::ClusterImage;
+
 use super::leader::Position;
-use crate::{
-    cluster::ClusterImage,
-    partition::{Error, Partition},
-};
+use crate::partition::{Error, Partition};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Follower {

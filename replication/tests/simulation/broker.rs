@@ -16,15 +16,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
-use protocol::{
-    batch::{Batch, TimestampType},
-    error::ErrorCode,
-};
-use sordini_replication::{
-    admission::{self, Rules},
-    cluster::ClusterImage,
-    controller::{
+use cluster::ClusterImage;
+use controller::{
+    decisions::{
         brokers::{Registration, SupportedFeature},
         isr::Wish,
         recovery::{self, Intact},
@@ -32,6 +26,15 @@ use sordini_replication::{
         witnesses::{self, OVERDUE_MS},
     },
     error::Reason,
+};
+use kafka_protocol::messages::fetch_response::{EpochEndOffset, PartitionData};
+use network::stream::Security;
+use protocol::{
+    batch::{Batch, TimestampType},
+    error::ErrorCode,
+};
+use sordini_replication::{
+    admission::{self, Rules},
     lease::Lease,
     partition::{self, Appended, Config, Error, Isolation, Partition, leading::IsrProposal},
     partitions::Partitions,
@@ -41,7 +44,6 @@ use sordini_replication::{
         follower::{Key, Source, Wanted},
         sender::Follower,
     },
-    stream::Security,
 };
 use storage::{
     config::Config as LogConfig, directory::Directory, error::Error as StorageError,

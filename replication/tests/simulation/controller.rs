@@ -3,28 +3,29 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use balancer::Actions;
-use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
-use sordini_replication::{
-    cluster::{ClusterImage, PartitionInfo, Resource, ResourceKind},
-    controller::{
-        Decision, Scene, balance, balancing,
+use ::balancer::Actions;
+use cluster::{ClusterImage, PartitionInfo, Resource, ResourceKind};
+use controller::{
+    decisions::{
+        Decision, Scene, balancer,
         brokers::{self, Registration},
-        config::{self, ConfigRules, Operation, OperationKind},
-        dice::Dice,
+        configs::{self, ConfigRules, Operation, OperationKind},
         directories,
         features::{self, Direction, Supported, Update},
         isr::{self, Granted, Wish},
         leaders::{self, Election},
+        preferred_leaders,
         reassignments::{self, Reassignment},
         recovery::{self, Intact, Reports, description::Description},
+        rng::Dice,
         sessions::{Heartbeat, Sessions, Step, Succession},
         topics::{self, Defaults, NewTopic},
         witnesses::Evidence,
     },
     error::Refusal,
-    lease::Grant,
 };
+use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
+use sordini_replication::lease::Grant;
 
 use crate::{CLUSTER, TOPIC, network::Attachments, witness_time};
 
@@ -342,16 +343,16 @@ impl Controller {
     }
 
     pub(crate) fn prefer_leaders(&mut self) {
-        self.decide(|scene| balance::prefer(scene));
+        self.decide(|scene| preferred_leaders::prefer(scene));
     }
 
     /// Returns the actions that were carried out.
     pub(crate) fn balance(&mut self, actions: Actions) -> Actions {
-        self.decide(|scene| balancing::decide(scene, actions, &BTreeMap::new()))
+        self.decide(|scene| balancer::decide(scene, actions, &BTreeMap::new()))
     }
 
     pub(crate) fn find_leaders(&mut self) {
-        self.decide(|scene| balance::find_leaders(scene));
+        self.decide(|scene| preferred_leaders::find_leaders(scene));
     }
 
     /// The partitions that wait for an operator because their logs diverge.
@@ -419,7 +420,8 @@ impl Controller {
             value,
         };
         let changes = [(resource, vec![operation])];
-        let altered = self.decide(|scene| config::alter(scene.image, scene.rules, &changes, false));
+        let altered =
+            self.decide(|scene| configs::alter(scene.image, scene.rules, &changes, false));
         altered[0].is_ok()
     }
 }

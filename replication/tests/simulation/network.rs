@@ -4,9 +4,8 @@
 use std::{fmt, ops::Range};
 
 use bytes::Bytes;
-use kafka_protocol::messages::fetch_response::PartitionData;
-use sordini_replication::{
-    controller::{
+use controller::{
+    decisions::{
         brokers::Registration,
         directories::Place,
         isr::{Granted, Wish},
@@ -15,8 +14,9 @@ use sordini_replication::{
         witnesses,
     },
     error::Refusal,
-    replica::follower::Wanted,
 };
+use kafka_protocol::messages::fetch_response::PartitionData;
+use sordini_replication::replica::follower::Wanted;
 
 use crate::controller::BrokerStatus;
 

@@ -12,8 +12,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::PartitionInfo;
 use protocol::batch::{Batch, Header};
-use sordini_replication::{cluster::PartitionInfo, partition::Partition};
+use sordini_replication::partition::Partition;
 
 use self::{balancing::Balancing, losses::Losses, operator::Operator};
 use crate::{

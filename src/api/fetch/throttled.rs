@@ -3,8 +3,9 @@
 //! Above the rate, a throttled partition returns no records. A follower in the ISR is never throttled, because producers wait for it, but
 //! its bytes count toward the rate.
 
+use cluster::ResourceKind;
 use network::clock;
-use replication::{cluster::ResourceKind, partition::Partition, replica::sender::Follower};
+use replication::{partition::Partition, replica::sender::Follower};
 
 use crate::broker::Broker;
 

@@ -9,15 +9,15 @@ use client::{
     Refusal,
     undelete::{outcome, request, response},
 };
+use cluster::ClusterImage;
+use controller::{
+    decisions::undelete::plan::{Deletion, Plan, Report},
+    metadata::Way,
+};
 use futures_util::future::join_all;
 use kafka_protocol::messages::CreateTopicsResponse;
 use network::{clock, task};
 use protocol::error::ErrorCode;
-use replication::{
-    cluster::ClusterImage,
-    metadata::Way,
-    undelete::{Deletion, Plan, Report},
-};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;

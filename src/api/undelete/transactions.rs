@@ -6,12 +6,12 @@
 use std::collections::BTreeSet;
 
 use client::{Refusal, undelete::Decisions};
+use controller::decisions::undelete::plan::{Choice, Deletion, Ending, OpenTransaction};
 use coordinator::{
     Producer,
     transaction::outcomes::{Outcome, Search},
 };
 use protocol::error::ErrorCode;
-use replication::undelete::{Choice, Deletion, Ending, OpenTransaction};
 
 use crate::{broker::Broker, services::coordinators::outcomes};
 

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use replication::{controller::disks::State, partition::Partition};
+use controller::decisions::disks::State;
+use replication::partition::Partition;
 use storage::directory::Directory;
 
 use crate::broker::Broker;

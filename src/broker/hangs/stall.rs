@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use replication::controller::disks::State;
+use controller::decisions::disks::State;
 use storage::directory::Progress;
 
 pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);

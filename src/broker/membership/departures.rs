@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use replication::cluster::{self, ClusterImage};
+use cluster::{self, ClusterImage};
 
 use crate::{broker::Broker, process::lock};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use replication::controller::brokers::{Registration, SupportedFeature};
+use controller::decisions::brokers::{Registration, SupportedFeature};
 use storage::directory::Directory;
 use tracing::{error, warn};
 use uuid::Uuid;

@@ -1,5 +1,5 @@
 //! A broker as the witness of its neighbours: it probes them, and reports those that do not respond to the active controller.
-//! [`replication::controller::witnesses`] has the rules.
+//! [`controller::decisions::witnesses`] has the rules.
 //!
 //! A probe is an ApiVersions request on a dedicated connection. Only a missing response is evidence. A connection that fails or closes is
 //! not, because a firewall or wrong credentials look the same.
@@ -7,14 +7,14 @@
 use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use controller::decisions::witnesses::{
+    LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, Report, SILENCE_MS, Wait, neighbours,
+};
 use kafka_protocol::messages::ApiVersionsRequest;
 use network::{
     clock,
     peer::{Error, Peer},
     stream::{Caller, Security},
-};
-use replication::controller::witnesses::{
-    LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, Report, SILENCE_MS, Wait, neighbours,
 };
 use tokio::{
     sync::watch,

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use balancer::{Actions, status::Status, tasks::Update};
-use replication::cluster::ClusterImage;
+use cluster::ClusterImage;
 use tracing::{info, warn};
 
 const LOG: &str = "sordini::balancer";

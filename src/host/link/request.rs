@@ -1,12 +1,12 @@
 //! The requests to the active controller. A controller in the same process gets them without encoding.
 
+use controller::error::Refusal;
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
     BrokerHeartbeatRequest, BrokerRegistrationRequest, CreateTopicsRequest, CreateTopicsResponse,
     EnvelopeRequest, TopicName, create_topics_response::CreatableTopicResult,
 };
 use protocol::error::ErrorCode;
-use replication::error::Refusal;
 
 use crate::{
     api::{

@@ -3,7 +3,7 @@
 //! That exporter runs once for a cluster, and its dashboards add up whatever they find. Each series therefore comes from one broker:
 //! a partition's from its leader, and all others from the active broker with the lowest id.
 
-use replication::cluster::{ClusterImage, PartitionInfo};
+use cluster::{ClusterImage, PartitionInfo};
 
 use crate::{
     broker::Broker,

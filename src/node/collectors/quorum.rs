@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use replication::metadata::{Role, Status};
+use controller::metadata::{Role, Status};
 
 use crate::metrics::{Rate, Scrape, list};
 

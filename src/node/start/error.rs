@@ -2,7 +2,7 @@
 
 use std::{fmt, io, net::SocketAddr};
 
-use replication::error::Refusal;
+use controller::error::Refusal;
 use security::sasl::gssapi;
 
 use super::METRICS_LISTENER;
@@ -43,9 +43,9 @@ pub enum StartError {
     },
     /// The bucket's settings, or the index of remote segments, cannot be used.
     Tiering(String),
-    Controller(replication::error::Error),
+    Controller(controller::error::Error),
     /// The cluster's metadata cannot be fetched from the remote controllers.
-    Metadata(replication::error::Error),
+    Metadata(controller::error::Error),
     /// The controller does not want this broker.
     Refused(Refusal),
     /// A part of the node has failed while the broker waited for its cluster.
@@ -96,7 +96,7 @@ impl std::error::Error for StartError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             // The inner error's own message is already part of the text.
-            Self::Directory(err) | Self::Controller(replication::error::Error::Storage(err)) => {
+            Self::Directory(err) | Self::Controller(controller::error::Error::Storage(err)) => {
                 err.source()
             }
             _ => None,
@@ -122,8 +122,8 @@ impl From<Refusal> for StartError {
     }
 }
 
-impl From<replication::error::Error> for StartError {
-    fn from(err: replication::error::Error) -> Self {
+impl From<controller::error::Error> for StartError {
+    fn from(err: controller::error::Error) -> Self {
         Self::Controller(err)
     }
 }

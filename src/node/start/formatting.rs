@@ -1,7 +1,7 @@
 //! The formatting of an initial controller at its first start (`sordini.initial.controllers`), so that a container needs no format step.
 
 use config::Config;
-use replication::controller::format_initial_controllers;
+use controller::quorum::formatted::format_initial_controllers;
 use storage::{directory, disk::Disk, properties::Identity};
 use tracing::info;
 

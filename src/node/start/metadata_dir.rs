@@ -7,9 +7,9 @@ use std::{
 };
 
 use config::Config;
-use replication::{
-    controller::{Opening, opening},
+use controller::{
     error::Error,
+    quorum::opening::{Opening, opening},
 };
 use storage::{
     directory::{self, Directory},

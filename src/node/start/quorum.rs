@@ -16,16 +16,16 @@
 use std::{net::SocketAddr, time::Duration};
 
 use config::Config;
-use network::stream::Security;
-use protocol::records::control::VoterNode;
-use replication::{
-    controller::{
-        formatted_voters, has_had_other_voters, initial_controllers,
-        voters::{Settings, Timeouts, Voters},
-    },
+use controller::{
     error::Error,
     metadata,
+    quorum::{
+        formatted::{formatted_voters, has_had_other_voters, initial_controllers},
+        voters::{Settings, Timeouts, Voters},
+    },
 };
+use network::stream::Security;
+use protocol::records::control::VoterNode;
 use storage::disk::Disk;
 use tracing::warn;
 

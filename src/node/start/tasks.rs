@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use replication::{controller::Failed, metadata};
+use controller::{metadata, quorum::raft::Failed};
 use tokio::task::JoinHandle;
 
 use crate::{broker::Broker, controller::ActiveController, host::Failure};

@@ -12,9 +12,9 @@ use std::{
     time::Duration,
 };
 
+use cluster::ClusterImage;
 use console::reports::history::{Line, Lines, STEP_MS, Subject, VALUES_MAX};
 use network::{clock, task};
-use replication::cluster::ClusterImage;
 use tokio::sync::Notify;
 
 use self::sampler::Sampler;

@@ -4,6 +4,7 @@
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 
+use cluster::ClusterImage;
 use console::reports::{
     history::Subject,
     last_state::LastState,
@@ -12,7 +13,6 @@ use console::reports::{
 use futures_util::future::join_all;
 use network::clock;
 use protocol::{between_brokers::ConsoleRequest, error::ErrorCode};
-use replication::cluster::ClusterImage;
 use tokio::time::{sleep, timeout};
 
 use crate::{host::router::Route, process::lock, services::Services};

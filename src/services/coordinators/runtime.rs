@@ -25,6 +25,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use cluster::ClusterImage;
 use coordinator::{
     Effects, Env, Machine, Origin, Outcome, Producer, Ticket,
     batches::{DECOMPRESSED_MAX, batch_of},
@@ -34,10 +35,7 @@ use network::{
     disk_lock::{DiskLock, MutexGuard},
 };
 use protocol::{compression::Compression, error::ErrorCode};
-use replication::{
-    cluster::ClusterImage,
-    partition::{Appended, Partition, marker::Marker},
-};
+use replication::partition::{Appended, Partition, marker::Marker};
 use storage::producers::{self, VerificationGuard};
 use tokio::sync::{Notify, oneshot};
 use tracing::{error, warn};

@@ -13,14 +13,12 @@ mod letter;
 
 use std::{slice, sync::Arc, time::Duration};
 
+use cluster::ResourceKind;
 use config::{ShareGroupConfig, TopicChange};
+use controller::decisions::topics::NewTopic;
 use network::{clock, task};
 use protocol::{batch::Batch, error::ErrorCode};
-use replication::{
-    cluster::ResourceKind,
-    controller::topics::NewTopic,
-    partition::{Isolation, Source},
-};
+use replication::partition::{Isolation, Source};
 use tracing::{debug, warn};
 
 use self::letter::{Letters, Originals};

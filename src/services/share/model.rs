@@ -19,6 +19,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use cluster::ClusterImage;
 use config::Config;
 use coordinator::{
     Env, Machine, Origin, Ticket,
@@ -34,7 +35,6 @@ use protocol::{
         metadata::{MetadataRecord, PartitionRecord, TopicRecord},
     },
 };
-use replication::cluster::ClusterImage;
 use uuid::Uuid;
 
 use super::{

@@ -22,13 +22,11 @@ use std::{
     time::Duration,
 };
 
+use cluster::ClusterImage;
+use controller::decisions::leader_epochs::Raise;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use network::clock;
-use replication::{
-    cluster::ClusterImage,
-    controller::leader_epochs::Raise,
-    partition::{LeaderEnd, Partition},
-};
+use replication::partition::{LeaderEnd, Partition};
 use storage::{checkpoint::parse_epochs, log::LogState, producers::Producers};
 use tiered::{
     bucket::{self, Listed},

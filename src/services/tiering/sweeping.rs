@@ -17,13 +17,10 @@ use std::{
     sync::Arc,
 };
 
+use cluster::{ClusterImage, Removal, TieringEnd, is_tiered};
+use controller::quorum::recover::keeps_remote_segments;
 use network::clock;
-use replication::{
-    cluster::{ClusterImage, Removal, TieringEnd},
-    controller::restore::keeps_remote_segments,
-    partition::Partition,
-    partitions::is_tiered,
-};
+use replication::partition::Partition;
 use storage::properties::encode_uuid;
 use tiered::{
     index::{Index, Summary},

@@ -1,7 +1,7 @@
 //! Raft's messages between controllers need what other requests need: a session that has not ended, and CLUSTER_ACTION.
 
+use controller::quorum::voters::KEYS;
 use kafka_protocol::messages::{CreateAclsRequest, create_acls_request::AclCreation};
-use replication::controller::voters::KEYS;
 
 use super::{log_in, login};
 use crate::common::{

@@ -8,6 +8,7 @@ use balancer::{
     status::{Call, Status},
 };
 use client::{Client, refused};
+use cluster::ClusterImage;
 use config::{Config, Sources};
 use kafka_protocol::messages::{
     BrokerId, DescribeLogDirsRequest, describe_log_dirs_response::DescribeLogDirsResult,
@@ -15,7 +16,6 @@ use kafka_protocol::messages::{
 use protocol::records::metadata::{
     MetadataRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
 };
-use replication::cluster::ClusterImage;
 
 use crate::{Failure, reassign_partitions::cluster::underway};
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use controller::decisions::recovery::description::{Description, Replica};
 use kafka_protocol::messages::ElectLeadersResponse;
-use replication::controller::recovery::description::{Description, Replica};
 
 use crate::{
     Failure,

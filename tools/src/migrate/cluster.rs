@@ -8,6 +8,7 @@ use std::{
 };
 
 use client::{Client, Error, refused, topic_name};
+use controller::metadata::log::TOPIC;
 use kafka_protocol::{
     messages::{
         DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
@@ -23,7 +24,6 @@ use protocol::{
     error::ErrorCode,
     program::{self, Part},
 };
-use replication::controller::TOPIC;
 use tokio::task::JoinSet;
 
 use super::{

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use cluster::METADATA_VERSION;
 use config::Config;
 use kafka_protocol::messages::ApiVersionsResponse;
 use protocol::{
     ApiKey,
     program::{Part, Program},
 };
-use replication::cluster::METADATA_VERSION;
 
 use super::releases::Release;
 

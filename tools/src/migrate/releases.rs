@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use replication::cluster::METADATA_VERSION;
+use cluster::METADATA_VERSION;
 
 use super::facts::Levels;
 use crate::{features::level_text, joined};

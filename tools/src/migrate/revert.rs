@@ -10,12 +10,11 @@ use std::{
 };
 
 use config::{Config, Origin, Sources};
-use network::clock;
-use replication::controller::{
-    Opening,
-    migration::{self, Reverted},
-    opening,
+use controller::quorum::{
+    migration::revert::{self, Reverted},
+    opening::{Opening, opening},
 };
+use network::clock;
 use storage::{
     directory::{self, Directory},
     disk,
@@ -66,7 +65,7 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
     }
     // A broker's own copy of the log is out of date, if it has one.
     if config.is_controller {
-        // A log that cannot be read is for `migration::revert` to judge, which has the journal too.
+        // A log that cannot be read is for `revert::revert` to judge, which has the journal too.
         let metadata = metadata_log::read(&config.metadata_log_dir).ok().flatten();
         let lacking = release.lacks(&metadata.unwrap_or_default().features);
         if !lacking.is_empty() {
@@ -95,7 +94,7 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
         console.line(&format!("Replayed the journal in {}.", dir.display()))?;
     }
     let outcome = if config.is_controller {
-        let reverted = migration::revert(
+        let reverted = revert::revert(
             disk,
             &config.metadata_log_dir,
             &identity,

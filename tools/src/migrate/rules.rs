@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use replication::cluster::METADATA_VERSION;
+use cluster::METADATA_VERSION;
 
 use super::{
     facts::{Cluster, Contents, Dir, Node, NodeFile, Software},

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use cluster::ResourceKind;
 use config::Config;
-use replication::cluster::ResourceKind;
 use security::{principal::Principal, sasl::Mechanism, tls::ClientAuth};
 
 use super::{

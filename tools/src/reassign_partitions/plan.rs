@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::Partition;
-use replication::controller::placement;
+use controller::decisions::placement;
 use serde_json::{Value, json};
 
 use super::cluster::{Home, Underway};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use controller::decisions::scram::credential_record;
 use protocol::records::metadata::UserScramCredentialRecord;
-use replication::controller::scram::credential_record;
 use security::{
     sasl::{
         Mechanism, Secret,

@@ -1,7 +1,7 @@
 //! The list of client quotas.
 
+use cluster::QuotaEntity;
 use maud::{Markup, html};
-use replication::cluster::QuotaEntity;
 use security::{
     acl::Operation,
     quotas::key::{CLIENT_ID, IP, Key, USER},

@@ -1,6 +1,7 @@
 //! Changing ACLs, quotas and the SCRAM credentials of users.
 
 use client::{Client, refused};
+use cluster::QuotaEntity;
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, CreateAclsRequest,
     DeleteAclsRequest,
@@ -10,7 +11,6 @@ use kafka_protocol::messages::{
     delete_acls_request::DeleteAclsFilter,
 };
 use maud::{Markup, html};
-use replication::cluster::QuotaEntity;
 use security::{
     acl::{Acl, CLUSTER_NAME, Operation, Parts, PatternType, Permission, ResourceType, WILDCARD},
     principal::Principal,

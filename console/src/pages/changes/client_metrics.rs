@@ -2,8 +2,8 @@
 
 use std::fmt::Write;
 
+use cluster::ResourceKind;
 use maud::html;
-use replication::cluster::ResourceKind;
 
 use super::{
     Action,

@@ -1,6 +1,7 @@
 //! Changing one setting of a topic, a broker or a group, or the level of a logger.
 
 use client::{Client, refused};
+use cluster::ResourceKind;
 use config::{Config, Key};
 use kafka_protocol::{
     messages::{
@@ -12,7 +13,6 @@ use kafka_protocol::{
     protocol::{Request, StrBytes},
 };
 use maud::{Markup, html};
-use replication::cluster::ResourceKind;
 
 use super::{
     Action,

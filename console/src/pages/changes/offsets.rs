@@ -4,13 +4,13 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use axum::http::StatusCode;
 use client::{EARLIEST, LATEST, Partition, refused};
+use cluster::Topic;
 use futures_util::future::join_all;
 use kafka_protocol::messages::{
     DescribeShareGroupOffsetsRequest, ListGroupsRequest, OffsetFetchRequest,
     describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
     offset_fetch_request::OffsetFetchRequestGroup,
 };
-use replication::cluster::Topic;
 
 use super::plan::{BASIS, invalid};
 use crate::{

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use client::{Abort, Client, Partition, by_topic, refused, topic_name};
+use cluster::PartitionInfo;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, BrokerId, DescribeLogDirsRequest, ElectLeadersRequest,
     ListTransactionsRequest, ProducerId,
@@ -12,7 +13,6 @@ use kafka_protocol::messages::{
 };
 use maud::{Markup, html};
 use protocol::error::ErrorCode;
-use replication::cluster::PartitionInfo;
 use serde_json::json;
 
 use super::{

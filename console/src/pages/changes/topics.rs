@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use client::{Client, Partition, leaderless, refused, topic_name};
+use cluster::Topic;
 use kafka_protocol::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest,
     create_partitions_request::CreatePartitionsTopic,
@@ -11,7 +12,6 @@ use kafka_protocol::messages::{
     delete_topics_request::DeleteTopicState,
 };
 use maud::html;
-use replication::cluster::Topic;
 use serde_json::json;
 
 use super::{

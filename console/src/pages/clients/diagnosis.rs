@@ -6,8 +6,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
+use cluster::{ClusterImage, ResourceKind};
 use maud::{Markup, html};
-use replication::cluster::{ClusterImage, ResourceKind};
 use security::{
     acl::{
         Operation, ResourceType,

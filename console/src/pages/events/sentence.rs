@@ -1,7 +1,7 @@
 //! Each event as a sentence with links.
 
+use cluster::NO_LEADER;
 use maud::{Markup, html};
-use replication::cluster::NO_LEADER;
 
 use crate::{
     pages::{

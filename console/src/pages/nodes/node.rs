@@ -1,8 +1,8 @@
 //! One node: its findings, disks, charts and listeners, and its settings.
 
 use axum::http::StatusCode;
+use cluster::Endpoint;
 use maud::{Markup, html};
-use replication::cluster::Endpoint;
 use security::acl::Operation;
 
 use super::{

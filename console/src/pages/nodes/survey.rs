@@ -212,7 +212,7 @@ impl Quorum {
             return Self::Forbidden;
         }
         let topic = TopicData::default()
-            .with_topic_name(client::topic_name(replication::controller::TOPIC))
+            .with_topic_name(client::topic_name(controller::metadata::log::TOPIC))
             .with_partitions(vec![PartitionData::default()]);
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         let mut client = cx.client();

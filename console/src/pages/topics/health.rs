@@ -2,9 +2,9 @@
 
 use std::{cell::LazyCell, collections::BTreeMap};
 
+use cluster::{ClusterImage, PartitionInfo, ResourceKind, Topic};
 use config::{Config, TopicConfig};
 use maud::{Markup, html};
-use replication::cluster::{ClusterImage, PartitionInfo, ResourceKind, Topic};
 
 use crate::{
     pages::words::{counted, finding, naming},

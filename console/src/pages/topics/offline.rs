@@ -1,9 +1,9 @@
 //! The partitions that wait for a leader: for whom and why, and what the election of each replica would give up.
 
 use client::refused;
+use controller::decisions::recovery::description::{self, Description, Replica};
 use kafka_protocol::messages::ElectLeadersRequest;
 use maud::{Markup, html};
-use replication::controller::recovery::description::{self, Description, Replica};
 
 use crate::{
     context::Cx,

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
+use cluster::PartitionInfo;
 use maud::{Markup, html};
-use replication::cluster::PartitionInfo;
 
 use super::{
     frame,

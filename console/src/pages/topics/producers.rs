@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use cluster::Topic;
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_producers_response::ProducerState;
 use maud::{Markup, html};
-use replication::cluster::Topic;
 use security::acl::{Operation, ResourceType};
 
 use super::frame;

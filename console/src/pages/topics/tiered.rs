@@ -13,7 +13,7 @@ use crate::{
 pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
-    if !replication::partitions::is_tiered(&cx.image(), &topic) {
+    if !cluster::is_tiered(&cx.image(), &topic) {
         let sentence =
             html! { "The topic is not tiered: it does not have remote.storage.enable=true." };
         return Ok(page.body(ui::empty(sentence, None)));

@@ -4,7 +4,8 @@
 //! Each seed draws some kinds of steps, and how often other faults happen (swarm testing). With everything at once the cluster is
 //! mostly down, and commits too little to lose anything.
 
-use sordini_replication::{cluster::Resource, controller::brokers::Registration};
+use cluster::Resource;
+use controller::decisions::brokers::Registration;
 use uuid::Uuid;
 
 use super::World;

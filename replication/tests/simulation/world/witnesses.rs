@@ -1,7 +1,8 @@
 //! The brokers' probes of their neighbours. A probe has no letter: it gets its response at once, unless the link is cut or the
 //! machine has no power.
 
-use sordini_replication::{cluster::ClusterImage, controller::witnesses::neighbours};
+use cluster::ClusterImage;
+use controller::decisions::witnesses::neighbours;
 
 use super::World;
 use crate::{controller::Probe, witness_time};

@@ -5,8 +5,8 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use cluster::{ClusterImage, NO_LEADER, Topic};
 use console::reports::events::{Kind, Partitions};
-use replication::cluster::{ClusterImage, NO_LEADER, Topic};
 
 use super::Events;
 use crate::host::Host;

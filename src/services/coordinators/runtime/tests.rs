@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use config::Config;
+use controller::decisions::topics::NewTopic;
 use protocol::{
     batch::Builder,
     error::DecodeError,
@@ -17,12 +18,10 @@ use protocol::{
     },
     schema::EncodeError,
 };
-use replication::controller::topics::NewTopic;
 use tempfile::TempDir;
 
 use super::*;
-use crate::process::lock;
-use crate::{broker::Broker, node::Running};
+use crate::{broker::Broker, node::Running, process::lock};
 
 const TOPIC: &str = "counted";
 

@@ -1,0 +1,164 @@
+//! How a controller takes over: what a new term and a new cluster begin with.
+
+use std::path::Path;
+
+use cluster::{ClusterImage, METADATA_VERSION};
+use protocol::records::metadata::{
+    BeginTransactionRecord, ControllerEndpoint, ControllerFeature, EndTransactionRecord,
+    FeatureLevelRecord, MetadataRecord, RegisterControllerRecord,
+};
+use storage::disk::Disk;
+use uuid::Uuid;
+
+use super::{ControllerConfig, proposer::Draft};
+use crate::{
+    decisions::{
+        configs::{cluster_min_isr, tracks_eligible_leaders, unify_min_isr},
+        features::ELIGIBLE_LEADER_REPLICAS,
+        voters,
+    },
+    error::Error,
+    metadata::{batches::leader_change, checkpoint::Checkpoint},
+};
+
+pub(super) fn decide(
+    config: &ControllerConfig,
+    disk: &dyn Disk,
+    dir: &Path,
+    draft: &mut Draft,
+) -> Result<(), Error> {
+    if draft.image.epoch < draft.epoch {
+        let voters: Vec<i32> = config.voters.ids().collect();
+        draft.add(&leader_change(config.node_id, &voters, draft.now))?;
+    }
+    // A level that is found stays: Apache Kafka cannot lower it.
+    let mut kraft_version = draft.image.kraft_version();
+    if draft.image.feature(METADATA_VERSION) == 0 {
+        let beginning = beginning(config, disk, dir)?;
+        let metadata_version = level(&beginning, METADATA_VERSION);
+        if voters::SINCE <= metadata_version && !config.voters.settings().initial.is_empty() {
+            kraft_version = 1;
+        }
+        draft.add_records_of(
+            metadata_version,
+            &bootstrap(config, &draft.image, beginning),
+        )?;
+    }
+    // An earlier version may have enabled the feature without this. A minimum of 1 here is safe whatever the brokers' files say, and
+    // must not replace a higher one there.
+    if tracks_eligible_leaders(&draft.image) && 1 < cluster_min_isr(&draft.image, &*config.rules) {
+        draft.add_records(&unify_min_isr(&draft.image, &*config.rules))?;
+    }
+    if let Some(voters) = voters::news(config, &draft.image, kraft_version, &[], draft.now)? {
+        draft.add(&voters)?;
+    }
+    let registration = registration(config);
+    if !is_registered(&draft.image, &registration) {
+        draft.add_records(&[MetadataRecord::RegisterController(registration)])?;
+    }
+    Ok(())
+}
+
+/// Does the metadata say the same of this controller, whichever process of it has registered?
+pub(super) fn is_registered(image: &ClusterImage, own: &RegisterControllerRecord) -> bool {
+    let known = image.controllers.get(&own.controller_id);
+    known.is_some_and(|known| known.end_points == own.end_points && known.features == own.features)
+}
+
+/// What `kafka-storage format` left to begin with, or what is configured. Earlier versions of it put only who votes into the
+/// metadata log's first checkpoint, and the features beside the log.
+fn beginning(
+    config: &ControllerConfig,
+    disk: &dyn Disk,
+    dir: &Path,
+) -> Result<Vec<MetadataRecord>, Error> {
+    let first = Checkpoint::list(disk, dir)?
+        .into_iter()
+        .find(|checkpoint| checkpoint.end_offset == 0);
+    let beside = Checkpoint::bootstrap(disk, config.directory.path())?;
+    for formatted in first.iter().chain(&beside) {
+        let records = formatted.records(disk)?;
+        if level(&records, METADATA_VERSION) != 0 {
+            return Ok(records);
+        }
+    }
+    let mut records = features(config);
+    let accounts = config.accounts.iter().cloned();
+    records.extend(accounts.map(MetadataRecord::UserScramCredential));
+    Ok(records)
+}
+
+fn level(beginning: &[MetadataRecord], name: &str) -> i16 {
+    let levels = beginning.iter().filter_map(|record| match record {
+        MetadataRecord::FeatureLevel(feature) if feature.name == name => {
+            Some(feature.feature_level)
+        }
+        _ => None,
+    });
+    levels.last().unwrap_or(0)
+}
+
+/// The first records of a cluster, as Apache Kafka's controller writes them. An old metadata.version has no
+/// transactions, and then they come without.
+fn bootstrap(
+    config: &ControllerConfig,
+    image: &ClusterImage,
+    beginning: Vec<MetadataRecord>,
+) -> Vec<MetadataRecord> {
+    let has_eligible_leaders = 0 < level(&beginning, ELIGIBLE_LEADER_REPLICAS);
+    let mut records = vec![MetadataRecord::BeginTransaction(BeginTransactionRecord {
+        name: Some("Bootstrap records".to_owned()),
+    })];
+    records.extend(beginning);
+    if has_eligible_leaders {
+        records.extend(unify_min_isr(image, &*config.rules));
+    }
+    records.push(MetadataRecord::EndTransaction(EndTransactionRecord {}));
+    records
+}
+
+/// The metadata version first: it says how to read the others.
+fn features(config: &ControllerConfig) -> Vec<MetadataRecord> {
+    let mut features: Vec<_> = config
+        .features
+        .iter()
+        .filter(|(_, level)| **level != 0)
+        .collect();
+    features.sort_by_key(|(name, _)| *name != METADATA_VERSION);
+    features
+        .into_iter()
+        .map(|(name, level)| {
+            MetadataRecord::FeatureLevel(FeatureLevelRecord {
+                name: name.clone(),
+                feature_level: *level,
+            })
+        })
+        .collect()
+}
+
+pub(super) fn registration(config: &ControllerConfig) -> RegisterControllerRecord {
+    RegisterControllerRecord {
+        controller_id: config.node_id,
+        incarnation_id: Uuid::new_v4(),
+        zk_migration_ready: false,
+        end_points: config
+            .endpoints
+            .iter()
+            .map(|endpoint| ControllerEndpoint {
+                name: endpoint.name.clone(),
+                host: endpoint.host.clone(),
+                port: endpoint.port,
+                security_protocol: endpoint.security_protocol,
+            })
+            .collect(),
+        features: config
+            .supported_features
+            .iter()
+            .map(|(name, (min, max))| ControllerFeature {
+                name: name.clone(),
+                min_supported_version: *min,
+                max_supported_version: *max,
+            })
+            .collect(),
+    }
+}

@@ -1,0 +1,519 @@
+//! Requests that change the voters (KIP-853), and their checks.
+//!
+//! One change is under way at a time. The errors are Apache Kafka's, with two differences:
+//!
+//! - A removal is refused if no majority of the remaining voters responds.
+//! - The active controller does not remove itself. It resigns, and its successor removes it. Otherwise a crash in between could leave the
+//!   newest log on a node that is no candidate any more.
+
+use std::{collections::BTreeMap, io, time::Duration};
+
+use cluster::METADATA_VERSION;
+use network::task;
+use protocol::records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode};
+use storage::properties::encode_uuid;
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot},
+    task::JoinSet,
+    time::Instant,
+};
+use tracing::info;
+use uuid::Uuid;
+
+use super::{
+    Controller,
+    proposer::{Change, Message},
+};
+use crate::{
+    blocking::blocking,
+    decisions::{
+        features::{Direction, Update},
+        voters::{KRAFT_VERSION, SINCE, SUPPORTED},
+    },
+    error::{Error, Reason, Refusal},
+    metadata::split_address,
+    quorum::voters::{Description, State, VOTERS_MAX, address_of},
+};
+
+const LOG: &str = "sordini_replication::controller::membership";
+
+/// Between two looks at a node that is catching up.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// A node that is to vote, or a voter as it is now.
+#[derive(Debug, Clone, PartialEq)]
+pub struct NewVoter {
+    pub id: i32,
+    pub directory: Uuid,
+    /// One of them has the name of the active controller's first listener.
+    pub endpoints: Vec<VoterEndpoint>,
+    /// The lowest and the highest `kraft.version` that it supports.
+    pub kraft_versions: (i16, i16),
+}
+
+/// A voter, as the active controller sees it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct VoterState {
+    pub id: i32,
+    /// Where its metadata log ends; -1 if that is not known.
+    pub end_offset: i64,
+    /// When it has answered last, and when it had everything. Both are now for the leader.
+    pub answered: Option<Duration>,
+    pub caught_up: Option<Duration>,
+    /// Zero at `kraft.version` 0.
+    pub directory: Uuid,
+    pub endpoints: Vec<VoterEndpoint>,
+}
+
+impl Eq for VoterState {}
+
+/// Why a change is not made.
+enum Failure {
+    Refused(Refusal),
+    Failed(Error),
+}
+
+impl Controller {
+    /// Adds a voter, which must run as an observer. It gets `timeout` to catch up, and is refused with
+    /// [`Reason::RequestTimedOut`] if it does not.
+    pub async fn add_voter(
+        &self,
+        voter: NewVoter,
+        timeout: Duration,
+    ) -> Result<Result<(), Refusal>, Error> {
+        let (this, deadline) = (self.clone(), Instant::now() + timeout);
+        finish(async move { this.add(voter.into(), deadline).await }).await
+    }
+
+    /// Removes a voter. The active controller only resigns for its own removal, and fails with [`Error::NotController`]: the request is to
+    /// be repeated at its successor.
+    pub async fn remove_voter(
+        &self,
+        id: i32,
+        directory: Uuid,
+    ) -> Result<Result<(), Refusal>, Error> {
+        let this = self.clone();
+        finish(async move { this.remove(id, directory).await }).await
+    }
+
+    /// Notes a voter's endpoints. Its directory id may change only if the voter has rejoined with that directory by itself.
+    pub async fn update_voter(&self, voter: NewVoter) -> Result<Result<(), Refusal>, Error> {
+        let this = self.clone();
+        finish(async move { this.update(voter.into()).await }).await
+    }
+
+    /// Sets `kraft.version`, which is not among the other features' records.
+    pub(super) async fn update_kraft_version(
+        &self,
+        update: Update,
+        validate_only: bool,
+    ) -> Result<Result<(), Refusal>, Error> {
+        let this = self.clone();
+        finish(async move { this.upgrade(&update, validate_only).await }).await
+    }
+
+    /// How far each voter is, if this controller is active.
+    pub async fn voter_states(&self) -> Result<Vec<VoterState>, Error> {
+        let this = self.clone();
+        blocking(move || this.voters().ids().map(|id| this.voter_state(id)).collect()).await
+    }
+
+    fn voter_state(&self, id: i32) -> Result<VoterState, Error> {
+        let (voters, image) = (self.voters(), self.image());
+        let configured = || {
+            let roster = voters.roster();
+            let (host, port) = split_address(roster.addresses.get(&id)?)?;
+            let name = voters.settings().listener.clone()?;
+            Some(vec![VoterEndpoint {
+                name,
+                host: host.to_owned(),
+                port,
+            }])
+        };
+        let recorded = image.voter(id);
+        let mut state = VoterState {
+            id,
+            end_offset: image.offset + 1,
+            answered: Some(Duration::ZERO),
+            caught_up: Some(Duration::ZERO),
+            directory: recorded.map_or(Uuid::nil(), |it| it.voter_directory_id),
+            endpoints: recorded
+                .map(|it| it.endpoints.clone())
+                .or_else(configured)
+                .unwrap_or_default(),
+        };
+        if id != self.shared.node_id {
+            let progress = voters.progress(id);
+            state.end_offset = voters
+                .lag(&progress)?
+                .map_or(-1, |lag| state.end_offset - lag);
+            state.answered = progress.answered.map(|at| at.elapsed());
+            state.caught_up = progress.caught_up.map(|at| at.elapsed());
+        }
+        Ok(state)
+    }
+
+    async fn add(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
+        let (_changing, voters, id) = (self.begin_change()?, self.voters(), node.voter_id);
+        self.check_level("add")?;
+        let address = self.address_of(&node)?;
+        let ids = voters.roster().voters();
+        if ids.contains(&id) {
+            let why = format!(
+                "The voter id {id} is already part of the set of voters {ids:?}. For a new disk, remove that voter first."
+            );
+            return refuse(Reason::DuplicateVoter, why);
+        }
+        if VOTERS_MAX <= ids.len() {
+            return refuse(
+                Reason::InvalidRequest,
+                format!("A quorum has at most {VOTERS_MAX} voters."),
+            );
+        }
+        self.responding_voters().await?;
+        voters.forget(id);
+        voters.introduce(id, &address);
+        let added = match check_observer(&node, &address, voters.describe(id, false).await) {
+            Ok(()) => self.teach_and_promote(node, deadline).await,
+            refused => refused,
+        };
+        voters.forget(id);
+        added
+    }
+
+    async fn teach_and_promote(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
+        let (id, directory) = (node.voter_id, node.voter_directory_id);
+        self.change(Change::AddLearner(node.clone())).await?;
+        loop {
+            let has_caught_up = self.voters().progress(id).caught_up.is_some();
+            // The node may have been started on another disk meanwhile. The entries that promote it tell the other voters which
+            // journal it is.
+            if has_caught_up
+                && self.has_journal_in(id, directory).await
+                && self.voters().enter_learner(id, directory).await?
+            {
+                break;
+            }
+            if !self.is_active() || deadline <= Instant::now() {
+                self.change(Change::RemoveLearners).await?;
+                let why = format!(
+                    "Node {id} has not caught up with the metadata log in time. The voters are unchanged: try again."
+                );
+                return refuse(Reason::RequestTimedOut, why);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        self.change(Change::Promote(node)).await?;
+        info!(
+            target: LOG,
+            directory = encode_uuid(directory),
+            "node {id} is added to the voters"
+        );
+        Ok(())
+    }
+
+    /// Whether node `id` responds, runs on `directory`, and has a journal there.
+    async fn has_journal_in(&self, id: i32, directory: Uuid) -> bool {
+        let described = self.voters().describe(id, false).await;
+        described
+            .is_ok_and(|it| it.directory == directory && matches!(it.state, State::Member { .. }))
+    }
+
+    async fn remove(&self, id: i32, directory: Uuid) -> Result<(), Failure> {
+        let _changing = self.begin_change()?;
+        self.check_level("remove")?;
+        let (image, mut left) = (self.image(), self.voters().roster().voters());
+        let known = image.voter(id).map(|it| it.voter_directory_id);
+        if !left.remove(&id) || known != Some(directory) || left.is_empty() {
+            let why = match known {
+                None => "it is no voter".to_owned(),
+                Some(known) if known != directory => {
+                    format!("the voter's directory id is {}", encode_uuid(known))
+                }
+                Some(_) => "it is the last voter".to_owned(),
+            };
+            let why = format!(
+                "Cannot remove node {id} with directory id {} from the voters: {why}.",
+                encode_uuid(directory)
+            );
+            return refuse(Reason::VoterNotFound, why);
+        }
+        let responding = self.responding_voters().await?;
+        let silent: Vec<i32> = left
+            .iter()
+            .copied()
+            .filter(|id| responding.iter().all(|it| it.voter_id != *id))
+            .collect();
+        if left.len() <= 2 * silent.len() {
+            let why = format!(
+                "Without node {id}, no majority of the voters {left:?} would run, because {silent:?} do not respond. Start them, or remove \
+                 them first. Nothing has been changed."
+            );
+            return refuse(Reason::InvalidRequest, why);
+        }
+        if id == self.shared.node_id {
+            info!(target: LOG, "this controller is to be removed from the voters: it resigns");
+            self.voters().resign().await;
+            // Until then this node's broker would take it for the active controller.
+            let _ = tokio::time::timeout(
+                self.voters().timeouts().election,
+                self.active().wait_for(Option::is_none),
+            )
+            .await;
+            return Err(Error::NotController { leader: None }.into());
+        }
+        self.change(Change::Remove(id)).await?;
+        info!(target: LOG, "node {id} is removed from the voters");
+        if responding.iter().any(|it| it.voter_id == id) {
+            // Otherwise it would wait for a silent leader before it fetches, and its broker with it.
+            let _ = tokio::time::timeout(self.voters().timeouts().fetch, self.has_all(id)).await;
+        }
+        // The next leader does it otherwise.
+        let _ = self.change(Change::RemoveLearners).await;
+        Ok(())
+    }
+
+    /// Returns when node `id` has all entries that are in the journal now, or this node leads no more.
+    async fn has_all(&self, id: i32) {
+        let last = self.voters().last_entry();
+        while self.is_active() && self.voters().progress(id).last < last {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn update(&self, node: VoterNode) -> Result<(), Failure> {
+        let (_changing, image, id) = (self.begin_change()?, self.image(), node.voter_id);
+        self.address_of(&node)?;
+        let (range, level) = (&node.k_raft_version_feature, image.kraft_version());
+        if !(range.min_supported_version..=range.max_supported_version).contains(&level) {
+            return refuse(
+                Reason::InvalidRequest,
+                format!("Node {id} does not support kraft.version {level}."),
+            );
+        }
+        let known = image
+            .voter(id)
+            .map_or(Uuid::nil(), |it| it.voter_directory_id);
+        let is_voter = self.voters().roster().is_voter(id)
+            && (known.is_nil()
+                || known == node.voter_directory_id
+                || self.has_journal_in(id, node.voter_directory_id).await);
+        if !is_voter {
+            return refuse(
+                Reason::VoterNotFound,
+                format!("Node {id} with this directory id is no voter."),
+            );
+        }
+        match level == 0 || image.voter(id) == Some(&node) {
+            true => Ok(()),
+            false => Ok(self.change(Change::Update(node)).await?),
+        }
+    }
+
+    async fn upgrade(&self, update: &Update, validate_only: bool) -> Result<(), Failure> {
+        let (_changing, image, level) = (self.begin_change()?, self.image(), update.level);
+        let invalid = |why: &str| {
+            refuse(
+                Reason::InvalidUpdateVersion,
+                format!("Invalid update version {level} for feature {KRAFT_VERSION}. {why}"),
+            )
+        };
+        let lacks_it = |features: &BTreeMap<String, (i16, i16)>| {
+            features
+                .get(KRAFT_VERSION)
+                .is_none_or(|(_, max)| *max < level)
+        };
+        if !(SUPPORTED.min_supported_version..=SUPPORTED.max_supported_version).contains(&level) {
+            return invalid("This controller only supports versions 0-1");
+        } else if level == image.kraft_version() {
+            return Ok(());
+        } else if level < image.kraft_version() || update.direction != Direction::Upgrade {
+            return invalid("Can't downgrade the version of this feature.");
+        } else if image.feature(METADATA_VERSION) < SINCE {
+            return invalid("It depends on metadata.version=21 (3.9-IV0).");
+        } else if let Some(broker) = image.brokers.values().find(|it| lacks_it(&it.features)) {
+            return invalid(&format!(
+                "Broker {} does not support this feature.",
+                broker.id
+            ));
+        } else if image
+            .controllers
+            .get(&self.shared.node_id)
+            .is_none_or(|it| it.end_points.is_empty())
+        {
+            return invalid("This controller has no listener (controller.listener.names).");
+        }
+        let responding = self.responding_voters().await?;
+        if let Some(id) = self
+            .voters()
+            .ids()
+            .find(|id| responding.iter().all(|it| it.voter_id != *id))
+        {
+            return invalid(&format!(
+                "The directory id of the voter {id} is not known: all voters must run sordini, and respond."
+            ));
+        }
+        if !validate_only {
+            self.change(Change::Upgrade(responding)).await?;
+            info!(target: LOG, "kraft.version is 1: voters can be added and removed");
+        }
+        Ok(())
+    }
+
+    fn begin_change(&self) -> Result<OwnedSemaphorePermit, Failure> {
+        if !self.is_active() {
+            return Err(Error::NotController {
+                leader: self.leader().borrow().id,
+            }
+            .into());
+        }
+        match self.shared.changing.clone().try_acquire_owned() {
+            Ok(changing) => Ok(changing),
+            Err(_) => refuse(
+                Reason::RequestTimedOut,
+                "Request timed out waiting for leader to handle previous voter change request"
+                    .to_owned(),
+            ),
+        }
+    }
+
+    fn check_level(&self, verb: &str) -> Result<(), Failure> {
+        if 0 < self.image().kraft_version() {
+            return Ok(());
+        }
+        let why = format!(
+            "Cluster doesn't support {verb} voter because the kraft.version feature is 0. Raise it first: features upgrade --feature \
+             kraft.version=1"
+        );
+        refuse(Reason::UnsupportedVersion, why)
+    }
+
+    fn address_of(&self, node: &VoterNode) -> Result<String, Failure> {
+        let settings = self.voters().settings();
+        match address_of(node, settings) {
+            Some(address) if 0 <= node.voter_id && !node.voter_directory_id.is_nil() => Ok(address),
+            _ => {
+                let listener = settings.listener.as_deref().unwrap_or_default();
+                refuse(
+                    Reason::InvalidRequest,
+                    format!(
+                        "A voter needs an id, a directory id, and an endpoint of the listener {listener}."
+                    ),
+                )
+            }
+        }
+    }
+
+    /// The voters that take part in Raft now, with their directory ids alone. Refuses if one of them could not follow a change.
+    async fn responding_voters(&self) -> Result<Vec<VoterNode>, Failure> {
+        let node = |voter_id, voter_directory_id| VoterNode {
+            voter_id,
+            voter_directory_id,
+            endpoints: Vec::new(),
+            k_raft_version_feature: SUPPORTED,
+        };
+        let describe = |id| {
+            let voters = self.voters().clone();
+            async move { (id, voters.describe(id, false).await) }
+        };
+        let described: JoinSet<_> = self.voters().others().into_iter().map(describe).collect();
+        let mut responding = vec![node(self.shared.node_id, self.voters().directory())];
+        for (id, described) in described.join_all().await {
+            match described {
+                Ok(Description {
+                    directory,
+                    state: State::Member { .. },
+                }) => responding.push(node(id, directory)),
+                Err(err) if err.kind() == io::ErrorKind::Unsupported => {
+                    return refuse(
+                        Reason::UnsupportedVersion,
+                        format!(
+                            "The voter {id} runs a release without dynamic quorums: upgrade it first."
+                        ),
+                    );
+                }
+                _ => (),
+            }
+        }
+        Ok(responding)
+    }
+
+    async fn change(&self, change: Change) -> Result<(), Error> {
+        let (sender, changed) = oneshot::channel();
+        let sent = self
+            .shared
+            .proposals
+            .send(Message::Change(change, sender))
+            .await;
+        sent.map_err(|_| Error::Stopped)?;
+        changed.await.unwrap_or(Err(Error::Stopped))
+    }
+}
+
+/// Is the process at `address` the node that is to be added, and can it be?
+fn check_observer(
+    node: &VoterNode,
+    address: &str,
+    described: io::Result<Description>,
+) -> Result<(), Failure> {
+    let id = node.voter_id;
+    let (reason, why) = match described {
+        Err(err) => (
+            Reason::RequestTimedOut,
+            format!(
+                "Node {id} cannot be reached at {address}: {err}. Start it as an observer first"
+            ),
+        ),
+        Ok(it) if matches!(it.state, State::Unavailable | State::Waiting { .. }) => (
+            Reason::RequestTimedOut,
+            format!(
+                "Node {id} at {address} is no observer yet. It needs controller.quorum.bootstrap.servers, and no controller.quorum.voters"
+            ),
+        ),
+        Ok(it) if it.directory != node.voter_directory_id => (
+            Reason::InvalidRequest,
+            format!(
+                "Node {id} at {address} has the directory id {}, and not {}",
+                encode_uuid(it.directory),
+                encode_uuid(node.voter_directory_id)
+            ),
+        ),
+        Ok(_) => return Ok(()),
+    };
+    refuse(reason, format!("{why}. Nothing has been changed."))
+}
+
+/// Runs a change to its end, even if the caller gives up.
+async fn finish(
+    change: impl Future<Output = Result<(), Failure>> + Send + 'static,
+) -> Result<Result<(), Refusal>, Error> {
+    match task::spawn(change).await.map_err(|_| Error::Stopped)? {
+        Ok(()) => Ok(Ok(())),
+        Err(Failure::Refused(refusal)) => Ok(Err(refusal)),
+        Err(Failure::Failed(err)) => Err(err),
+    }
+}
+
+fn refuse<T>(reason: Reason, why: String) -> Result<T, Failure> {
+    Err(Failure::Refused(Refusal::new(reason, why)))
+}
+
+impl From<Error> for Failure {
+    fn from(err: Error) -> Failure {
+        Failure::Failed(err)
+    }
+}
+
+impl From<NewVoter> for VoterNode {
+    fn from(voter: NewVoter) -> VoterNode {
+        VoterNode {
+            voter_id: voter.id,
+            voter_directory_id: voter.directory,
+            endpoints: voter.endpoints,
+            k_raft_version_feature: KRaftVersionFeature {
+                min_supported_version: voter.kraft_versions.0,
+                max_supported_version: voter.kraft_versions.1,
+            },
+        }
+    }
+}

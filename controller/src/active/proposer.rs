@@ -1,0 +1,561 @@
+//! The one task that decides and proposes: what is asked meanwhile waits, and goes together.
+//!
+//! Of several voters, the one that leads decides. It is active in its term once everything agreed on is in its image. An
+//! entry names the term that it was decided in, and counts in no other: between the two somebody else may have led.
+
+mod changes;
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::{Bytes, BytesMut};
+use cluster::{ClusterImage, METADATA_VERSION};
+use network::clock::now;
+use openraft::{
+    BasicNode,
+    error::{ClientWriteError, RaftError},
+    raft::ClientWriteResponse,
+};
+use protocol::{batch::Batch, records::metadata::MetadataRecord};
+use storage::directory::space::{Class, Purpose};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::Instant,
+};
+use uuid::Uuid;
+
+pub(super) use self::changes::Change;
+use super::{ControllerConfig, activation};
+use crate::{
+    decisions::{Decision, Scene, recovery::unclean_elections, rng::Dice},
+    error::Error,
+    metadata::{
+        Images,
+        batches::{fold, record_batch},
+        log::MetadataLog,
+    },
+    quorum::{
+        log::Closed,
+        raft::fatal,
+        types::{Applied, Batches, NodeId, Raft, TypeConfig},
+        voters::Leader,
+    },
+};
+
+const LOG: &str = "sordini_replication::controller::proposer";
+
+/// No more joins an entry that has come to this size.
+const ENTRY_SIZE: usize = 4 << 20;
+
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Between tries to become active while a majority does not answer.
+const ACTIVATION_PAUSE: Duration = Duration::from_millis(20);
+
+type Written =
+    Result<ClientWriteResponse<TypeConfig>, RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>>;
+
+/// What the proposer is asked.
+pub(super) enum Message {
+    Propose(Proposal),
+    Change(Change, oneshot::Sender<Result<(), Error>>),
+    Stop(oneshot::Sender<()>),
+}
+
+impl Message {
+    /// Tells the caller why nothing is done.
+    pub(super) fn refuse(self, err: Error) {
+        match self {
+            Message::Propose(proposal) => drop((proposal.0)(Err(err))),
+            Message::Change(_, waiting) => drop(waiting.send(Err(err))),
+            Message::Stop(_) => (),
+        }
+    }
+}
+
+/// A decision to be made, and who waits for it. If it cannot be made, who waits is told why.
+pub(super) struct Proposal(Box<dyn FnOnce(Chance<'_, '_>) -> Option<Decided> + Send>);
+
+/// To decide, or why there is none.
+type Chance<'a, 'b> = Result<&'a mut Scene<'b>, Error>;
+
+struct Decided {
+    records: Vec<MetadataRecord>,
+    answer: Answer,
+}
+
+/// Gives the answer that was decided on, or says why there is none.
+type Answer = Box<dyn FnOnce(Result<(), Error>) + Send>;
+
+impl Proposal {
+    pub(super) fn new<T: Send + 'static>(
+        decide: impl FnOnce(&mut Scene<'_>) -> Decision<T> + Send + 'static,
+        waiting: oneshot::Sender<Result<T, Error>>,
+    ) -> Proposal {
+        // Who asked may have gone; what was decided stands.
+        Proposal(Box::new(move |scene| match scene {
+            Ok(scene) => {
+                let Decision { records, answer } = decide(scene);
+                Some(Decided {
+                    records,
+                    answer: Box::new(move |agreed| drop(waiting.send(agreed.map(|()| answer)))),
+                })
+            }
+            Err(err) => {
+                let _ = waiting.send(Err(err));
+                None
+            }
+        }))
+    }
+}
+
+pub(super) struct Proposer {
+    config: ControllerConfig,
+    raft: Raft,
+    images: Arc<Images>,
+    log: Arc<MetadataLog>,
+    journal_closed: Closed,
+    queue: mpsc::Receiver<Message>,
+    dice: Dice,
+    checkpoints: CheckpointPolicy,
+    leaders: watch::Receiver<Leader>,
+    /// The epoch in which this node decides, while it does.
+    active: watch::Sender<Option<i32>>,
+    /// The last epoch in which it proposed anything.
+    proposed_in: i32,
+    /// Somebody waits for this to end.
+    stopping: Option<oneshot::Sender<()>>,
+}
+
+impl Proposer {
+    pub(super) fn new(
+        config: ControllerConfig,
+        raft: Raft,
+        images: Arc<Images>,
+        log: Arc<MetadataLog>,
+        journal_closed: Closed,
+        queue: mpsc::Receiver<Message>,
+        active: watch::Sender<Option<i32>>,
+    ) -> Proposer {
+        let [seed, _] = halves(Uuid::new_v4());
+        let checkpoints = CheckpointPolicy {
+            size_max: config.snapshot_bytes,
+            age_max: Duration::from_millis(config.snapshot_interval_ms),
+            since: None,
+        };
+        Proposer {
+            leaders: config.voters.watch_leader(),
+            active,
+            proposed_in: 0,
+            config,
+            raft,
+            images,
+            log,
+            journal_closed,
+            queue,
+            dice: Dice::new(seed),
+            checkpoints,
+            stopping: None,
+        }
+    }
+
+    /// Makes a new term known in the log, and a new cluster exist.
+    pub(super) async fn activate(&mut self) -> Result<(), Error> {
+        // Everything agreed on so far is in the image after this.
+        self.confirm().await?;
+        let epoch = self.leaders.borrow().epoch;
+        if self.proposed_in == epoch {
+            // This node has led before in this epoch, and what it proposed then may be on its way still.
+            self.write(Batches(Bytes::new())).await?;
+        }
+        self.proposed_in = epoch;
+        self.settle_membership().await?;
+        let mut draft = Draft::new(&self.images.current(), epoch, now());
+        activation::decide(&self.config, self.log.disk(), self.log.dir(), &mut draft)?;
+        self.agree(draft).await?;
+        self.active.send_replace(Some(epoch));
+        Ok(())
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut images = self.images.watch();
+        // Taken from the queue behind the last proposals.
+        let mut next = None;
+        while self.stopping.is_none() {
+            let are_several = self.config.voters.are_several();
+            if are_several {
+                self.follow_leader().await;
+            }
+            let is_active = self.active.borrow().is_some();
+            let first = tokio::select! {
+                first = async {
+                    match next.take() {
+                        None => self.queue.recv().await,
+                        next => next,
+                    }
+                } => first,
+                () = self.checkpoints.aged() => {
+                    self.checkpoint().await;
+                    continue;
+                }
+                () = self.log.damage().reported() => {
+                    self.checkpoint().await;
+                    continue;
+                }
+                Ok(()) = self.leaders.changed(), if are_several => continue,
+                // What another controller has decided makes the log grow, too.
+                Ok(()) = images.changed(), if !is_active => {
+                    self.note_growth().await;
+                    continue;
+                }
+                else => None,
+            };
+            match first {
+                // Every handle is gone.
+                None => break,
+                Some(Message::Stop(stopped)) => self.stopping = Some(stopped),
+                Some(Message::Propose(first)) if is_active => next = self.propose(first).await,
+                Some(Message::Change(change, waiting)) if is_active => {
+                    drop(waiting.send(self.change(change).await))
+                }
+                Some(message) => message.refuse(self.not_controller()),
+            }
+            self.note_growth().await;
+        }
+        let stopping = self.stopping.take();
+        self.close().await;
+        if let Some(stopping) = stopping {
+            // Who asked may not have waited.
+            let _ = stopping.send(());
+        }
+    }
+
+    /// Becomes active if this node leads, and nobody's controller if it does not.
+    async fn follow_leader(&mut self) {
+        let leader = *self.leaders.borrow_and_update();
+        let leads = leader.id == Some(self.config.node_id);
+        if leads && *self.active.borrow() == Some(leader.epoch) {
+            return;
+        }
+        self.active
+            .send_if_modified(|active| active.take().is_some());
+        if !leads {
+            return;
+        }
+        let mut leaders = self.leaders.clone();
+        let other = leaders.wait_for(|now| *now != leader);
+        let activated = tokio::select! {
+            activated = self.activate() => activated,
+            _ = other => return,
+        };
+        match activated {
+            Ok(()) => {
+                tracing::info!(target: LOG, epoch = leader.epoch, "this controller is active")
+            }
+            Err(Error::NotController { .. }) => {
+                tokio::time::sleep(ACTIVATION_PAUSE).await;
+                // It may still lead, and then nothing else says that it is time for another try.
+                self.leaders.mark_changed();
+            }
+            Err(err) => {
+                // Another one may be able to.
+                let why = format!("this controller cannot become active: {err}");
+                self.config.voters.fail(why);
+                self.stopping = Some(oneshot::channel().0);
+            }
+        }
+    }
+
+    fn not_controller(&self) -> Error {
+        Error::NotController {
+            leader: self.leaders.borrow().id,
+        }
+    }
+
+    /// Proposes `first` and the proposals that wait behind it. Returns the message that has ended their row, if any.
+    async fn propose(&mut self, first: Proposal) -> Option<Message> {
+        let image = self.images.current();
+        let mut draft = Draft::new(&image, image.epoch, now());
+        let mut answers = Vec::new();
+        let (mut next, mut behind) = (Some(first), None);
+        while let Some(proposal) = next.take() {
+            answers.extend(self.decide(&mut draft, proposal));
+            if draft.bytes.len() < ENTRY_SIZE {
+                match self.queue.try_recv() {
+                    Ok(Message::Propose(proposal)) => next = Some(proposal),
+                    other => behind = other.ok(),
+                }
+            }
+        }
+        let agreed = self.agree(draft).await;
+        for answer in answers {
+            answer(match &agreed {
+                Ok(()) => Ok(()),
+                Err(Error::NotController { leader }) => {
+                    Err(Error::NotController { leader: *leader })
+                }
+                Err(_) => Err(Error::Stopped),
+            });
+        }
+        behind
+    }
+
+    /// Adds what is decided to the draft. `None` if it was answered already, with an error.
+    fn decide(&mut self, draft: &mut Draft, proposal: Proposal) -> Option<Answer> {
+        let mut scene = Scene {
+            image: &draft.image,
+            rules: &*self.config.rules,
+            node_id: self.config.node_id,
+            dice: &mut self.dice,
+        };
+        let Decided { records, answer } = (proposal.0)(Ok(&mut scene))?;
+        match draft.add_records(&records) {
+            Ok(()) => Some(answer),
+            Err(err) => {
+                tracing::error!(target: LOG, error = %err, "cannot carry out a decision of the controller");
+                answer(Err(err));
+                None
+            }
+        }
+    }
+
+    /// Returns when what was drafted is in the image.
+    async fn agree(&mut self, draft: Draft) -> Result<(), Error> {
+        if draft.bytes.is_empty() {
+            // What it was decided on may be out of date, if others have another leader.
+            return match self.config.voters.are_several() {
+                true => self.confirm().await,
+                false => Ok(()),
+            };
+        }
+        let records = (draft.image.offset - self.images.current().offset).unsigned_abs();
+        let proposed = Instant::now();
+        self.write(Batches(draft.bytes.freeze())).await?;
+        self.config.voters.monitor().update(|status| {
+            status.appended_records += records;
+            status.commits += 1;
+            status.commit_time += proposed.elapsed();
+            status.unclean_elections += draft.unclean_elections;
+        });
+        Ok(())
+    }
+
+    /// Returns when everything that was agreed on before is in the image, and this node leads.
+    async fn confirm(&self) -> Result<(), Error> {
+        match self.raft.ensure_linearizable().await {
+            Ok(_) => Ok(()),
+            Err(RaftError::APIError(_)) => Err(self.not_controller()),
+            Err(err) => Err(fatal(&err)),
+        }
+    }
+
+    async fn write(&self, batches: Batches) -> Result<(), Error> {
+        self.commit(self.raft.client_write(batches)).await
+    }
+
+    /// Returns when an entry is applied, or when this node has lost the lead.
+    async fn commit(&self, written: impl Future<Output = Written>) -> Result<(), Error> {
+        let mut leaders = self.leaders.clone();
+        let node_id = self.config.node_id;
+        // `wait_for` returns a read lock. Reading again while it is held would deadlock with a change of leader that waits in between.
+        let has_lost = async {
+            leaders
+                .wait_for(|leader| leader.id != Some(node_id))
+                .await
+                .is_ok()
+        };
+        let written = tokio::select! {
+            written = written => written,
+            // It may be agreed on or not: nobody will say.
+            true = has_lost => {
+                self.active.send_replace(None);
+                return Err(self.not_controller());
+            }
+        };
+        match written {
+            Ok(written) if written.data == Applied::Done => Ok(()),
+            Ok(_) | Err(RaftError::APIError(_)) => {
+                self.active.send_replace(None);
+                Err(self.not_controller())
+            }
+            Err(err) => Err(fatal(&err)),
+        }
+    }
+
+    async fn note_growth(&mut self) {
+        let size = self.log.size_after_checkpoint();
+        if 0 < size {
+            self.checkpoints.grown();
+        }
+        if self.checkpoints.size_max <= size {
+            self.checkpoint().await;
+        }
+    }
+
+    async fn checkpoint(&mut self) {
+        self.checkpoints.taken();
+        // A checkpoint can wait, and a failed one stops the node.
+        let file_system = self.log.disk().file_system(self.log.dir());
+        if file_system.is_some_and(|it| !it.fits(Purpose::Compact(Class::Metadata), 0)) {
+            return self.checkpoints.grown();
+        }
+        self.log.begin_checkpoint();
+        // Raft writes it in a task of its own, and stops if it cannot.
+        if let Err(err) = self.raft.trigger().snapshot().await {
+            fatal(&err);
+        }
+    }
+
+    async fn close(self) {
+        self.config.voters.leave();
+        if let Err(err) = self.raft.shutdown().await {
+            tracing::error!(target: LOG, error = %err, "the controller's Raft did not stop cleanly");
+        }
+        // Its last handle goes with one of Raft's tasks, soon after; who opens the directory next
+        // must be its only writer.
+        drop(self.raft);
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.journal_closed)
+            .await
+            .is_err()
+        {
+            tracing::error!(target: LOG, "the controller's journal is still in use");
+        }
+        let log = self.log;
+        if let Err(err) = crate::blocking::blocking(move || log.close()).await {
+            tracing::error!(target: LOG, error = %err, "the metadata log did not close cleanly");
+        }
+    }
+}
+
+/// Batches that are about to be proposed, and the image as they leave it.
+pub(super) struct Draft {
+    pub(super) image: ClusterImage,
+    pub(super) epoch: i32,
+    pub(super) now: i64,
+    bytes: BytesMut,
+    unclean_elections: u64,
+}
+
+impl Draft {
+    fn new(image: &ClusterImage, epoch: i32, now: i64) -> Draft {
+        Draft {
+            image: image.clone(),
+            epoch,
+            now,
+            bytes: BytesMut::new(),
+            unclean_elections: 0,
+        }
+    }
+
+    /// Adds records as one batch: all of them or, if they cannot be replayed, none.
+    pub(super) fn add_records(&mut self, records: &[MetadataRecord]) -> Result<(), Error> {
+        let unclean = unclean_elections(&self.image, records);
+        self.add_records_of(self.image.feature(METADATA_VERSION), records)?;
+        self.unclean_elections += unclean;
+        Ok(())
+    }
+
+    /// The same under a metadata.version that is only about to be the cluster's.
+    pub(super) fn add_records_of(
+        &mut self,
+        metadata_version: i16,
+        records: &[MetadataRecord],
+    ) -> Result<(), Error> {
+        match record_batch(records, metadata_version, self.now)? {
+            Some(batch) => self.add(&batch),
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn add(&mut self, batch: &Batch) -> Result<(), Error> {
+        let mut image = self.image.clone();
+        fold(&mut image, batch, self.image.offset + 1, self.epoch)?;
+        self.image = image;
+        let header = batch.stamped(batch.header().base_offset, self.epoch);
+        self.bytes.extend_from_slice(&header);
+        self.bytes.extend_from_slice(&batch.records_bytes());
+        Ok(())
+    }
+}
+
+/// When the next checkpoint is due: after so many bytes, or so long after the first of them.
+struct CheckpointPolicy {
+    size_max: u64,
+    age_max: Duration,
+    since: Option<Instant>,
+}
+
+impl CheckpointPolicy {
+    fn grown(&mut self) {
+        self.since.get_or_insert_with(Instant::now);
+    }
+
+    fn taken(&mut self) {
+        self.since = None;
+    }
+
+    async fn aged(&self) {
+        match self.since {
+            Some(since) if !self.age_max.is_zero() => {
+                tokio::time::sleep_until(since + self.age_max).await;
+            }
+            _ => std::future::pending().await,
+        }
+    }
+}
+
+fn halves(id: Uuid) -> [u64; 2] {
+    let (high, low) = id.as_u64_pair();
+    [high ^ low, low]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        decisions::{script::Rules, topics::Defaults},
+        quorum::{fixture::Stage, raft},
+    };
+
+    /// A majority may answer a moment later, and nothing else says so.
+    #[tokio::test]
+    async fn a_leader_that_could_not_become_active_tries_again() {
+        let stage = Stage::set();
+        let (images, log) = (stage.images.clone(), stage.log.clone());
+        let raft = raft::start(&stage.setup.voters, stage.raft_log, stage.state);
+        let raft = raft.await.unwrap();
+        let (_proposals, queue) = mpsc::channel(1);
+        let active = watch::Sender::default();
+        let is_active = active.subscribe();
+        let setup = stage.setup;
+        let config = ControllerConfig {
+            node_id: setup.node_id,
+            voters: setup.voters,
+            cluster_id: setup.cluster_id,
+            directory: setup.directory,
+            disk: setup.disk,
+            log: setup.log,
+            history: setup.history,
+            snapshot_bytes: 20 << 20,
+            snapshot_interval_ms: 3_600_000,
+            endpoints: Vec::new(),
+            supported_features: Default::default(),
+            features: Default::default(),
+            accounts: Vec::new(),
+            defaults: Defaults {
+                partition_count: 1,
+                replication_factor: 1,
+            },
+            rules: Arc::new(Rules),
+        };
+        let mut proposer = Proposer::new(config, raft, images, log, stage.closed, queue, active);
+        let (_leader, leaders) = watch::channel(Leader {
+            id: Some(1),
+            epoch: 1,
+        });
+        proposer.leaders = leaders;
+        proposer.follow_leader().await;
+        assert_eq!(*is_active.borrow(), None, "nobody has elected it");
+        assert!(proposer.leaders.has_changed().unwrap(), "it looks again");
+        proposer.close().await;
+    }
+}

@@ -1,0 +1,157 @@
+//! Changes of the voters, carried out between two decisions.
+//!
+//! Raft changes its membership in two entries, a joint and a plain one. A third has the record of the voters. A leader that finds a change
+//! half done settles it before it becomes active. No leader removes itself: see [`crate::active::membership`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use network::clock::now;
+use openraft::ChangeMembers;
+use protocol::records::control::VoterNode;
+
+use super::{Draft, Proposer};
+use crate::{
+    blocking::blocking,
+    decisions::voters,
+    error::Error,
+    quorum::{
+        formatted::note_other_voters,
+        migration::quorum_state::seal,
+        types::{NodeId, nodes_at},
+        voters::address_of,
+    },
+};
+
+pub(crate) enum Change {
+    /// The node gets the log, and has no vote yet.
+    AddLearner(VoterNode),
+    /// The learner votes.
+    Promote(VoterNode),
+    RemoveLearners,
+    /// The voter becomes a learner, so that it hears of its removal.
+    Remove(NodeId),
+    /// The voter has another directory or other endpoints.
+    Update(VoterNode),
+    /// To `kraft.version` 1, with what is known of the other voters.
+    Upgrade(Vec<VoterNode>),
+}
+
+impl Proposer {
+    pub(super) async fn change(&mut self, change: Change) -> Result<(), Error> {
+        let (voters, level) = (
+            self.config.voters.clone(),
+            self.images.current().kraft_version(),
+        );
+        let mut ids = voters.roster().voters();
+        match change {
+            Change::AddLearner(node) => {
+                let (disk, home) = (self.config.disk.clone(), self.config.directory.clone());
+                blocking(move || {
+                    seal(&*disk, &home.path().join(crate::metadata::log::LOG_NAME))?;
+                    note_other_voters(&*disk, home.path())
+                })
+                .await?;
+                voters.become_several();
+                return self.set_address(Some(&node)).await;
+            }
+            Change::Promote(node) => {
+                // Leadership was lost and regained meanwhile.
+                if !voters.roster().addresses.contains_key(&node.voter_id) {
+                    return Err(self.not_controller());
+                }
+                ids.insert(node.voter_id);
+                self.set_voters(ids).await?;
+                self.record_voters(level, &[node]).await?;
+            }
+            Change::RemoveLearners => (),
+            Change::Remove(id) => {
+                ids.remove(&id);
+                self.set_address(None).await?;
+                self.set_voters(ids).await?;
+                return self.record_voters(level, &[]).await;
+            }
+            Change::Update(node) => {
+                if voters.roster().is_dynamic {
+                    self.set_address(Some(&node)).await?;
+                }
+                return self.record_voters(level, &[node]).await;
+            }
+            Change::Upgrade(nodes) => return self.record_voters(1, &nodes).await,
+        }
+        self.remove_learners().await
+    }
+
+    /// Ends a change that an earlier leader has begun. It is taken back if it would remove this node.
+    pub(super) async fn settle_membership(&mut self) -> Result<(), Error> {
+        let voters = self.config.voters.clone();
+        voters.refresh_roster();
+        let roster = voters.roster();
+        if !roster.is_dynamic {
+            return Ok(());
+        }
+        if 1 < roster.sets.len()
+            && let Some(set) = roster
+                .sets
+                .iter()
+                .rfind(|it| it.contains(&self.config.node_id))
+        {
+            self.set_voters(set.clone()).await?;
+        }
+        self.remove_learners().await?;
+        self.set_address(None).await
+    }
+
+    /// Gives the membership the addresses of all its nodes, and that of `node`. From then on the configuration does not count.
+    async fn set_address(&self, node: Option<&VoterNode>) -> Result<(), Error> {
+        let (voters, own) = (&self.config.voters, voters::own_node(&self.config));
+        let roster = voters.roster();
+        // The others have reached this node at its configured address, whatever it advertises.
+        let own = Some(&own).filter(|_| voters.settings().voters.len() < 2);
+        let told = own.into_iter().chain(node);
+        let told = told.filter_map(|it| Some((it.voter_id, address_of(it, voters.settings())?)));
+        let addresses: BTreeMap<NodeId, String> =
+            roster.addresses.clone().into_iter().chain(told).collect();
+        if roster.is_dynamic && addresses == roster.addresses {
+            return Ok(());
+        }
+        self.change_membership(ChangeMembers::SetNodes(nodes_at(addresses)))
+            .await
+    }
+
+    async fn set_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), Error> {
+        self.change_membership(ChangeMembers::ReplaceAllVoters(ids))
+            .await
+    }
+
+    async fn remove_learners(&self) -> Result<(), Error> {
+        let voters = &self.config.voters;
+        let roster = voters.roster();
+        let ids = roster.addresses.keys().copied();
+        let learners: BTreeSet<NodeId> = ids.filter(|id| !roster.is_voter(*id)).collect();
+        if !learners.is_empty() {
+            self.change_membership(ChangeMembers::RemoveNodes(learners.clone()))
+                .await?;
+            learners.into_iter().for_each(|id| voters.forget(id));
+        }
+        Ok(())
+    }
+
+    async fn change_membership(
+        &self,
+        change: ChangeMembers<NodeId, openraft::BasicNode>,
+    ) -> Result<(), Error> {
+        self.commit(self.raft.change_membership(change, true))
+            .await?;
+        self.config.voters.refresh_roster();
+        Ok(())
+    }
+
+    async fn record_voters(&mut self, level: i16, told: &[VoterNode]) -> Result<(), Error> {
+        let image = self.images.current();
+        let mut draft = Draft::new(&image, image.epoch, now());
+        if let Some(batch) = voters::news(&self.config, &image, level, told, draft.now)? {
+            draft.add(&batch)?;
+        }
+        self.agree(draft).await
+    }
+}

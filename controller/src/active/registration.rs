@@ -1,0 +1,274 @@
+//! What a controller tells the active one of itself, by Apache Kafka's requests.
+//!
+//! It registers, keeps its entry among the voters true, and adds itself if `controller.quorum.auto.join.enable` is set. It tells an active
+//! controller of Apache Kafka nothing: that one would count on a log that this node does not write.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use cluster::{ClusterImage, METADATA_VERSION};
+use kafka_protocol::{
+    messages::{
+        AddRaftVoterRequest, ControllerRegistrationRequest, RemoveRaftVoterRequest,
+        UpdateRaftVoterRequest, add_raft_voter_request as add,
+        controller_registration_request as register, update_raft_voter_request as update,
+    },
+    protocol::Request,
+};
+use network::peer::{self, Peer};
+use protocol::{
+    error::ErrorCode,
+    program::{Part, Program},
+    records::{control::VoterNode, metadata::RegisterControllerRecord},
+};
+use storage::properties::encode_uuid;
+use tracing::{debug, info, warn};
+use uuid::Uuid;
+
+use super::{ControllerConfig, activation};
+use crate::{
+    decisions::voters,
+    metadata::{Active, Images, Way},
+    quorum::voters::Voters,
+};
+
+const LOG: &str = "sordini_replication::controller::announcing";
+
+/// The first metadata.version in which controllers register, 3.7-IV0.
+const REGISTRATION_SINCE: i16 = 15;
+
+/// How long a request may take. Adding a voter includes its catching up.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The pause after a request, in which its outcome reaches this node's image. It doubles after a failure, up to [`BACKOFF_MAX`].
+const BACKOFF: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(10);
+
+pub(super) struct Announcer {
+    voters: Voters,
+    images: Arc<Images>,
+    active: Active,
+    own: VoterNode,
+    registration: RegisterControllerRecord,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Step {
+    Register,
+    Update,
+    /// The voter with this node's id, and with this other directory.
+    Remove(Uuid),
+    Add,
+}
+
+impl Announcer {
+    pub(super) fn new(config: &ControllerConfig, images: Arc<Images>, active: Active) -> Announcer {
+        Announcer {
+            voters: config.voters.clone(),
+            images,
+            active,
+            own: voters::own_node(config),
+            registration: activation::registration(config),
+        }
+    }
+
+    pub(super) async fn run(self) -> Infallible {
+        let (mut images, mut rosters) = (self.images.watch(), self.voters.watch_roster());
+        let (mut backoff, mut has_warned) = (BACKOFF, false);
+        loop {
+            let way = self.active.way().await;
+            rosters.mark_unchanged();
+            let image = images.borrow_and_update().clone();
+            has_warned = has_warned || self.warn_of_other_directory(&image);
+            let (Way::To(address), Some(step)) = (&way, self.next_step(&image)) else {
+                tokio::select! {
+                    Ok(()) = images.changed() => (),
+                    Ok(()) = rosters.changed() => (),
+                    () = self.active.left(&way) => (),
+                }
+                continue;
+            };
+            backoff = match self.send(address, step, &image).await {
+                Ok(()) => BACKOFF,
+                Err(why)
+                    if backoff * 2 < BACKOFF_MAX
+                        || !matches!(step, Step::Remove(_) | Step::Add) =>
+                {
+                    debug!(
+                        target: LOG,
+                        ?step,
+                        why, "the active controller has not taken a request of this one"
+                    );
+                    BACKOFF_MAX.min(backoff * 2)
+                }
+                Err(why) => {
+                    warn!(
+                        target: LOG,
+                        why,
+                        "this controller cannot join the voters (controller.quorum.auto.join.enable)"
+                    );
+                    BACKOFF_MAX
+                }
+            };
+            tokio::select! {
+                () = tokio::time::sleep(backoff) => (),
+                () = self.active.left(&way) => backoff = BACKOFF,
+            }
+        }
+    }
+
+    fn next_step(&self, image: &ClusterImage) -> Option<Step> {
+        let (part, settings) = (self.voters.part(), self.voters.settings());
+        if matches!(part, Part::Waiting | Part::Superseded)
+            || image.feature(METADATA_VERSION) < REGISTRATION_SINCE
+        {
+            return None;
+        }
+        if !activation::is_registered(image, &self.registration) {
+            return Some(Step::Register);
+        }
+        if self.voters.is_replaced() {
+            return None;
+        }
+        let known = image.voter(self.own.voter_id);
+        let is_own = |it: &VoterNode| it.voter_directory_id == self.own.voter_directory_id;
+        match known {
+            Some(known) if part == Part::Voter => {
+                // An address in a file counts more than the one that this node advertises.
+                let has_moved = settings.voters.is_empty() && known.endpoints != self.own.endpoints;
+                (has_moved || !is_own(known)).then_some(Step::Update)
+            }
+            _ if !settings.auto_join || image.kraft_version() == 0 => None,
+            Some(known) if is_own(known) && self.voters.has_journal() => None,
+            Some(known) => Some(Step::Remove(known.voter_directory_id)),
+            None => Some(Step::Add),
+        }
+    }
+
+    /// Returns whether it has warned.
+    fn warn_of_other_directory(&self, image: &ClusterImage) -> bool {
+        let is_outside = self.voters.part() == Part::Observer
+            && !self.voters.has_journal()
+            && !self.voters.settings().auto_join;
+        let Some(known) = image.voter(self.own.voter_id).filter(|_| is_outside) else {
+            return false;
+        };
+        let (id, directory) = (known.voter_id, encode_uuid(known.voter_directory_id));
+        warn!(
+            target: LOG,
+            "node {id} is a voter with the directory {directory}, and this disk has none of that voter's promises: this controller is \
+             only an observer. If that disk is lost, run `sordini metadata-quorum remove-controller --controller-id {id} \
+             --controller-directory-id {directory}`, and then `add-controller`. Both need an active controller: if the \
+             disks of a majority of the voters are lost, see `sordini metadata recover` in docs/recovery.md"
+        );
+        true
+    }
+
+    /// An error says why the step has not been taken.
+    async fn send(&self, address: &str, step: Step, image: &ClusterImage) -> Result<(), String> {
+        let caller = self
+            .voters
+            .security()
+            .caller(&format!("sordini-controller-{}", self.own.voter_id));
+        let mut peer = Peer::connect(address, &caller, TIMEOUT)
+            .await
+            .map_err(|err| err.to_string())?;
+        if Program::of(peer.versions()) == Program::Kafka {
+            return Err("Apache Kafka runs the active controller".to_owned());
+        }
+        let (code, message) = self
+            .request(&mut peer, step, image)
+            .await
+            .map_err(|err| err.to_string())?;
+        match (ErrorCode::try_from_code(code), step) {
+            (Some(code), _) => return Err(format!("{code:?} {}", message.unwrap_or_default())),
+            (None, Step::Add) => info!(target: LOG, "this controller has joined the voters"),
+            (None, _) => (),
+        }
+        Ok(())
+    }
+
+    /// Returns the response's error code and message.
+    async fn request(
+        &self,
+        peer: &mut Peer,
+        step: Step,
+        image: &ClusterImage,
+    ) -> Result<(i16, Option<String>), peer::Error> {
+        let (own, cluster_id) = (&self.own, Some(image.cluster_id.to_string().into()));
+        macro_rules! listeners {
+            ($api:ident) => {
+                Vec::from_iter(own.endpoints.iter().map(|it| {
+                    $api::Listener::default()
+                        .with_name(it.name.clone().into())
+                        .with_host(it.host.clone().into())
+                        .with_port(it.port)
+                }))
+            };
+        }
+        let (code, message) = match step {
+            Step::Register => {
+                let response = call(peer, &self.registration_request()).await?;
+                (response.error_code, response.error_message)
+            }
+            Step::Update => {
+                let levels = update::KRaftVersionFeature::default()
+                    .with_min_supported_version(own.k_raft_version_feature.min_supported_version)
+                    .with_max_supported_version(own.k_raft_version_feature.max_supported_version);
+                let request = UpdateRaftVoterRequest::default()
+                    .with_cluster_id(cluster_id)
+                    .with_current_leader_epoch(image.epoch)
+                    .with_voter_id(own.voter_id)
+                    .with_voter_directory_id(own.voter_directory_id)
+                    .with_listeners(listeners!(update))
+                    .with_k_raft_version_feature(levels);
+                (call(peer, &request).await?.error_code, None)
+            }
+            Step::Remove(directory) => {
+                let request = RemoveRaftVoterRequest::default()
+                    .with_cluster_id(cluster_id)
+                    .with_voter_id(own.voter_id)
+                    .with_voter_directory_id(directory);
+                let response = call(peer, &request).await?;
+                (response.error_code, response.error_message)
+            }
+            Step::Add => {
+                let request = AddRaftVoterRequest::default()
+                    .with_cluster_id(cluster_id)
+                    .with_timeout_ms(i32::try_from(TIMEOUT.as_millis()).unwrap_or(i32::MAX))
+                    .with_voter_id(own.voter_id)
+                    .with_voter_directory_id(own.voter_directory_id)
+                    .with_listeners(listeners!(add));
+                let response = call(peer, &request).await?;
+                (response.error_code, response.error_message)
+            }
+        };
+        Ok((code, message.map(|it| it.to_string())))
+    }
+
+    fn registration_request(&self) -> ControllerRegistrationRequest {
+        let own = &self.registration;
+        let listeners = own.end_points.iter().map(|it| {
+            register::Listener::default()
+                .with_name(it.name.clone().into())
+                .with_host(it.host.clone().into())
+                .with_port(it.port)
+                .with_security_protocol(it.security_protocol)
+        });
+        let features = own.features.iter().map(|it| {
+            register::Feature::default()
+                .with_name(it.name.clone().into())
+                .with_min_supported_version(it.min_supported_version)
+                .with_max_supported_version(it.max_supported_version)
+        });
+        ControllerRegistrationRequest::default()
+            .with_controller_id(own.controller_id)
+            .with_incarnation_id(own.incarnation_id)
+            .with_listeners(listeners.collect())
+            .with_features(features.collect())
+    }
+}
+
+async fn call<R: Request>(peer: &mut Peer, request: &R) -> Result<R::Response, peer::Error> {
+    let version = peer.version::<R>(0)?;
+    peer.call(version, request, TIMEOUT).await
+}

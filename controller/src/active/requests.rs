@@ -1,0 +1,483 @@
+//! The requests that the controller decides on. Each is a pure decision, proposed in its turn.
+
+use std::sync::Arc;
+
+use ::balancer::Actions;
+use cluster::{ClusterImage, Resource};
+use network::{clock, mutex::lock};
+use protocol::records::metadata::{DelegationTokenRecord, RegisterControllerRecord};
+use security::acl::{Acl, filter::Filter};
+use storage::directory::space::{Class, Purpose};
+
+use super::Controller;
+use crate::{
+    decisions::{
+        acls, balancer,
+        brokers::{self, Registration},
+        configs::{self, Operation, Replacement},
+        controllers,
+        directories::{self, Place},
+        disks,
+        features::{self, Update},
+        isr::{self, Granted, Wish},
+        leader_epochs,
+        leaders::{self, Elected, Election, Targets},
+        preferred_leaders,
+        producer_ids::{self, Block},
+        quotas,
+        reassignments::{self, Reassignment},
+        recovery::{self, BrokerReport, Intact, Outcome, Reports},
+        scram,
+        tokens::{self, Lifetimes, NewToken},
+        topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
+        undelete::{self, plan::Plan},
+        voters::KRAFT_VERSION,
+    },
+    error::{Error, Reason, Refusal},
+};
+
+const LOG: &str = "sordini_replication::controller::requests";
+
+impl Controller {
+    pub async fn create_topics(
+        &self,
+        topics: Vec<NewTopic>,
+        validate_only: bool,
+    ) -> Result<Vec<Result<Created, Refusal>>, Error> {
+        if let Some(refusal) = self.lack_of_room(topics.iter().map(|it| &*it.name)) {
+            return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
+        }
+        let defaults = self.shared.defaults;
+        self.propose(move |scene| topics::create(scene, defaults, &topics, validate_only))
+            .await
+    }
+
+    pub async fn delete_topics(
+        &self,
+        topics: Vec<TopicRef>,
+    ) -> Result<Vec<Result<Deleted, Refusal>>, Error> {
+        self.propose(move |scene| topics::delete(scene.image, &topics))
+            .await
+    }
+
+    #[doc(hidden)]
+    pub async fn undelete_topic(&self, plan: Plan) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| undelete::decide(scene.image, &plan, clock::now()))
+            .await
+    }
+
+    /// Replaces the report of broker `id`, and has other replicas take over. Returns the number of changed partitions.
+    #[doc(hidden)]
+    pub async fn report_disks(
+        &self,
+        id: i32,
+        epoch: i64,
+        report: disks::Report,
+    ) -> Result<Result<usize, Refusal>, Error> {
+        let (worst, needs_relief) = (report.worst(), report.needs_relief());
+        let reports = {
+            let (mut reports, image) = (lock(&self.shared.disks), self.image());
+            reports.retain(|known, _| *known != id && image.brokers.contains_key(known));
+            reports.extend((worst != disks::State::Healthy).then_some((id, report)));
+            if !needs_relief {
+                return Ok(Ok(0));
+            }
+            reports.clone()
+        };
+        self.propose(move |scene| disks::relieve(scene, id, epoch, &reports))
+            .await
+    }
+
+    pub async fn create_partitions(
+        &self,
+        topics: Vec<MorePartitions>,
+        validate_only: bool,
+    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+        if let Some(refusal) = self.lack_of_room(topics.iter().map(|it| &*it.topic)) {
+            return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
+        }
+        self.propose(move |scene| topics::create_partitions(scene, &topics, validate_only))
+            .await
+    }
+
+    /// Refuses new partitions when most of the reserve of the metadata's disk is used, so that topics can still be deleted. Internal topics
+    /// are exempt.
+    fn lack_of_room<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Option<Refusal> {
+        let disk = self.shared.log.disk();
+        topics.find(|name| disk.class_of(&format!("{name}-0")) == Class::Records)?;
+        let file_system = disk.file_system(self.shared.log.dir())?;
+        let message = "The disk of the active controller is full. No partition can be created until space is freed.";
+        (!file_system.fits(Purpose::Create, 0))
+            .then(|| Refusal::new(Reason::PolicyViolation, message))
+    }
+
+    pub async fn create_acls(&self, wanted: Vec<Acl>) -> Result<Vec<Result<(), Refusal>>, Error> {
+        self.propose(move |scene| acls::create(scene, &wanted))
+            .await
+    }
+
+    /// Removes the entries that each filter finds, and returns them.
+    pub async fn delete_acls(
+        &self,
+        filters: Vec<Filter>,
+    ) -> Result<Result<Vec<Vec<Arc<Acl>>>, Refusal>, Error> {
+        self.propose(move |scene| acls::delete(scene, &filters))
+            .await
+    }
+
+    /// Changes single configs (IncrementalAlterConfigs).
+    pub async fn alter_configs(
+        &self,
+        changes: Vec<(Resource, Vec<Operation>)>,
+        validate_only: bool,
+    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+        self.propose(move |scene| configs::alter(scene.image, scene.rules, &changes, validate_only))
+            .await
+    }
+
+    /// Replaces all configs of each resource (AlterConfigs).
+    pub async fn replace_configs(
+        &self,
+        changes: Vec<(Resource, Replacement)>,
+        validate_only: bool,
+    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+        self.propose(move |scene| {
+            configs::replace(scene.image, scene.rules, &changes, validate_only)
+        })
+        .await
+    }
+
+    /// Sets and removes the limits of clients.
+    pub async fn alter_client_quotas(
+        &self,
+        alterations: Vec<quotas::Alteration>,
+        validate_only: bool,
+    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+        self.propose(move |scene| quotas::alter(scene.image, &alterations, validate_only))
+            .await
+    }
+
+    /// Registers a broker; the answer is its epoch.
+    pub async fn register_broker(
+        &self,
+        registration: Registration,
+    ) -> Result<Result<i64, Refusal>, Error> {
+        self.propose(move |scene| brokers::register(scene, &registration))
+            .await
+    }
+
+    /// The same, unless another process has registered since the caller saw the broker epoch `replaced`, or no registration.
+    pub async fn replace_broker(
+        &self,
+        replaced: Option<i64>,
+        registration: Registration,
+    ) -> Result<Result<i64, Refusal>, Error> {
+        self.readmit_broker(replaced, registration, None).await
+    }
+
+    /// The same for a process that claims that logs are `intact`, although the one before it did not stop cleanly.
+    #[doc(hidden)]
+    pub async fn readmit_broker(
+        &self,
+        replaced: Option<i64>,
+        registration: Registration,
+        intact: Option<Intact>,
+    ) -> Result<Result<i64, Refusal>, Error> {
+        self.propose(move |scene| brokers::readmit(scene, replaced, &registration, intact.as_ref()))
+            .await
+    }
+
+    /// Takes a broker's reports in the place of its earlier ones, and elects the leaders that have waited for them.
+    #[doc(hidden)]
+    pub async fn report_logs(&self, id: i32, epoch: i64, news: BrokerReport) -> Result<(), Error> {
+        let (image, reports) = (self.image(), Arc::clone(&self.shared.reports));
+        lock(&reports).note(&image, id, epoch, news, clock::steady_now());
+        if !lock(&reports).are_decisive(&image) {
+            return Ok(());
+        }
+        let elected = self.propose(move |scene| recovery::elect(scene, &lock(&reports)));
+        for (partition, outcome) in elected.await? {
+            match outcome {
+                Outcome::Claimed(leader) => tracing::info!(
+                    target: LOG,
+                    partition,
+                    leader,
+                    "the replicas' logs were compared, and the best one leads"
+                ),
+                Outcome::Best(leader) => tracing::warn!(
+                    target: LOG,
+                    partition,
+                    leader,
+                    "no replica was known to have all committed records: the one with the best log leads. Records that no replica had \
+                     synced may be lost"
+                ),
+                Outcome::Outranked(replica) => tracing::warn!(
+                    target: LOG,
+                    partition,
+                    replica,
+                    "a replica has returned with records that the leader lacks, so the logs are compared again"
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    pub async fn unregister_broker(&self, id: i32) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| brokers::unregister(scene, id))
+            .await
+    }
+
+    /// Records a controller's endpoints and features. A registration that is known already writes nothing.
+    pub async fn register_controller(
+        &self,
+        registration: RegisterControllerRecord,
+    ) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| controllers::register(scene.image, registration))
+            .await
+    }
+
+    /// Removes the registration of a controller other than the active one. Its vote is not affected.
+    pub async fn unregister_controller(&self, id: i32) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| controllers::unregister(scene.image, scene.node_id, id))
+            .await
+    }
+
+    pub async fn unfence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| brokers::unfence(scene, id, epoch))
+            .await
+    }
+
+    pub async fn fence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| brokers::fence(scene, id, epoch))
+            .await
+    }
+
+    pub async fn fence_witnessed(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| brokers::fence_witnessed(scene, id, epoch))
+            .await
+    }
+
+    /// Notes where replicas of a broker are.
+    pub async fn assign_directories(
+        &self,
+        broker_id: i32,
+        broker_epoch: i64,
+        places: Vec<Place>,
+    ) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| directories::assign(scene, broker_id, broker_epoch, &places))
+            .await
+    }
+
+    /// A broker has lost directories: `online` are those it has left.
+    pub async fn fail_directories(
+        &self,
+        broker_id: i32,
+        broker_epoch: i64,
+        online: Vec<uuid::Uuid>,
+    ) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| directories::fail(scene, broker_id, broker_epoch, &online))
+            .await
+    }
+
+    /// Says which directories of a broker take no new partitions.
+    pub async fn cordon_directories(
+        &self,
+        broker_id: i32,
+        broker_epoch: i64,
+        cordoned: Vec<uuid::Uuid>,
+    ) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| directories::cordon(scene, broker_id, broker_epoch, &cordoned))
+            .await
+    }
+
+    /// Other brokers take over what this one leads. The answer is the offset at which they have.
+    pub async fn begin_controlled_shutdown(
+        &self,
+        id: i32,
+        epoch: i64,
+    ) -> Result<Result<i64, Refusal>, Error> {
+        self.propose(move |scene| brokers::begin_controlled_shutdown(scene, id, epoch))
+            .await
+    }
+
+    pub async fn allocate_producer_ids(
+        &self,
+        broker_id: i32,
+        broker_epoch: i64,
+    ) -> Result<Result<Block, Refusal>, Error> {
+        self.propose(move |scene| producer_ids::allocate(scene.image, broker_id, broker_epoch))
+            .await
+    }
+
+    /// Changes in-sync sets, as the leader of the partitions wants them.
+    pub async fn alter_partitions(
+        &self,
+        broker_id: i32,
+        broker_epoch: i64,
+        wishes: Vec<Wish>,
+    ) -> Result<Result<Vec<Result<Granted, Refusal>>, Refusal>, Error> {
+        let reports = Arc::clone(&self.shared.disks);
+        self.propose(move |scene| {
+            isr::alter_beside(scene, broker_id, broker_epoch, &wishes, &lock(&reports))
+        })
+        .await
+    }
+
+    #[doc(hidden)]
+    pub async fn raise_leader_epoch(
+        &self,
+        raise: leader_epochs::Raise,
+    ) -> Result<Result<(), Refusal>, Error> {
+        self.propose(move |scene| leader_epochs::raise(scene.image, raise))
+            .await
+    }
+
+    /// Gives partitions back to their preferred leaders, as many as one decision takes. Answers whether there may be more.
+    pub async fn prefer_leaders(&self) -> Result<bool, Error> {
+        let reports = Arc::clone(&self.shared.disks);
+        self.propose(move |scene| preferred_leaders::prefer_beside(scene, &lock(&reports)))
+            .await
+    }
+
+    /// Elects leaders where there is none, in the same way.
+    pub async fn find_leaders(&self) -> Result<bool, Error> {
+        self.propose(|scene| preferred_leaders::find_leaders(scene))
+            .await
+    }
+
+    /// Begins to move partitions to other brokers, or takes that back.
+    pub async fn alter_partition_reassignments(
+        &self,
+        reassignments: Vec<Reassignment>,
+        may_change_factor: bool,
+    ) -> Result<Vec<Result<(), Refusal>>, Error> {
+        self.propose(move |scene| reassignments::alter(scene, &reassignments, may_change_factor))
+            .await
+    }
+
+    /// Returns the actions that were still valid.
+    #[doc(hidden)]
+    pub async fn apply_balancing(&self, actions: Actions) -> Result<Actions, Error> {
+        let reports = Arc::clone(&self.shared.disks);
+        self.propose(move |scene| balancer::decide(scene, actions, &lock(&reports)))
+            .await
+    }
+
+    pub async fn update_features(
+        &self,
+        mut updates: Vec<Update>,
+        validate_only: bool,
+    ) -> Result<Result<(), Refusal>, Error> {
+        let Some(kraft) = updates
+            .extract_if(.., |it| it.feature == KRAFT_VERSION)
+            .last()
+        else {
+            return self.finalize(updates, validate_only).await;
+        };
+        // They are two decisions. Neither is made if the other would be refused.
+        if let Err(refusal) = self.finalize(updates.clone(), true).await? {
+            return Ok(Err(refusal));
+        }
+        match self.update_kraft_version(kraft, validate_only).await? {
+            Ok(()) => self.finalize(updates, validate_only).await,
+            refused => Ok(refused),
+        }
+    }
+
+    async fn finalize(
+        &self,
+        updates: Vec<Update>,
+        validate_only: bool,
+    ) -> Result<Result<(), Refusal>, Error> {
+        let supported = self.shared.supported_features.clone();
+        self.propose(move |scene| features::finalize(scene, &supported, &updates, validate_only))
+            .await
+    }
+
+    /// Changes accounts of SCRAM users.
+    pub async fn alter_scram_credentials(
+        &self,
+        changes: Vec<scram::Change>,
+    ) -> Result<scram::Altered, Error> {
+        self.propose(move |scene| scram::alter(scene.image, &changes))
+            .await
+    }
+
+    pub async fn create_token(
+        &self,
+        new: NewToken,
+        lifetimes: Lifetimes,
+        now: i64,
+    ) -> Result<Result<DelegationTokenRecord, Refusal>, Error> {
+        self.propose(move |scene| tokens::create(scene.image, &new, lifetimes, now))
+            .await
+    }
+
+    /// Lets a token live longer, if `principal` may do that. The answer is when it expires.
+    pub async fn renew_token(
+        &self,
+        id: String,
+        principal: String,
+        period_ms: i64,
+        lifetimes: Lifetimes,
+        now: i64,
+    ) -> Result<Result<i64, Refusal>, Error> {
+        self.propose(move |scene| {
+            tokens::renew(scene.image, &id, &principal, period_ms, lifetimes, now)
+        })
+        .await
+    }
+
+    /// Lets a token end sooner, or at once.
+    pub async fn expire_token(
+        &self,
+        id: String,
+        principal: String,
+        period_ms: i64,
+        now: i64,
+    ) -> Result<Result<i64, Refusal>, Error> {
+        self.propose(move |scene| tokens::expire(scene.image, &id, &principal, period_ms, now))
+            .await
+    }
+
+    /// Removes tokens that have expired, as many as one decision takes.
+    pub async fn remove_expired_tokens(&self, now: i64) -> Result<usize, Error> {
+        self.propose(move |scene| tokens::sweep(scene.image, now))
+            .await
+    }
+
+    pub async fn elect_leaders(
+        &self,
+        election: Election,
+        targets: Targets,
+    ) -> Result<Vec<Elected>, Error> {
+        self.elect_replica(election, targets, None).await
+    }
+
+    /// The same, where an unclean election takes the `replica` that the operator has named.
+    #[doc(hidden)]
+    pub async fn elect_replica(
+        &self,
+        election: Election,
+        targets: Targets,
+        replica: Option<i32>,
+    ) -> Result<Vec<Elected>, Error> {
+        let reports = Arc::clone(&self.shared.reports);
+        self.propose(move |scene| {
+            leaders::elect_by(scene, election, &targets, replica, &lock(&reports))
+        })
+        .await
+    }
+
+    /// Shows the metadata and the reported logs to `read`. Only the active controller has reports.
+    #[doc(hidden)]
+    pub fn with_reports<T>(
+        &self,
+        read: impl FnOnce(&ClusterImage, &Reports) -> T,
+    ) -> Result<T, Error> {
+        if self.active().borrow().is_none() {
+            return Err(Error::NotController { leader: None });
+        }
+        Ok(read(&self.image(), &lock(&self.shared.reports)))
+    }
+}

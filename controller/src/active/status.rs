@@ -1,0 +1,33 @@
+//! What a controller shows of itself in metrics.
+
+use protocol::program::Part;
+
+use super::Controller;
+use crate::metadata::{Role, Status};
+
+impl Controller {
+    /// This node's part in the quorum.
+    pub fn status(&self) -> Status {
+        let quorum = self.quorum();
+        let observed = self.shared.voters.watch_observed().borrow().clone();
+        let leader = observed.map(|it| it.id).or(self.leader().borrow().id);
+        let voted_for = self.shared.voters.voted_for();
+        let own = Some(self.shared.node_id);
+        Status {
+            role: match leader {
+                _ if self.part() != Part::Voter => Role::Observer,
+                Some(_) if leader == own => Role::Leader,
+                Some(_) => Role::Follower,
+                None if voted_for == own => Role::Candidate,
+                None => Role::Unattached,
+            },
+            leader,
+            voted_for,
+            epoch: quorum.epoch,
+            high_watermark: quorum.high_watermark,
+            // Only committed records are in the metadata log.
+            log_end_offset: quorum.high_watermark,
+            ..self.shared.voters.monitor().status()
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! The controller's decisions (pure): an image and a request go in, and records and a response come out.
+//!
+//! Each module has one subject. None of them does IO or reads a clock, so tests and the simulation call them directly.
+
+pub mod acls;
+pub mod balancer;
+pub mod brokers;
+pub mod configs;
+pub(crate) mod controllers;
+pub mod directories;
+pub mod disks;
+pub mod features;
+pub mod isr;
+pub mod leader_epochs;
+pub mod leaders;
+mod partition_change;
+pub mod placement;
+pub mod preferred_leaders;
+pub mod producer_ids;
+pub mod quotas;
+pub mod reassignments;
+pub mod recovery;
+pub mod rng;
+pub mod scram;
+#[cfg(test)]
+pub(crate) mod script;
+pub mod sessions;
+pub mod tokens;
+pub mod topics;
+pub mod undelete;
+pub mod voters;
+pub mod witnesses;
+
+use cluster::ClusterImage;
+use protocol::records::metadata::MetadataRecord;
+
+use self::{configs::ConfigRules, rng::Dice};
+use crate::error::{Reason, Refusal};
+
+/// What a decision is made on.
+pub struct Scene<'a> {
+    pub image: &'a ClusterImage,
+    pub rules: &'a dyn ConfigRules,
+    pub node_id: i32,
+    pub dice: &'a mut Dice,
+}
+
+/// What was decided: records that carry it out (none, if it changes nothing), and the answer once
+/// they are agreed on.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Decision<T> {
+    pub records: Vec<MetadataRecord>,
+    pub answer: T,
+}
+
+impl<T> Decision<Result<T, Refusal>> {
+    pub(crate) fn accepted(records: Vec<MetadataRecord>, answer: T) -> Self {
+        let answer = Ok(answer);
+        Decision { records, answer }
+    }
+
+    pub(crate) fn refused_for(reason: Reason, message: impl Into<String>) -> Self {
+        Decision::refused(Err(Refusal::new(reason, message)))
+    }
+}
+
+impl<T> Decision<T> {
+    pub(crate) fn refused(answer: T) -> Decision<T> {
+        Decision {
+            records: Vec::new(),
+            answer,
+        }
+    }
+}
+
+impl Scene<'_> {
+    /// Where the first record of this decision will be.
+    pub(crate) fn next_offset(&self) -> i64 {
+        self.image.offset + 1
+    }
+}

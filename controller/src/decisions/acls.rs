@@ -1,0 +1,123 @@
+//! Access control lists: which entries come and go (pure).
+//!
+//! An entry that is there already is created again without a record.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use cluster::{METADATA_VERSION, acls};
+use protocol::records::metadata::{MetadataRecord, RemoveAccessControlEntryRecord};
+use security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, filter::Filter};
+use uuid::Uuid;
+
+use super::{Decision, Scene};
+use crate::error::{Reason, Refusal};
+
+/// The most entries that one request may create or remove.
+const CHANGES_MAX: usize = 10_000;
+
+/// The first metadata version with ranges of addresses, by name 4.4-IV1.
+const RANGES: i16 = 32;
+
+pub fn create(scene: &mut Scene<'_>, wanted: &[Acl]) -> Decision<Vec<Result<(), Refusal>>> {
+    let has_ranges = RANGES <= scene.image.feature(METADATA_VERSION);
+    let mut known = (*scene.image.acls).clone();
+    let mut records = Vec::new();
+    let mut answer = Vec::with_capacity(wanted.len());
+    for acl in wanted {
+        let checked = check(acl, has_ranges);
+        if checked.is_ok() && !known.contains(acl) {
+            let id = scene.dice.uuid();
+            let record = acls::record(id, acl);
+            known.insert(id.as_u128(), acl.clone());
+            records.push(MetadataRecord::AccessControlEntry(record));
+        }
+        answer.push(checked);
+    }
+    if CHANGES_MAX < records.len() {
+        let why = format!("Cannot create more than {CHANGES_MAX} acls in a single operation.");
+        let refusal = Refusal::invalid_request(why);
+        return Decision::refused(vec![Err(refusal); wanted.len()]);
+    }
+    Decision { records, answer }
+}
+
+/// The entries that each filter has found. They are gone afterwards.
+pub fn delete(
+    scene: &Scene<'_>,
+    filters: &[Filter],
+) -> Decision<Result<Vec<Vec<Arc<Acl>>>, Refusal>> {
+    for filter in filters {
+        let unknown = if filter.pattern_type.name() == "UNKNOWN"
+            || filter.resource_type.name() == "UNKNOWN"
+        {
+            "Unknown patternFilter."
+        } else if filter.operation.name() == "UNKNOWN" || filter.permission.name() == "UNKNOWN" {
+            "Unknown entryFilter."
+        } else {
+            continue;
+        };
+        return Decision::refused_for(Reason::InvalidRequest, unknown);
+    }
+    let mut removed = BTreeSet::new();
+    let mut answer = Vec::with_capacity(filters.len());
+    let mut found_count = 0;
+    for filter in filters {
+        let found: Vec<_> = scene.image.acls.matching(filter).collect();
+        found_count += found.len();
+        if CHANGES_MAX < found_count {
+            let why =
+                format!("Cannot remove more than {CHANGES_MAX} acls in a single delete operation.");
+            return Decision::refused_for(Reason::InvalidRequest, why);
+        }
+        removed.extend(found.iter().map(|(id, _)| *id));
+        answer.push(found.into_iter().map(|(_, acl)| Arc::clone(acl)).collect());
+    }
+    let record = |id| {
+        let id = Uuid::from_u128(id);
+        MetadataRecord::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id })
+    };
+    Decision::accepted(removed.into_iter().map(record).collect(), answer)
+}
+
+fn check(acl: &Acl, has_ranges: bool) -> Result<(), Refusal> {
+    let invalid = |why: String| Err(Refusal::invalid_request(why));
+    if acl.resource_type == ResourceType::CLUSTER && &*acl.name != CLUSTER_NAME {
+        return invalid(format!(
+            "The only valid name for the CLUSTER resource is {CLUSTER_NAME}"
+        ));
+    }
+    if acl.name.is_empty() {
+        return invalid("Invalid empty resource name".to_owned());
+    }
+    if ["ANY", "UNKNOWN"].contains(&acl.resource_type.name()) {
+        return invalid(format!("Invalid resourceType {}", acl.resource_type));
+    }
+    if ![PatternType::LITERAL, PatternType::PREFIXED].contains(&acl.pattern_type) {
+        return invalid(format!("Invalid patternType {}", acl.pattern_type));
+    }
+    if ["ANY", "UNKNOWN"].contains(&acl.operation.name()) {
+        return invalid(format!("Invalid operation {}", acl.operation));
+    }
+    if ![Permission::ALLOW, Permission::DENY].contains(&acl.permission) {
+        return invalid(format!("Invalid permissionType {}", acl.permission));
+    }
+    if !acl.principal.contains(':') {
+        return invalid(format!(
+            "Could not parse principal from `{}` (no colon is present separating the principal type from the principal name)",
+            acl.principal
+        ));
+    }
+    if acl.host().is_empty() {
+        return invalid("Host pattern cannot be null or empty".to_owned());
+    }
+    if acl.host().contains('/') {
+        if !acl.has_range() {
+            return invalid(format!("Invalid CIDR notation '{}'", acl.host()));
+        }
+        if !has_ranges {
+            let why = "Ranges of hosts need metadata.version 4.4-IV1 or later.";
+            return Err(Refusal::new(Reason::UnsupportedVersion, why));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! Carries out the actions of the [`balancer`] (pure).
+//!
+//! The balancer plans on an image that may be older than the decision's. Each action is therefore checked again, and dropped if the cluster
+//! has changed under it. The next round plans anew.
+//!
+//! No action takes a partition's leader away, elects uncleanly, or leaves fewer in-sync replicas than the partition had, unless its
+//! replication factor is lowered.
+
+use balancer::{
+    Actions, Key, Move,
+    tasks::{self, Decommission, OwnMove, Update},
+};
+use protocol::records::metadata::MetadataRecord;
+
+use super::{
+    Decision, Scene, brokers,
+    disks::{self, State},
+    leaders::Election,
+    partition_change::Change,
+};
+
+/// Responds with the actions that were carried out. `reports` are those of the brokers' disks.
+pub fn decide(
+    scene: &Scene<'_>,
+    mut actions: Actions,
+    reports: &disks::Reports,
+) -> Decision<Actions> {
+    // These come first, because a partition's next move may replace the mark that they remove.
+    let mut records: Vec<MetadataRecord> = actions.updates.iter().map(written).collect();
+    let mut keep =
+        |decided: Option<Vec<MetadataRecord>>| decided.map(|it| records.extend(it)).is_some();
+    actions.cancel.retain(|key| keep(cancel(scene, *key)));
+    actions
+        .start
+        .retain(|planned| keep(start(scene, planned, reports)));
+    actions.unregister.retain(|id| keep(unregister(scene, *id)));
+    Decision {
+        records,
+        answer: actions,
+    }
+}
+
+fn start(
+    scene: &Scene<'_>,
+    planned: &Move,
+    reports: &disks::Reports,
+) -> Option<Vec<MetadataRecord>> {
+    let change = change_of(scene, planned.key())?;
+    let partition = change.partition;
+    let is_as_planned = partition.partition_epoch == planned.partition_epoch
+        && partition.replicas == planned.before;
+    if !is_as_planned || partition.is_reassigning() {
+        return None;
+    }
+    let removing: Vec<i32> = planned.removed().collect();
+    let may_lead = |id: &i32| disks::state_of(reports, partition, *id) < State::Full;
+    let election = match planned.added() {
+        Some(target) => is_target(scene, target).then_some(Election::Online)?,
+        None if !removing.is_empty()
+            && !planned
+                .after
+                .iter()
+                .all(|id| partition.isr.contains(id) && change.may_lead(*id)) =>
+        {
+            return None;
+        }
+        None if planned.after.first().is_some_and(may_lead) => Election::Preferred,
+        None => Election::Online,
+    };
+    let change = Change {
+        replicas: [&planned.after[..], &removing].concat(),
+        adding: planned.added().into_iter().collect(),
+        removing,
+        election,
+        ..change
+    };
+    let mark = OwnMove::of(planned).map(|own| written(&Update::Move(planned.key(), Some(own))));
+    Some([change.record()?.into()].into_iter().chain(mark).collect())
+}
+
+/// The target is not in the ISR, or the move would have ended. The replicas return to their old order.
+fn cancel(scene: &Scene<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
+    let own = tasks::own_move(scene.image, key)?;
+    let change = change_of(scene, key).filter(|it| !it.isr.contains(&own.target))?;
+    let change = Change {
+        replicas: own.before,
+        adding: Vec::new(),
+        removing: Vec::new(),
+        ..change
+    };
+    Some(vec![
+        change.record()?.into(),
+        written(&Update::Move(key, None)),
+    ])
+}
+
+fn unregister(scene: &Scene<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
+    let image = scene.image;
+    let broker = image.brokers.get(&id).filter(|it| it.fenced)?;
+    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+    if !tasks::is_decommissioned(image, id) || partitions.any(|it| it.replicas.contains(&id)) {
+        return None;
+    }
+    let Decision {
+        mut records,
+        answer,
+    } = brokers::unregister(scene, id);
+    records.push(written(&Update::Decommission(
+        id,
+        Some(Decommission::Done(broker.log_dirs.clone())),
+    )));
+    answer.ok().map(|()| records)
+}
+
+/// `None` if the partition is gone, or has no leader.
+fn change_of<'a>(scene: &'a Scene<'a>, (topic_id, index): Key) -> Option<Change<'a>> {
+    let topic = scene.image.topic_by_id(topic_id)?;
+    let partition = topic.partitions.get(&index).filter(|it| it.has_leader())?;
+    Some(Change::of(scene, topic, index, partition))
+}
+
+fn is_target(scene: &Scene<'_>, id: i32) -> bool {
+    let broker = scene.image.brokers.get(&id);
+    broker.is_some_and(|it| it.is_active() && !it.is_cordoned())
+        && !tasks::is_decommissioned(scene.image, id)
+}
+
+fn written(update: &Update) -> MetadataRecord {
+    update.record().into()
+}

@@ -1,0 +1,487 @@
+//! Brokers: who is registered, and who may serve (pure).
+//!
+//! A broker registers anew each time it starts, under a new incarnation id, and gets an epoch: the
+//! offset its registration was decided at. Registered it is fenced, seen by clients but not serving,
+//! until it says that it has caught up.
+
+use cluster::{Broker, ClusterImage, Endpoint, METADATA_VERSION};
+use protocol::records::metadata::{
+    BrokerFeature, BrokerRegistrationChangeRecord, MetadataRecord, RegisterBrokerRecord,
+    UnregisterBrokerRecord,
+};
+use storage::properties::encode_uuid;
+use uuid::Uuid;
+
+use super::{
+    Decision, Scene,
+    leaders::{self, Restart},
+    recovery::{self, Intact},
+};
+use crate::error::{Reason, Refusal};
+
+/// Directory ids up to this one mean something else.
+const RESERVED_DIRECTORIES: u128 = 100;
+
+/// A range of levels of a feature.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SupportedFeature {
+    pub name: String,
+    pub min: i16,
+    pub max: i16,
+}
+
+/// What a broker says when it comes up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Registration {
+    pub broker_id: i32,
+    pub cluster_id: String,
+    /// Made up anew by each start of the process.
+    pub incarnation_id: Uuid,
+    pub endpoints: Vec<Endpoint>,
+    pub features: Vec<SupportedFeature>,
+    pub rack: Option<String>,
+    pub log_dirs: Vec<Uuid>,
+    /// The epoch it had when it last stopped in good order, -1 if it did not.
+    pub previous_epoch: i64,
+    /// It has nothing to catch up with and serves from the start: a broker with its controller in
+    /// the same process.
+    pub ready: bool,
+}
+
+/// Registers a broker and answers with its epoch.
+pub fn register(
+    scene: &mut Scene<'_>,
+    registration: &Registration,
+) -> Decision<Result<i64, Refusal>> {
+    let known = scene.image.brokers.get(&registration.broker_id);
+    replace(scene, known.map(|it| it.epoch), registration)
+}
+
+/// Registers a broker in the place of the process with the broker epoch `replaced`, which the caller knows to be gone. `None`
+/// means that the id was free. Of two processes that come at the same time, the second is refused.
+pub fn replace(
+    scene: &mut Scene<'_>,
+    replaced: Option<i64>,
+    registration: &Registration,
+) -> Decision<Result<i64, Refusal>> {
+    readmit(scene, replaced, registration, None)
+}
+
+/// The same for a process that claims that logs are `intact`, although the one before it did not stop cleanly.
+#[doc(hidden)]
+pub fn readmit(
+    scene: &mut Scene<'_>,
+    replaced: Option<i64>,
+    registration: &Registration,
+    intact: Option<&Intact>,
+) -> Decision<Result<i64, Refusal>> {
+    let known = scene.image.brokers.get(&registration.broker_id);
+    let is_rival = |known: &Broker| {
+        Some(known.epoch) != replaced && known.incarnation_id != registration.incarnation_id
+    };
+    if known.is_some_and(|known| is_rival(known)) {
+        return Decision::refused(Err(duplicate()));
+    }
+    match check(scene.image, registration) {
+        Err(refusal) => Decision::refused(Err(refusal)),
+        Ok(()) => registered(scene, registration, intact),
+    }
+}
+
+/// The refusal of a process whose id belongs to a live broker, in Apache Kafka's words.
+pub fn duplicate() -> Refusal {
+    Refusal::new(
+        Reason::DuplicateBrokerRegistration,
+        "Another broker is registered with that broker id. If the broker was recently restarted this should self-resolve once the \
+         heartbeat manager expires the broker's session.",
+    )
+}
+
+fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusal> {
+    let invalid = |message: String| Refusal::new(Reason::InvalidRegistration, message);
+    if *registration.cluster_id != *image.cluster_id {
+        return Err(Refusal::new(
+            Reason::InconsistentClusterId,
+            format!(
+                "Expected cluster ID {}, but got cluster ID {}",
+                image.cluster_id, registration.cluster_id
+            ),
+        ));
+    }
+    if registration.log_dirs.is_empty() {
+        return Err(invalid("No directories specified in request".to_owned()));
+    }
+    for (at, directory) in registration.log_dirs.iter().enumerate() {
+        if directory.as_u128() < RESERVED_DIRECTORIES {
+            return Err(invalid("Reserved directory ID in request".to_owned()));
+        }
+        if registration.log_dirs[..at].contains(directory) {
+            return Err(invalid("Duplicate directory ID in request".to_owned()));
+        }
+        let other = image.brokers.values().find(|broker| {
+            broker.id != registration.broker_id && broker.log_dirs.contains(directory)
+        });
+        if let Some(other) = other {
+            return Err(invalid(format!(
+                "Broker {} is already registered with directory {}",
+                other.id,
+                encode_uuid(*directory)
+            )));
+        }
+    }
+    if registration
+        .features
+        .iter()
+        .all(|feature| feature.name != METADATA_VERSION)
+    {
+        return Err(invalid(
+            "Request features do not contain 'metadata.version'".to_owned(),
+        ));
+    }
+    for (name, finalized) in &image.features {
+        // A broker that does not name a feature can do without it only.
+        let (min, max) = registration
+            .features
+            .iter()
+            .find(|feature| feature.name == *name)
+            .map_or((0, 0), |feature| (feature.min, feature.max));
+        if !(min..=max).contains(finalized) {
+            return Err(Refusal::new(
+                Reason::UnsupportedVersion,
+                format!(
+                    "Unable to register because the broker does not support finalized version \
+                     {finalized} of {name}. The broker wants a version between {min} and {max}, \
+                     inclusive."
+                ),
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn registered(
+    scene: &mut Scene<'_>,
+    registration: &Registration,
+    intact: Option<&Intact>,
+) -> Decision<Result<i64, Refusal>> {
+    let id = registration.broker_id;
+    let before = scene.image.brokers.get(&id);
+    let amended = before.filter(|broker| broker.incarnation_id == registration.incarnation_id);
+    let epoch = amended.map_or(scene.next_offset(), |broker| broker.epoch);
+
+    let mut records = Vec::new();
+    if amended.is_none() {
+        let restart = Restart {
+            broker: id,
+            was_killed: before.is_none_or(|broker| broker.epoch != registration.previous_epoch),
+            intact,
+            reports_logs: registration
+                .features
+                .iter()
+                .any(|it| it.name == recovery::FEATURE),
+            stays_fenced: !registration.ready,
+        };
+        records.extend(leaders::after_restart(scene, restart));
+    }
+    records.push(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
+        broker_id: id,
+        incarnation_id: registration.incarnation_id,
+        broker_epoch: epoch,
+        end_points: registration.endpoints.iter().map(Into::into).collect(),
+        features: registration
+            .features
+            .iter()
+            .map(|feature| BrokerFeature {
+                name: feature.name.clone(),
+                min_supported_version: feature.min,
+                max_supported_version: feature.max,
+            })
+            .collect(),
+        rack: registration.rack.clone(),
+        fenced: amended.is_none_or(|broker| broker.fenced),
+        in_controlled_shutdown: amended.is_some_and(|broker| broker.in_controlled_shutdown),
+        log_dirs: registration.log_dirs.clone(),
+        ..RegisterBrokerRecord::default()
+    }));
+    // Who may lead depends on what the records so far say about who has everything.
+    let mut image = scene.image.clone();
+    replay(&mut image, &records);
+    let lost =
+        leaders::after_directory_failure(&scene_of(&image, scene), id, &registration.log_dirs);
+    replay(&mut image, &lost);
+    records.extend(lost);
+    if registration.ready && amended.is_none_or(|broker| broker.fenced) {
+        records.push(fencing(id, epoch, UNFENCE));
+        records.extend(leaders::after_arrival(&scene_of(&image, scene), id));
+    }
+    Decision::accepted(records, epoch)
+}
+
+fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
+    for record in records {
+        // What cannot be replayed here cannot be proposed either, and is refused there.
+        let _ = image.replay(image.offset + 1, record);
+    }
+}
+
+/// The same, on another image.
+fn scene_of<'a>(image: &'a ClusterImage, scene: &'a mut Scene<'_>) -> Scene<'a> {
+    Scene {
+        image,
+        rules: scene.rules,
+        node_id: scene.node_id,
+        dice: &mut *scene.dice,
+    }
+}
+
+/// Lets a registered broker serve, and gives it the partitions that waited for it.
+pub fn unfence(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+    decide(scene.image, id, epoch, |broker| {
+        if !broker.fenced {
+            return Vec::new();
+        }
+        let mut records = vec![fencing(id, epoch, UNFENCE)];
+        records.extend(leaders::after_arrival(scene, id));
+        records
+    })
+}
+
+/// Stops clients from using a broker, and others take over what it led. A broker that is fenced already leaves the ISRs that it
+/// has stayed in since its restart.
+pub fn fence(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+    decide(scene.image, id, epoch, |broker| {
+        let mut records = leaders::after_departure(scene, id);
+        if !broker.fenced {
+            records.push(fencing(id, epoch, FENCE));
+        }
+        records
+    })
+}
+
+/// Fences a broker that may only be pausing, before its session has expired.
+///
+/// Refused with [`Reason::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The broker then stays
+/// unfenced, so no later election passes it over either, whichever controller is active.
+pub fn fence_witnessed(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+    let Some((topic, index)) = leaders::needed_by(scene, id) else {
+        return fence(scene, id, epoch);
+    };
+    Decision::refused_for(
+        Reason::EligibleLeadersNotAvailable,
+        format!("{topic}-{index} allows unclean elections, and has too few other in-sync replicas"),
+    )
+}
+
+/// A broker wants to stop: what it leads moves to others before it does. Whoever has applied the offset in the answer knows
+/// that.
+pub fn begin_controlled_shutdown(
+    scene: &Scene<'_>,
+    id: i32,
+    epoch: i64,
+) -> Decision<Result<i64, Refusal>> {
+    let Decision { records, answer } = decide(scene.image, id, epoch, |broker| {
+        if broker.in_controlled_shutdown {
+            return Vec::new();
+        }
+        let change = BrokerRegistrationChangeRecord {
+            broker_id: id,
+            broker_epoch: epoch,
+            in_controlled_shutdown: 1,
+            ..BrokerRegistrationChangeRecord::default()
+        };
+        let mut records = vec![MetadataRecord::BrokerRegistrationChange(change)];
+        records.extend(leaders::after_departure(scene, id));
+        records
+    });
+    let count = i64::try_from(records.len()).unwrap_or(i64::MAX);
+    Decision {
+        answer: answer.map(|()| scene.image.offset.saturating_add(count)),
+        records,
+    }
+}
+
+/// Forgets a broker that is not coming back.
+pub fn unregister(scene: &Scene<'_>, id: i32) -> Decision<Result<(), Refusal>> {
+    let Some(broker) = scene.image.brokers.get(&id) else {
+        return Decision::refused_for(
+            Reason::BrokerIdNotRegistered,
+            format!("Broker ID {id} is not currently registered"),
+        );
+    };
+    // This process is broker and controller: what forgets the broker that runs leaves nobody who could serve, and the
+    // broker would not hear of it. A real controller does as it is told; its broker is another process, which says so.
+    if id == scene.node_id && !broker.fenced {
+        return Decision::refused_for(
+            Reason::InvalidRequest,
+            format!("Broker {id} is running. Only a stopped broker can be unregistered"),
+        );
+    }
+    let mut records = leaders::after_removal(scene, id);
+    records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
+        broker_id: id,
+        broker_epoch: broker.epoch,
+    }));
+    Decision::accepted(records, ())
+}
+
+/// A request by a broker is from the incarnation that is registered.
+pub(super) fn check_epoch(image: &ClusterImage, id: i32, epoch: i64) -> Result<(), Refusal> {
+    let stale = |message| Err(Refusal::new(Reason::StaleBrokerEpoch, message));
+    match image.brokers.get(&id) {
+        None => stale(format!("No broker registration found for broker id {id}")),
+        Some(broker) if broker.epoch != epoch => stale(format!(
+            "Expected broker epoch {}, but got broker epoch {epoch}",
+            broker.epoch
+        )),
+        Some(_) => Ok(()),
+    }
+}
+
+const FENCE: i8 = 1;
+const UNFENCE: i8 = -1;
+
+fn fencing(broker_id: i32, broker_epoch: i64, fenced: i8) -> MetadataRecord {
+    MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
+        broker_id,
+        broker_epoch,
+        fenced,
+        ..BrokerRegistrationChangeRecord::default()
+    })
+}
+
+fn decide(
+    image: &ClusterImage,
+    id: i32,
+    epoch: i64,
+    records: impl FnOnce(&Broker) -> Vec<MetadataRecord>,
+) -> Decision<Result<(), Refusal>> {
+    match (check_epoch(image, id, epoch), image.brokers.get(&id)) {
+        (Ok(()), Some(broker)) => Decision::accepted(records(broker), ()),
+        (Ok(()), None) => unreachable!("check_epoch found the broker"),
+        (Err(refusal), _) => Decision::refused(Err(refusal)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::decisions::script::check;
+
+    #[test]
+    fn a_broker_that_is_gone_is_told_so() {
+        check(
+            "unregister 1 => BrokerIdNotRegistered: Broker ID 1 is not currently registered
+             broker 1
+             create orders 0:1 => 1x1
+             unregister 1 => InvalidRequest: Broker 1 is running. Only a stopped broker can be unregistered
+             show orders-0 => leader 1 epoch 0 isr [1]
+             fence 1
+             unregister 1
+             show orders-0 => leader -1 epoch 1 isr [] last [1]
+             fence 1 => StaleBrokerEpoch: No broker registration found for broker id 1",
+        );
+    }
+
+    #[test]
+    fn a_new_broker_is_not_eligible_in_the_place_of_an_unregistered_one() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             fence 2
+             fence 1
+             unregister 2
+             broker 2
+             show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]",
+        );
+    }
+
+    const NEEDED: &str = "EligibleLeadersNotAvailable: orders-0 allows unclean elections, and has too few other in-sync replicas";
+
+    #[test]
+    fn witnesses_cause_no_unclean_election() {
+        check(&format!(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders unclean.leader.election.enable=true
+             witness 2
+             show orders-0 => leader 1 epoch 0 isr [1]
+             witness 1 => {NEEDED}
+             unfence 2
+             witness 1 => {NEEDED}
+             balance
+             show orders-0 => leader 1 epoch 0 isr [1]
+             fence 1
+             show orders-0 => leader 2 epoch 1 isr [2] recovering"
+        ));
+    }
+
+    #[test]
+    fn witnesses_leave_an_eligible_replica_to_a_partition_that_allows_unclean_elections() {
+        check(&format!(
+            "broker 1
+             broker 2
+             broker 3
+             create orders 0:1,3,2 => 1x3
+             set topic:orders unclean.leader.election.enable=true
+             set topic:orders min.insync.replicas=2
+             witness 3
+             unfence 3
+             witness 2 => {NEEDED}
+             fence 2
+             unfence 2
+             witness 2 => {NEEDED}
+             witness 3
+             unfence 3
+             fence 1
+             show orders-0 => leader 2 epoch 1 isr [2] eligible [1]"
+        ));
+    }
+
+    #[test]
+    fn without_unclean_elections_a_partition_waits_for_its_witnessed_last_replica() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             create single 0:1 => 1x1
+             fence 2
+             unfence 2
+             witness 1
+             balance
+             show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]
+             unfence 1
+             show orders-0 => leader 1 epoch 2 isr [1]
+             show single-0 => leader 1 epoch 2 isr [1]",
+        );
+    }
+
+    #[test]
+    fn a_clean_restart_changes_no_leader() {
+        check(
+            "broker 1
+             create orders 0:1 => 1x1
+             restart 1
+             show orders-0 => leader 1 epoch 0 isr [1]",
+        );
+    }
+
+    #[test]
+    fn producer_ids_come_in_blocks_to_who_is_registered() {
+        check(
+            "broker 1
+             ids 1 => 0..1000
+             ids 1 => 1000..2000
+             ids 2 => StaleBrokerEpoch: No broker registration found for broker id 2",
+        );
+    }
+
+    #[test]
+    fn of_two_processes_that_found_the_id_free_the_second_is_refused() {
+        check(
+            "claim 1
+             claim 1 => DuplicateBrokerRegistration",
+        );
+    }
+}

@@ -1,0 +1,279 @@
+//! Hung and full log directories: which replicas give way to others (pure).
+//!
+//! A broker reports the state of its directories in each heartbeat, unless all are healthy. Nothing is recorded: such a directory has
+//! lost nothing, and its replicas return to the ISR as any follower does.
+//!
+//! - A replica in a hung directory leaves the ISR. So does one in a full directory, if enough members stay.
+//! - It does so only for a member of the ISR that is clearly better off. Nothing moves if all disks hang, are slow or fill up.
+//! - A directory counts as slow for a while after a hang. Leadership therefore does not go round among disks that keep stalling.
+//! - No election here is unclean, and no partition loses its leader.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut, Bytes};
+use cluster::{PartitionInfo, Topic};
+use protocol::records::metadata::MetadataRecord;
+use uuid::Uuid;
+
+use super::{Decision, Scene, brokers, partition_change::Change};
+use crate::error::Refusal;
+
+/// The tagged field of a BrokerHeartbeat request with a [`Report`].
+pub const TAG: i32 = 20_003;
+
+/// A report names at most this many directories.
+const DIRECTORIES_MAX: usize = 1024;
+
+/// What the replicas in a directory can do. Later states are worse.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    #[default]
+    Healthy,
+    /// It is nearly full.
+    Low,
+    /// It refuses producers.
+    Full,
+    /// They keep their roles, and take over from no other replica.
+    Slow,
+    /// They can follow but not lead, because a hang elsewhere keeps the broker from applying metadata.
+    CannotLead,
+    Hung,
+}
+
+/// The states of all log directories of a broker, by their ids. Empty if all are healthy.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Report(BTreeMap<Uuid, State>);
+
+/// The last reports of brokers, by their ids.
+pub type Reports = BTreeMap<i32, Report>;
+
+impl Report {
+    pub fn new(states: impl IntoIterator<Item = (Uuid, State)>) -> Self {
+        let report = Self(states.into_iter().collect());
+        match report.worst() {
+            State::Healthy => Self::default(),
+            _ => report,
+        }
+    }
+
+    pub fn worst(&self) -> State {
+        self.0.values().copied().max().unwrap_or_default()
+    }
+
+    /// Whether [`relieve`] may have anything to do.
+    pub fn needs_relief(&self) -> bool {
+        let mut states = self.0.values();
+        states.any(|it| matches!(it, State::Full | State::CannotLead | State::Hung))
+    }
+
+    /// The value of [`TAG`]: for each directory its id, and a byte for its state.
+    pub fn encode(&self) -> Bytes {
+        let mut field = Vec::new();
+        for (id, state) in &self.0 {
+            field.put_u128(id.as_u128());
+            field.put_u8(*state as u8);
+        }
+        field.into()
+    }
+
+    /// Reads the entries that are whole. An unknown state counts as slow.
+    pub fn decode(mut field: &[u8]) -> Self {
+        let next = || {
+            let id = Uuid::from_u128(field.try_get_u128().ok()?);
+            let state = match field.try_get_u8().ok()? {
+                0 => State::Healthy,
+                1 => State::Low,
+                2 => State::Full,
+                4 => State::CannotLead,
+                5 => State::Hung,
+                _ => State::Slow,
+            };
+            Some((id, state))
+        };
+        Self::new(std::iter::from_fn(next).take(DIRECTORIES_MAX))
+    }
+
+    /// A replica whose directory is not recorded has the state that all directories have.
+    fn state_of(&self, directory: Option<Uuid>) -> State {
+        let known = directory.and_then(|id| self.0.get(&id));
+        let state = known.or_else(|| self.0.values().min());
+        state.copied().unwrap_or_default()
+    }
+}
+
+/// Has other replicas take over from those that `broker` has reported. Responds with the number of changed partitions.
+pub fn relieve(
+    scene: &Scene<'_>,
+    broker: i32,
+    epoch: i64,
+    reports: &Reports,
+) -> Decision<Result<usize, Refusal>> {
+    if let Err(refusal) = brokers::check_epoch(scene.image, broker, epoch) {
+        return Decision::refused(Err(refusal));
+    }
+    let changes = scene.image.topics().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.filter_map(|(index, it)| change(scene, (topic, *index, it), broker, reports))
+    });
+    let records: Vec<MetadataRecord> = changes.collect();
+    let count = records.len();
+    Decision::accepted(records, count)
+}
+
+/// The state of broker `id`'s replica.
+pub(super) fn state_of(reports: &Reports, partition: &PartitionInfo, id: i32) -> State {
+    let report = reports.get(&id);
+    report.map_or(State::Healthy, |it| it.state_of(partition.directory_of(id)))
+}
+
+/// Would follower `id` hold up writes that its leader accepts, because its disk is full?
+pub(super) fn holds_up(reports: &Reports, partition: &PartitionInfo, id: i32) -> bool {
+    let state_of = |id| state_of(reports, partition, id);
+    state_of(id) == State::Full && state_of(partition.leader) < State::Full
+}
+
+fn change(
+    scene: &Scene<'_>,
+    (topic, index, partition): (&Topic, i32, &PartitionInfo),
+    broker: i32,
+    reports: &Reports,
+) -> Option<MetadataRecord> {
+    let state_of = |id| state_of(reports, partition, id);
+    if !partition.has_leader() || !partition.isr.contains(&broker) {
+        return None;
+    }
+    let mut change = Change::of(scene, topic, index, partition);
+    let worst_successor = match (state_of(broker), partition.leader == broker) {
+        // A full disk still serves reads.
+        (State::Hung, _) | (State::CannotLead, true) => State::Full,
+        (State::Full, true) if change.min_isr() < partition.isr.len() => State::Healthy,
+        (State::Full, false)
+            if holds_up(reports, partition, broker) && change.min_isr() < partition.isr.len() =>
+        {
+            State::Low
+        }
+        _ => return None,
+    };
+    let members = partition.replicas.iter().copied();
+    let members = members.filter(|id| change.may_lead(*id));
+    let successor = members.min_by_key(|id| state_of(*id));
+    change.successor = Some(successor.filter(|id| state_of(*id) <= worst_successor)?);
+    change.isr.retain(|id| *id != broker);
+    change.record().map(MetadataRecord::PartitionChange)
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::decisions::script::check;
+
+    /// Reads the words `DIR=STATE` of a script.
+    pub(crate) fn parse(words: &[&str]) -> Report {
+        Report::new(words.iter().map(|word| {
+            let (id, name) = word.split_once('=').unwrap();
+            let (state, _) = STATES.into_iter().find(|(_, it)| *it == name).unwrap();
+            (Uuid::from_u128(id.parse().unwrap()), state)
+        }))
+    }
+
+    const STATES: [(State, &str); 6] = [
+        (State::Healthy, "healthy"),
+        (State::Low, "low"),
+        (State::Full, "full"),
+        (State::Slow, "slow"),
+        (State::CannotLead, "cannot-lead"),
+        (State::Hung, "hung"),
+    ];
+
+    const CLUSTER: &str = "
+        broker 1 dirs=210,211
+        broker 2 dirs=220
+        broker 3 dirs=230
+        create t 0:1,2,3 1:2,1,3 2:1,2,3 => 3x3
+        create alone 0:1 => 1x1
+        place 1 t-0 210
+        place 1 t-1 210
+        place 1 alone-0 210
+    ";
+
+    #[test]
+    fn hung_replicas_give_way_to_healthy_ones_and_an_only_replica_stays() {
+        check(&format!(
+            "{CLUSTER}
+             disks 1 210=slow 211=slow => 0
+             disks 2 220=slow => 0
+             disks 1 210=hung 211=healthy => 2
+             leader t-0 => 3
+             leader t-1 => 2
+             leader t-2 => 1
+             leader alone-0 => 1
+             disks 1 210=hung 211=healthy => 0
+             disks 1 210=hung 211=hung => 1"
+        ));
+    }
+
+    #[test]
+    fn nothing_moves_to_a_replica_that_is_slow_or_fenced() {
+        check(&format!(
+            "{CLUSTER}
+             disks 2 220=slow => 0
+             fence 3
+             disks 1 210=hung 211=hung => 0
+             disks 2 220=full => 0
+             disks 1 210=hung 211=hung => 3"
+        ));
+    }
+
+    #[test]
+    fn a_full_leader_gives_way_only_to_a_replica_with_room_and_keeps_the_minimum() {
+        check(&format!(
+            "{CLUSTER}
+             disks 2 220=low => 0
+             disks 3 230=low => 0
+             disks 1 210=full 211=healthy => 1
+             show t-1 => leader 2 epoch 0 isr [2, 3] in [220, 210, 230]
+             disks 3 => 0
+             set topic:t min.insync.replicas=3
+             disks 1 210=full 211=healthy => 0
+             set topic:t min.insync.replicas=2
+             disks 1 210=full 211=healthy => 1
+             leader t-0 => 3
+             disks 3 230=full => 1
+             isr 3 t-0 1,2,3 => leader 3 epoch 1 isr [1, 2, 3] in [210, 220, 230]
+             balance
+             leader t-0 => 3"
+        ));
+    }
+
+    #[test]
+    fn a_full_follower_is_in_the_isr_only_while_the_minimum_needs_it() {
+        check(&format!(
+            "{CLUSTER}
+             set topic:t min.insync.replicas=2
+             disks 3 230=full => 3
+             isr 2 t-1 1,2,3 => IneligibleReplica
+             isr 2 t-1 2 => leader 2 epoch 0 isr [2] eligible [1] in [220, 210, 230]
+             isr 2 t-1 2,3 => leader 2 epoch 0 isr [2, 3] in [220, 210, 230]
+             disks 3 230=full => 0"
+        ));
+    }
+
+    #[test]
+    fn a_broker_that_cannot_lead_goes_on_following() {
+        check(&format!(
+            "{CLUSTER}
+             disks 1 210=cannot-lead 211=cannot-lead => 2
+             leader t-0 => 2
+             leader t-2 => 2"
+        ));
+    }
+
+    #[test]
+    fn a_report_survives_its_encoding_and_junk_is_harmless() {
+        let states = STATES.map(|(state, _)| state);
+        let report = Report::new((100..).map(Uuid::from_u128).zip(states));
+        assert_eq!(Report::decode(&report.encode()), report);
+        assert_eq!(Report::decode(&[9; 16]), Report::default());
+        assert_eq!(Report::decode(&[9; 20]).worst(), State::Slow);
+    }
+}

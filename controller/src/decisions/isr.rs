@@ -1,0 +1,241 @@
+//! In-sync replicas: what leaders say of who follows them (pure).
+//!
+//! A leader asks for a new in-sync set, and serves by the old one until that is agreed on. Checks and
+//! codes come in the order of Apache Kafka's `ReplicationControlManager.alterPartition`.
+
+use cluster::{ClusterImage, PartitionInfo, Topic};
+use protocol::records::metadata::MetadataRecord;
+use uuid::Uuid;
+
+use super::{
+    Decision, Scene, brokers,
+    disks::{Reports, State, holds_up, state_of},
+    leaders,
+    partition_change::Change,
+};
+use crate::error::{Reason, Refusal};
+
+/// The in-sync set that the leader of a partition wants.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wish {
+    pub topic_id: Uuid,
+    pub index: i32,
+    pub leader_epoch: i32,
+    pub partition_epoch: i32,
+    pub isr: Vec<Member>,
+    /// The leader has not made its log whole yet after an unclean election.
+    pub recovering: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Member {
+    pub broker_id: i32,
+    /// With which the follower fetches; -1 if the leader does not know it.
+    pub broker_epoch: i64,
+}
+
+/// How a partition stands after a wish was granted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Granted {
+    pub leader: i32,
+    pub leader_epoch: i32,
+    pub isr: Vec<i32>,
+    pub recovering: bool,
+    pub partition_epoch: i32,
+}
+
+/// Grants or refuses each wish on its own. One that ends a reassignment can cost the leader its lead: it is granted, and the
+/// leader hears that there is a new one. All are refused if the leader's registration is not the one
+/// in force.
+pub fn alter(
+    scene: &Scene<'_>,
+    broker_id: i32,
+    broker_epoch: i64,
+    wishes: &[Wish],
+) -> Decision<Result<Vec<Result<Granted, Refusal>>, Refusal>> {
+    alter_beside(scene, broker_id, broker_epoch, wishes, &Reports::new())
+}
+
+/// The same, where no replica joins that would have to leave again by the `reports` of its disk. The last fetch of a hung one may have
+/// been waiting at the leader.
+pub(crate) fn alter_beside(
+    scene: &Scene<'_>,
+    broker_id: i32,
+    broker_epoch: i64,
+    wishes: &[Wish],
+    reports: &Reports,
+) -> Decision<Result<Vec<Result<Granted, Refusal>>, Refusal>> {
+    if let Err(refusal) = brokers::check_epoch(scene.image, broker_id, broker_epoch) {
+        return Decision::refused(Err(refusal));
+    }
+    let mut records = Vec::new();
+    let mut grant = |wish: &Wish| {
+        let (topic, partition) = check(scene.image, broker_id, wish)?;
+        let mut joining = wish
+            .isr
+            .iter()
+            .map(|it| it.broker_id)
+            .filter(|id| !partition.isr.contains(id));
+        let has_enough =
+            || Change::of(scene, topic, wish.index, partition).min_isr() < wish.isr.len();
+        if joining.any(|id| {
+            state_of(reports, partition, id) == State::Hung
+                || holds_up(reports, partition, id) && has_enough()
+        }) {
+            return Err(Refusal::bare(Reason::IneligibleReplica));
+        }
+        let isr = wish.isr.iter().map(|member| member.broker_id).collect();
+        let change = leaders::after_wish(scene, topic, wish.index, partition, isr, wish.recovering);
+        let mut granted = PartitionInfo::clone(partition);
+        if let Some(change) = change {
+            granted.change(&change);
+            records.push(MetadataRecord::PartitionChange(change));
+        }
+        if granted.leader != broker_id {
+            return Err(Refusal::bare(Reason::NewLeaderElected));
+        }
+        Ok(Granted {
+            leader: granted.leader,
+            leader_epoch: granted.leader_epoch,
+            isr: granted.isr,
+            recovering: granted.leader_recovering,
+            partition_epoch: granted.partition_epoch,
+        })
+    };
+    let answer = wishes.iter().map(&mut grant).collect();
+    Decision::accepted(records, answer)
+}
+
+fn check<'a>(
+    image: &'a ClusterImage,
+    broker_id: i32,
+    wish: &Wish,
+) -> Result<(&'a Topic, &'a PartitionInfo), Refusal> {
+    let topic = image
+        .topic_by_id(wish.topic_id)
+        .ok_or_else(|| Refusal::bare(Reason::UnknownTopicId))?;
+    let partition = topic
+        .partitions
+        .get(&wish.index)
+        .ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
+    let refused = |reason| Err(Refusal::bare(reason));
+    // The leader has seen metadata that this controller has not: another one is active.
+    if partition.leader_epoch < wish.leader_epoch
+        || partition.partition_epoch < wish.partition_epoch
+    {
+        return refused(Reason::NotController);
+    }
+    if wish.leader_epoch < partition.leader_epoch {
+        return refused(Reason::FencedLeaderEpoch);
+    }
+    if partition.leader != broker_id {
+        return refused(Reason::InvalidRequest);
+    }
+    if wish.partition_epoch < partition.partition_epoch {
+        return refused(Reason::InvalidUpdateVersion);
+    }
+    let ids: Vec<i32> = wish.isr.iter().map(|member| member.broker_id).collect();
+    let is_valid =
+        |(at, id): (usize, &i32)| partition.replicas.contains(id) && !ids[..at].contains(id);
+    if !ids.iter().enumerate().all(is_valid) || !ids.contains(&partition.leader) {
+        return refused(Reason::InvalidRequest);
+    }
+    if wish.recovering && (1 < ids.len() || !partition.leader_recovering) {
+        return refused(Reason::InvalidRequest);
+    }
+    let is_eligible = |member: &Member| {
+        image.brokers.get(&member.broker_id).is_some_and(|broker| {
+            broker.is_active() && [-1, broker.epoch].contains(&member.broker_epoch)
+        })
+    };
+    if !wish.isr.iter().all(is_eligible) {
+        return refused(Reason::IneligibleReplica);
+    }
+    Ok((topic, partition))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::decisions::script::check;
+
+    #[test]
+    fn the_in_sync_set_shrinks_and_grows_as_the_leader_says() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1]
+             isr 1 orders-0 1,2 => leader 1 epoch 0 isr [1, 2]
+             isr 1 orders-0 1,2 => leader 1 epoch 0 isr [1, 2]",
+        );
+    }
+
+    #[test]
+    fn who_leaves_it_below_its_minimum_may_still_lead() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1] eligible [2]
+             isr 1 orders-0 1,2 => leader 1 epoch 0 isr [1, 2]",
+        );
+    }
+
+    #[test]
+    fn only_the_leader_says_so_and_only_of_replicas_that_can_follow() {
+        check(
+            "broker 1
+             broker 2
+             broker 3
+             create orders 0:1,2 => 1x2
+             isr 2 orders-0 1,2 => InvalidRequest
+             isr 1 orders-0 2 => InvalidRequest
+             isr 1 orders-0 1,1 => InvalidRequest
+             isr 1 orders-0 1,3 => InvalidRequest
+             isr 1 orders-7 1 => UnknownTopicOrPartition
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1]
+             fence 2
+             isr 1 orders-0 1,2 => IneligibleReplica",
+        );
+    }
+
+    #[test]
+    fn a_replica_whose_directory_hangs_does_not_join() {
+        check(
+            "broker 1
+             broker 2 dirs=220
+             create orders 0:1,2 => 1x2
+             disks 2 220=hung => 1
+             isr 1 orders-0 1,2 => IneligibleReplica
+             disks 2 220=slow => 0
+             isr 1 orders-0 1,2 => leader 1 epoch 0 isr [1, 2] in [1001, 220]",
+        );
+    }
+
+    #[test]
+    fn a_wish_from_another_epoch_changes_nothing() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             isr 1 orders-0 1 leader=-1 => FencedLeaderEpoch
+             isr 1 orders-0 1 leader=1 => NotController
+             isr 1 orders-0 1 partition=-1 => InvalidUpdateVersion
+             isr 1 orders-0 1 partition=1 => NotController
+             show orders-0 => leader 1 epoch 0 isr [1, 2]",
+        );
+    }
+
+    #[test]
+    fn an_unclean_leader_says_when_its_log_is_whole() {
+        check(
+            "broker 1
+             create orders 0:1 => 1x1
+             kill 1
+             show orders-0 => leader 1 epoch 2 isr [1] recovering
+             isr 1 orders-0 1 => leader 1 epoch 2 isr [1]
+             isr 1 orders-0 1 recovering => InvalidRequest",
+        );
+    }
+}

@@ -1,0 +1,56 @@
+//! A leader's request for a later leader epoch (pure).
+//!
+//! Remote storage may have records of epochs that restored metadata does not know. The log goes on after them, in an epoch that no
+//! record has.
+
+use cluster::ClusterImage;
+use protocol::records::metadata::{MetadataRecord, PartitionRecord};
+use uuid::Uuid;
+
+use super::{Decision, brokers};
+use crate::error::{Reason, Refusal};
+
+/// The tagged field of a partition in AlterPartition with [`Raise::above`]. The ISR of such a request is empty, so a controller that does
+/// not know the field refuses it.
+pub const TAG: i32 = 20_007;
+
+/// Leaves room for the elections of a cluster's lifetime.
+const EPOCH_MAX: i32 = 1 << 30;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Raise {
+    pub broker_id: i32,
+    pub broker_epoch: i64,
+    pub topic_id: Uuid,
+    pub index: i32,
+    /// The highest leader epoch that has been used.
+    pub above: i32,
+}
+
+/// Repeating a request that was granted succeeds, and writes nothing.
+pub fn raise(image: &ClusterImage, raise: Raise) -> Decision<Result<(), Refusal>> {
+    match record(image, raise) {
+        Ok(record) => Decision::accepted(Vec::from_iter(record.map(MetadataRecord::Partition)), ()),
+        Err(refusal) => Decision::refused(Err(refusal)),
+    }
+}
+
+fn record(image: &ClusterImage, raise: Raise) -> Result<Option<PartitionRecord>, Refusal> {
+    brokers::check_epoch(image, raise.broker_id, raise.broker_epoch)?;
+    let topic = image.topic_by_id(raise.topic_id);
+    let partition = topic.and_then(|it| it.partitions.get(&raise.index));
+    let partition = partition.ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
+    if partition.leader != raise.broker_id {
+        return Err(Refusal::bare(Reason::FencedLeaderEpoch));
+    }
+    if EPOCH_MAX < raise.above {
+        return Err(Refusal::bare(Reason::InvalidRequest));
+    }
+    Ok(
+        (partition.leader_epoch <= raise.above).then(|| PartitionRecord {
+            leader_epoch: raise.above + 1,
+            partition_epoch: partition.partition_epoch.saturating_add(1),
+            ..partition.record(raise.topic_id, raise.index)
+        }),
+    )
+}

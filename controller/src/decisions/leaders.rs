@@ -1,0 +1,675 @@
+//! Who leads a partition (pure).
+//!
+//! A broker came or went, an administrator asked, a leader shrank its in-sync set: [`Change`] finds the leader, whatever
+//! the reason.
+//!
+//! - A fenced broker never leads. A broker that registers again gives up its leaderships.
+//! - A replica that may have lost records is not eligible: after a power cut, on another disk, or on a new broker with an old id. One
+//!   that claims to have lost nothing, after a kill or with `flush.messages=1`, keeps its place until its log is compared.
+
+use std::collections::{BTreeMap, HashMap};
+
+use cluster::{
+    LOST_DIRECTORY, PartitionInfo, Topic, UNASSIGNED_DIRECTORY, is_tiered, may_be_online,
+};
+use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
+use uuid::Uuid;
+
+pub use super::partition_change::Election;
+use super::{
+    Decision, Scene,
+    partition_change::{Change, allows_unclean, unchanged},
+    recovery::{Intact, Loss, Reports, compares_logs},
+};
+use crate::error::{Reason, Refusal};
+
+/// Which partitions to elect leaders for; `None` for all of them.
+pub type Targets = Option<Vec<(String, Vec<i32>)>>;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Elected {
+    pub topic: String,
+    pub partitions: Vec<(i32, Result<(), Refusal>)>,
+}
+
+/// Elects leaders because an administrator said so.
+///
+/// Asked for every partition, those that need no election are left out of the answer.
+pub fn elect(scene: &Scene<'_>, election: Election, targets: &Targets) -> Decision<Vec<Elected>> {
+    elect_by(scene, election, targets, None, &Reports::default())
+}
+
+/// The same, where an unclean election takes the `replica` that the operator has named, or else the best of the logs in `reports`.
+#[doc(hidden)]
+pub fn elect_by(
+    scene: &Scene<'_>,
+    election: Election,
+    targets: &Targets,
+    replica: Option<i32>,
+    reports: &Reports,
+) -> Decision<Vec<Elected>> {
+    let mut records = Vec::new();
+    let mut elect = |topic: &str, index: i32| {
+        let change = elect_one(scene, election, targets, replica, reports, (topic, index))?;
+        records.push(MetadataRecord::PartitionChange(change));
+        Ok(())
+    };
+    let answer = match targets {
+        Some(targets) => targets
+            .iter()
+            .map(|(topic, indexes)| Elected {
+                topic: topic.clone(),
+                partitions: indexes.iter().map(|i| (*i, elect(topic, *i))).collect(),
+            })
+            .collect(),
+        None => scene
+            .image
+            .topics()
+            .map(|topic| Elected {
+                topic: topic.name.to_string(),
+                partitions: topic
+                    .partitions
+                    .keys()
+                    .map(|index| (*index, elect(&topic.name, *index)))
+                    .filter(|(_, elected)| {
+                        !matches!(elected, Err(refusal) if refusal.reason == Reason::ElectionNotNeeded)
+                    })
+                    .collect(),
+            })
+            .collect(),
+    };
+    Decision { records, answer }
+}
+
+fn elect_one(
+    scene: &Scene<'_>,
+    election: Election,
+    targets: &Targets,
+    replica: Option<i32>,
+    reports: &Reports,
+    (name, index): (&str, i32),
+) -> Result<PartitionChangeRecord, Refusal> {
+    let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
+    let topic = scene
+        .image
+        .topic(name)
+        .ok_or_else(|| unknown(format!("No such topic as {name}")))?;
+    let partition = topic
+        .partitions
+        .get(&index)
+        .ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
+    let logs = || reports.compare(scene.image, (topic.id, index), partition);
+    let needless = match election {
+        Election::Preferred => partition.leader == partition.preferred_leader(),
+        Election::Unclean | Election::Online => {
+            partition.has_leader() && !(replica.is_some() && logs().is_disputed())
+        }
+    };
+    if needless {
+        return Err(Refusal::bare(Reason::ElectionNotNeeded));
+    }
+    let change = Change {
+        election,
+        ..Change::of(scene, topic, index, partition)
+    };
+    if let Some(replica) = replica {
+        return elect_named(change, replica);
+    }
+    let mut chosen = None;
+    if election == Election::Unclean {
+        if let Some(why) = why_not_unclean(scene, targets, name, partition) {
+            return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
+        }
+        let best = logs().best(|id| change.is_alive(id)).map(|(id, _)| id);
+        chosen = best.or_else(|| {
+            partition
+                .replicas
+                .iter()
+                .copied()
+                .find(|id| change.is_alive(*id))
+        });
+    }
+    Change { chosen, ..change }.record().ok_or_else(|| {
+        Refusal::bare(match election {
+            Election::Preferred => Reason::PreferredLeaderNotAvailable,
+            Election::Unclean | Election::Online => Reason::EligibleLeadersNotAvailable,
+        })
+    })
+}
+
+/// The operator has seen what this choice gives up, so no topic forbids it.
+fn elect_named(change: Change<'_>, replica: i32) -> Result<PartitionChangeRecord, Refusal> {
+    let partition = change.partition;
+    if !change.is_alive(replica) {
+        let why = format!("Broker {replica} does not run, or has no log of this partition.");
+        return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
+    }
+    let unchanged = unchanged(change.topic.id, change.index);
+    let follows_leader = partition.has_leader() && partition.isr.contains(&replica);
+    let change = Change {
+        election: if follows_leader {
+            Election::Online
+        } else {
+            Election::Unclean
+        },
+        chosen: Some(replica),
+        is_provisional: false,
+        ..change
+    };
+    // A follower that has refused to truncate tries again in the next leader epoch, also under the same leader.
+    Ok(PartitionChangeRecord {
+        leader: replica,
+        ..change.record().unwrap_or(unchanged)
+    })
+}
+
+/// The reason why an operator may not force an election of this partition of the topic `name`.
+fn why_not_unclean(
+    scene: &Scene<'_>,
+    targets: &Targets,
+    name: &str,
+    partition: &PartitionInfo,
+) -> Option<String> {
+    if !scene.rules.forbids_unclean_elections(name) {
+        return None;
+    }
+    if !scene.rules.is_rebuilt_from_bucket(name) {
+        return Some(format!(
+            "{name} must not lose records, so it has no unclean elections. To give records up nevertheless, name a replica: see `sordini leader-election --dry-run`."
+        ));
+    }
+    let image = scene.image;
+    if !image.topics().any(|topic| is_tiered(image, topic)) {
+        return None;
+    }
+    let is_away = |id: &i32| image.brokers.contains_key(id) && !image.is_active(*id);
+    let away: Vec<i32> = partition.replicas.iter().copied().filter(is_away).collect();
+    let advice = match targets {
+        _ if !away.is_empty() => format!(
+            "The brokers {away:?} may have them: start these, or unregister those that will not return."
+        ),
+        None => "Name the partition to force its election.".to_owned(),
+        Some(_) => return None,
+    };
+    Some(format!(
+        "Segments in remote storage cannot be read if {name} loses records. {advice} After a forced election, run `sordini tiered rebuild`."
+    ))
+}
+
+/// Leaders for the partitions that have none and may now be led by `broker`, which is coming up.
+pub(super) fn after_arrival(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
+    changes(scene, |topic, index, partition| {
+        if partition.has_leader() {
+            return None;
+        }
+        Change {
+            arriving: Some(broker),
+            ..Change::of(scene, topic, index, partition)
+        }
+        .unclean_if_configured()
+        .record()
+    })
+}
+
+/// Takes `broker`, which is leaving, out of every in-sync set and off every lead.
+pub(super) fn after_departure(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
+    changes(scene, |topic, index, partition| {
+        if !partition.isr.contains(&broker) {
+            return None;
+        }
+        Change {
+            leaving: Some(broker),
+            isr: without(&partition.isr, broker),
+            ..Change::of(scene, topic, index, partition)
+        }
+        .unclean_if_configured()
+        .record()
+    })
+}
+
+/// The first partition that allows unclean elections and [needs](Change::needs) `broker`.
+///
+/// A single replica is no exception, because a reassignment can add an empty one.
+pub(super) fn needed_by<'a>(scene: &Scene<'a>, broker: i32) -> Option<(&'a str, i32)> {
+    let topics = scene.image.topics();
+    let mut topics = topics.filter(|topic| allows_unclean(scene, topic));
+    topics.find_map(|topic| {
+        let mut partitions = topic.partitions.iter();
+        let (index, _) =
+            partitions.find(|(index, it)| Change::of(scene, topic, **index, it).needs(broker))?;
+        Some((&*topic.name, *index))
+    })
+}
+
+/// A new process of a broker registers.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Restart<'a> {
+    pub(super) broker: i32,
+    /// The previous process did not stop cleanly: records that it had not flushed may be gone.
+    pub(super) was_killed: bool,
+    /// The logs that have lost nothing all the same.
+    pub(super) intact: Option<&'a Intact>,
+    /// The new process takes part in [unclean recovery](super::recovery).
+    pub(super) reports_logs: bool,
+    /// The same decision does not unfence the broker. It may take long to open its logs, or never finish.
+    pub(super) stays_fenced: bool,
+}
+
+/// A replica that has lost nothing, or claims so, keeps its place in the ISR or the ELR. Any other must catch up with those that have
+/// one. If there are none, the replicas' logs decide. Where they cannot be compared, the last member stays in the ISR, and leads in a new
+/// leader epoch, by which consumers see what was lost.
+///
+/// A broker that stays fenced gives up its leaderships. It still has them if no controller saw its previous process end.
+pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
+    let broker = restart.broker;
+    let epoch = scene.image.brokers.get(&broker).map(|it| it.epoch);
+    changes(scene, |topic, index, partition| {
+        let change = || Change::of(scene, topic, index, partition);
+        let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
+        let loss = match restart.was_killed {
+            true => restart
+                .intact
+                .map_or(Loss::Tail, |it| it.loss(epoch, topic.id)),
+            false => Loss::None,
+        };
+        let compares_logs =
+            restart.reports_logs && compares_logs(scene.image, partition, Some(broker));
+        if loss != Loss::None && (compares_logs || !is_last) {
+            return distrust(
+                Change {
+                    compares_logs,
+                    ..change()
+                },
+                broker,
+                loss,
+            );
+        }
+        let is_member =
+            partition.isr.contains(&broker) || partition.eligible_leader_replicas.contains(&broker);
+        if restart.was_killed && compares_logs && is_member {
+            let mut change = Change {
+                compares_logs,
+                leaving: Some(broker),
+                ..change()
+            };
+            change.last_known.push(broker);
+            return change.record();
+        }
+        if partition.leader != broker {
+            return None;
+        }
+        if restart.stays_fenced {
+            let change = Change {
+                leaving: Some(broker),
+                ..change()
+            };
+            // A replica that has lost nothing is worth waiting for. It serves again in a moment.
+            return match loss {
+                Loss::None => change.record(),
+                Loss::Tail | Loss::Disk => change.unclean_if_configured().record(),
+            };
+        }
+        restart.was_killed.then(|| PartitionChangeRecord {
+            leader: broker,
+            ..unchanged(topic.id, index)
+        })
+    })
+}
+
+/// `broker` is unregistered. The next broker with this id has none of its records.
+pub(super) fn after_removal(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
+    changes(scene, |topic, index, partition| {
+        distrust(
+            Change::of(scene, topic, index, partition),
+            broker,
+            Loss::Tail,
+        )
+    })
+}
+
+/// `broker` is neither in sync nor eligible any more.
+fn distrust(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionChangeRecord> {
+    let last_known = &change.partition.last_known_eligible_leader_replicas;
+    let was_trusted = change.isr.contains(&broker)
+        || change.eligible.contains(&broker)
+        || change.compares_logs && last_known.contains(&broker);
+    if !was_trusted {
+        return None;
+    }
+    Change {
+        leaving: Some(broker),
+        lost: Some((broker, loss)),
+        isr: without(&change.isr, broker),
+        ..change
+    }
+    .unclean_if_configured()
+    .record()
+}
+
+/// Takes `broker` off every partition it keeps in a directory that is none of `online`.
+pub(super) fn after_directory_failure(
+    scene: &Scene<'_>,
+    broker: i32,
+    online: &[Uuid],
+) -> Vec<MetadataRecord> {
+    changes(scene, |topic, index, partition| {
+        let lost = |directory| !may_be_online(directory, online);
+        if !partition.isr.contains(&broker) || !partition.directory_of(broker).is_some_and(lost) {
+            return None;
+        }
+        Change {
+            leaving: Some(broker),
+            isr: without(&partition.isr, broker),
+            ..Change::of(scene, topic, index, partition)
+        }
+        .unclean_if_configured()
+        .record()
+    })
+}
+
+/// The leader of a partition wants another in-sync set, and says whether its log is whole again.
+pub(super) fn after_wish(
+    scene: &Scene<'_>,
+    topic: &Topic,
+    index: i32,
+    partition: &PartitionInfo,
+    isr: Vec<i32>,
+    recovering: bool,
+) -> Option<PartitionChangeRecord> {
+    Change {
+        isr,
+        recovered: !recovering,
+        ..Change::of(scene, topic, index, partition)
+    }
+    .unclean_if_configured()
+    .record()
+}
+
+/// Notes where replicas of `broker` are, by topic id and index. Who had no leader because of where it was
+/// thought to be may have one now.
+pub(super) fn after_placement(
+    scene: &Scene<'_>,
+    broker: i32,
+    places: &HashMap<Uuid, BTreeMap<i32, Uuid>>,
+) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    for (id, indexes) in places {
+        let Some(topic) = scene.image.topic_by_id(*id) else {
+            continue;
+        };
+        for (index, directory) in indexes {
+            let Some(partition) = topic.partitions.get(index) else {
+                continue;
+            };
+            let at = partition.replicas.iter().position(|id| *id == broker);
+            let Some(at) = at.filter(|_| partition.directory_of(broker) != Some(*directory)) else {
+                continue;
+            };
+            let mut directories = partition.directories.clone();
+            directories.resize(partition.replicas.len(), UNASSIGNED_DIRECTORY);
+            directories[at] = *directory;
+            let change = Change {
+                directories: Some(directories),
+                ..Change::of(scene, topic, *index, partition)
+            };
+            records.extend(placed(change, broker, *directory).map(MetadataRecord::PartitionChange));
+        }
+    }
+    records
+}
+
+/// What it means for a partition that its replica on `broker` is in `directory` now.
+fn placed(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<PartitionChangeRecord> {
+    let online = &change.scene.image.brokers.get(&broker)?.log_dirs;
+    if !may_be_online(directory, online) {
+        change.isr = without(&change.isr, broker);
+        if directory == LOST_DIRECTORY && 1 < change.replicas.len() {
+            // While the replica is eligible, the partition waits for it and not for its last leader.
+            change.lost = Some((broker, Loss::Tail));
+        }
+        return change.unclean_if_configured().record();
+    }
+    let before = change.partition.directory_of(broker);
+    if before.is_some_and(|it| !may_be_online(it, online)) && 1 < change.replicas.len() {
+        // The broker may have begun an empty log. If that led, all other replicas would delete their records.
+        // The first of the last known replicas begins none.
+        let is_first =
+            change.partition.last_known_eligible_leader_replicas.first() == Some(&broker);
+        change.lost = Some((broker, if is_first { Loss::Tail } else { Loss::Disk }));
+    }
+    change.record()
+}
+
+fn changes(
+    scene: &Scene<'_>,
+    change: impl Fn(&Topic, i32, &PartitionInfo) -> Option<PartitionChangeRecord>,
+) -> Vec<MetadataRecord> {
+    let mut records = Vec::new();
+    for topic in scene.image.topics() {
+        for (index, partition) in &topic.partitions {
+            records.extend(change(topic, *index, partition).map(MetadataRecord::PartitionChange));
+        }
+    }
+    records
+}
+
+fn without(ids: &[i32], gone: i32) -> Vec<i32> {
+    ids.iter().copied().filter(|id| *id != gone).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::decisions::script::check;
+
+    #[test]
+    fn another_in_sync_replica_takes_over() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             fence 1
+             show orders-0 => leader 2 epoch 1 isr [2]
+             unfence 1
+             show orders-0 => leader 2 epoch 1 isr [2]",
+        );
+    }
+
+    /// What Apache Kafka 4.4.0 wrote for the only replica of a partition, at a controlled shutdown
+    /// and at the start after it.
+    #[test]
+    fn the_last_replica_leaves_in_good_order_and_comes_back() {
+        check(
+            "broker 1
+             create orders 0:1 => 1x1
+             stop 1
+             show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]
+             restart 1
+             show orders-0 => leader 1 epoch 2 isr [1]",
+        );
+    }
+
+    /// Also as observed: what it had not flushed may be gone, so it leads unclean.
+    #[test]
+    fn the_last_replica_was_killed_and_is_the_best_there_is() {
+        check(
+            "broker 1
+             create orders 0:1 => 1x1
+             kill 1
+             show orders-0 => leader 1 epoch 2 isr [1] recovering",
+        );
+    }
+
+    /// It is not the one to lead without the other, though both left in good order first.
+    #[test]
+    fn who_was_killed_after_leaving_waits_for_one_who_has_everything() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             fence 1
+             fence 2
+             show orders-0 => leader -1 epoch 2 isr [] eligible [1, 2] last [2]
+             crash 1
+             show orders-0 => leader -1 epoch 2 isr [] eligible [2] last [2]
+             restart 2
+             show orders-0 => leader 2 epoch 3 isr [2]",
+        );
+    }
+
+    #[test]
+    fn who_crashed_and_is_back_before_anyone_noticed_must_catch_up_with_the_others() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             create alone 0:1 => 1x1
+             crash 1
+             show orders-0 => leader 2 epoch 1 isr [2]
+             show alone-0 => leader 1 epoch 1 isr [1]",
+        );
+    }
+
+    #[test]
+    fn the_last_in_sync_replica_does_not_lead_after_a_crash_if_another_one_is_eligible() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders min.insync.replicas=2
+             stop 2
+             crash 1
+             show orders-0 => leader -1 epoch 1 isr [] eligible [2] last [1]
+             restart 2
+             show orders-0 => leader 2 epoch 2 isr [2]",
+        );
+    }
+
+    #[test]
+    fn nobody_without_everything_leads_unless_the_topic_says_so() {
+        check(
+            "broker 1
+             broker 2
+             create safe 0:1,2 => 1x2
+             create fast 0:1,2 => 1x2
+             set topic:fast unclean.leader.election.enable=true
+             fence 2
+             fence 1
+             show safe-0 => leader -1 epoch 1 isr [] eligible [1] last [1]
+             show fast-0 => leader -1 epoch 1 isr [] eligible [1] last [1]
+             unfence 2
+             show safe-0 => leader -1 epoch 1 isr [] eligible [1] last [1]
+             show fast-0 => leader 2 epoch 2 isr [2] recovering
+             elect unclean safe-0
+             show safe-0 => leader 2 epoch 2 isr [2] recovering",
+        );
+    }
+
+    #[test]
+    fn an_election_may_be_needless_or_impossible() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             elect preferred orders-0 => ElectionNotNeeded
+             elect unclean orders-0 => ElectionNotNeeded
+             fence 1
+             elect preferred orders-0 => PreferredLeaderNotAvailable
+             fence 2
+             elect unclean orders-0 => EligibleLeadersNotAvailable
+             elect preferred orders-7 => UnknownTopicOrPartition: No such partition as orders-7
+             elect preferred none-0 => UnknownTopicOrPartition: No such topic as none",
+        );
+    }
+
+    #[test]
+    fn a_leader_that_registers_again_hands_over_while_it_is_fenced() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             register 1 clean
+             show orders-0 => leader 2 epoch 1 isr [1, 2]",
+        );
+    }
+
+    /// Broker 2 was stopped too, while no controller ran. It is elected because nobody knows that.
+    #[test]
+    fn a_leader_that_registers_again_keeps_its_place_in_the_isr() {
+        for fate in ["fence 2", "register 2 killed", "register 2 clean"] {
+            check(&format!(
+                "broker 1
+                 broker 2
+                 create orders 0:1,2 => 1x2
+                 register 1 clean
+                 {fate}
+                 unfence 1
+                 show orders-0 => leader 1 epoch 3 isr [1]"
+            ));
+        }
+    }
+
+    #[test]
+    fn a_clean_restart_is_no_reason_for_an_unclean_election() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             set topic:orders unclean.leader.election.enable=true
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1]
+             register 1 clean
+             unfence 1
+             show orders-0 => leader 1 epoch 2 isr [1]",
+        );
+    }
+
+    /// All brokers have stopped while no controller ran. Broker 1 registers last, and may die before it is unfenced.
+    #[test]
+    fn the_first_broker_that_is_unfenced_leads_in_whatever_order_they_register() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             register 2 clean
+             register 1 clean
+             show orders-0 => leader -1 epoch 1 isr [1, 2]
+             unfence 2
+             show orders-0 => leader 2 epoch 2 isr [2]",
+        );
+    }
+
+    #[test]
+    fn the_last_isr_member_does_not_lead_while_it_recovers_from_a_crash() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             create other 0:1,2 => 1x2
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1]
+             isr 1 other-0 1 => leader 1 epoch 0 isr [1]
+             register 1 killed
+             show orders-0 => leader -1 epoch 1 isr [1]
+             elect unclean orders-0
+             show orders-0 => leader 2 epoch 2 isr [2] recovering
+             unfence 1
+             show other-0 => leader 1 epoch 2 isr [1]",
+        );
+    }
+
+    #[test]
+    fn a_broker_that_dies_before_it_is_unfenced_leaves_the_isr() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             create alone 0:2 => 1x1
+             register 2 clean
+             show orders-0 => leader 1 epoch 0 isr [1, 2]
+             fence 2
+             show orders-0 => leader 1 epoch 0 isr [1]
+             show alone-0 => leader -1 epoch 1 isr [] eligible [2] last [2]
+             crash 2
+             show alone-0 => leader 2 epoch 2 isr [2] recovering",
+        );
+    }
+}

@@ -1,0 +1,437 @@
+//! What a partition's new state is, and the record that takes it there (pure).
+//!
+//! One function decides on the leader, whatever the reason for the change. It follows Apache Kafka's
+//! `PartitionChangeBuilder`, eligible leader replicas (KIP-966) included: a replica that left the in-sync set below
+//! `min.insync.replicas` in good order has everything that was committed, and may lead when the in-sync set is empty.
+//!
+//! A fenced broker never leads. It can be in the ISR, if it has stopped cleanly and registered again before anything was committed
+//! without it. It leaves the ISR when another member is unfenced and elected, so that the new leader does not wait for it. It stays
+//! beside any other new leader, which may have stopped unnoticed while no controller ran.
+//!
+//! A replica that only [claims](super::recovery) to have lost nothing keeps its place, but leads only if it is `chosen`.
+//!
+//! A reassignment ends with any change that finds the new replicas in sync.
+
+use cluster::{
+    ClusterImage, LEADER_UNCHANGED, NO_LEADER, PartitionInfo, RECOVERED, RECOVERING, Topic,
+    may_be_online,
+};
+use protocol::records::metadata::PartitionChangeRecord;
+use uuid::Uuid;
+
+use super::{
+    Scene, configs, directories,
+    recovery::{Loss, compares_logs, has_provisional_leader},
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Election {
+    /// The first of the replicas, if it may lead.
+    Preferred,
+    /// Stay with the leader there is, if it may lead.
+    Online,
+    /// Anyone alive rather than no one, and lose what it has not got.
+    Unclean,
+}
+
+/// Where one partition shall go; [`Change::record`] finds the record that takes it there.
+pub(super) struct Change<'a> {
+    pub(super) scene: &'a Scene<'a>,
+    pub(super) topic: &'a Topic,
+    pub(super) index: i32,
+    pub(super) partition: &'a PartitionInfo,
+    pub(super) election: Election,
+    /// Counts as alive though the image still has it fenced.
+    pub(super) arriving: Option<i32>,
+    /// Counts as dead though the image still has it alive.
+    pub(super) leaving: Option<i32>,
+    /// May have lost records, and so is not eligible.
+    pub(super) lost: Option<(i32, Loss)>,
+    /// With an empty ISR and ELR the partition waits for [unclean recovery](super::recovery), and not for its last known leader.
+    pub(super) compares_logs: bool,
+    /// Leads, because the logs or an operator say so.
+    pub(super) chosen: Option<i32>,
+    /// Have less than the chosen replica, and so are not eligible.
+    pub(super) behind: Vec<i32>,
+    /// The last known ELR to start from, without the leader.
+    pub(super) last_known: Vec<i32>,
+    /// The leader, or its successor, is [provisional](super::recovery).
+    pub(super) is_provisional: bool,
+    /// Leads if the leader cannot, before replicas that come earlier.
+    pub(super) successor: Option<i32>,
+    /// The leader has made its log whole after an unclean election.
+    pub(super) recovered: bool,
+    /// The in-sync set wanted.
+    pub(super) isr: Vec<i32>,
+    /// The eligible leaders to start from.
+    pub(super) eligible: Vec<i32>,
+    /// The replicas wanted, those that are still to be removed included.
+    pub(super) replicas: Vec<i32>,
+    pub(super) adding: Vec<i32>,
+    pub(super) removing: Vec<i32>,
+    /// Where the replicas that the partition has now are, if that is the change.
+    pub(super) directories: Option<Vec<Uuid>>,
+}
+
+impl<'a> Change<'a> {
+    pub(super) fn of(
+        scene: &'a Scene<'a>,
+        topic: &'a Topic,
+        index: i32,
+        partition: &'a PartitionInfo,
+    ) -> Change<'a> {
+        Change {
+            scene,
+            topic,
+            index,
+            partition,
+            election: Election::Online,
+            arriving: None,
+            leaving: None,
+            lost: None,
+            compares_logs: compares_logs(scene.image, partition, None),
+            chosen: None,
+            behind: Vec::new(),
+            last_known: difference(
+                &partition.last_known_eligible_leader_replicas,
+                &[partition.leader],
+            )
+            .collect(),
+            is_provisional: has_provisional_leader(partition),
+            successor: None,
+            recovered: false,
+            isr: partition.isr.clone(),
+            eligible: partition.eligible_leader_replicas.clone(),
+            replicas: partition.replicas.clone(),
+            adding: partition.adding_replicas.clone(),
+            removing: partition.removing_replicas.clone(),
+            directories: None,
+        }
+    }
+
+    pub(super) fn unclean_if_configured(mut self) -> Change<'a> {
+        if allows_unclean(self.scene, self.topic) {
+            self.election = Election::Unclean;
+        }
+        self
+    }
+
+    /// Whether `broker` has all committed records, and fewer than `min.insync.replicas` other live brokers are in the ISR.
+    pub(super) fn needs(&self, broker: i32) -> bool {
+        let is_other = |id: &&i32| **id != broker && self.is_alive(**id);
+        (self.isr.contains(&broker) || self.eligible.contains(&broker))
+            && self.isr.iter().filter(is_other).count() < self.min_isr()
+    }
+
+    pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
+        self.end_reassignment();
+        let partition = self.partition;
+        let member_arrives = |id| self.isr.contains(&id) && self.may_lead(id);
+        if !self.may_lead(partition.leader) && self.arriving.is_some_and(member_arrives) {
+            self.isr = self
+                .isr
+                .iter()
+                .copied()
+                .filter(|id| self.is_alive(*id))
+                .collect();
+        }
+        // An ISR that was empty when the feature was disabled is refilled only from the eligible replicas.
+        let is_enabled = configs::tracks_eligible_leaders(self.scene.image);
+        let is_to_recover = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
+        let tracks_eligible = is_enabled || partition.isr.is_empty() || is_to_recover;
+        self.eligible = match tracks_eligible {
+            true => self.eligible_leaders(),
+            false => Vec::new(),
+        };
+
+        let mut record = unchanged(self.topic.id, self.index);
+        record.directories = self.directories.clone();
+        let (leader, unclean) = self.elected(tracks_eligible);
+        if leader != partition.leader {
+            record.leader = leader;
+            if self.eligible.contains(&leader) {
+                self.isr = vec![leader];
+                self.eligible.retain(|id| *id != leader);
+            } else if unclean {
+                // Its log is the partition's log from here on, whatever it lacks.
+                self.isr = vec![leader];
+                if !partition.leader_recovering {
+                    record.leader_recovery_state = RECOVERING;
+                }
+            }
+        }
+        let has_lost_a_replica = || {
+            difference(&partition.replicas, &self.replicas)
+                .next()
+                .is_some()
+        };
+        if record.leader == LEADER_UNCHANGED && has_lost_a_replica() {
+            // By the new epoch the removed replica's requests are known to be over.
+            record.leader = leader;
+        }
+        if self.recovered && partition.leader_recovering && leader == partition.leader {
+            record.leader_recovery_state = RECOVERED;
+        }
+        // With enough replicas in sync, the others miss what is committed from now on.
+        let enough = if is_enabled { self.min_isr() } else { 1 };
+        let commits_go_on = unclean || enough <= self.isr.len();
+        if commits_go_on {
+            self.eligible.clear();
+        }
+        if self.eligible != partition.eligible_leader_replicas {
+            record.eligible_leader_replicas = Some(self.eligible.clone());
+        }
+        // Without eligible leaders to fall back on, the last in-sync replica stays in the set: it is
+        // the only one known to have everything.
+        if self.isr != partition.isr && (tracks_eligible || !self.isr.is_empty()) {
+            record.isr = Some(self.isr.clone());
+        }
+        if self.compares_logs {
+            self.is_provisional &= !unclean;
+            let last_known = self.last_known(&record, leader, tracks_eligible && !commits_go_on);
+            if last_known != partition.last_known_eligible_leader_replicas {
+                record.last_known_elr = Some(last_known);
+            }
+        } else if tracks_eligible {
+            record.last_known_elr = self.last_known_leader(&record);
+        }
+        if self.replicas != partition.replicas {
+            record.replicas = Some(self.replicas.clone());
+            record.directories = Some(self.directories_of_replicas());
+        }
+        if self.adding != partition.adding_replicas {
+            record.adding_replicas = Some(self.adding.clone());
+        }
+        if self.removing != partition.removing_replicas {
+            record.removing_replicas = Some(self.removing.clone());
+        }
+        (record != unchanged(self.topic.id, self.index)).then_some(record)
+    }
+
+    /// The move to other brokers is over if all new replicas are in sync; if the partition gets fewer replicas, all that stay
+    /// must be.
+    fn end_reassignment(&mut self) {
+        if self.adding.is_empty() && self.removing.is_empty() {
+            return;
+        }
+        let isr: Vec<i32> = difference(&self.isr, &self.removing).collect();
+        let replicas: Vec<i32> = difference(&self.replicas, &self.removing).collect();
+        let awaited = match self.adding.len() < self.removing.len() {
+            true => &replicas,
+            false => &self.adding,
+        };
+        let proven = Vec::from_iter(isr.iter().copied().filter(|id| !self.is_claim(*id)));
+        if !proven.is_empty() && difference(awaited, &proven).next().is_none() {
+            self.isr = isr;
+            self.replicas = replicas;
+            self.adding.clear();
+            self.removing.clear();
+        }
+    }
+
+    /// The new leader, and whether it may lack what was committed.
+    fn elected(&self, tracks_eligible: bool) -> (i32, bool) {
+        let partition = self.partition;
+        if let Some(chosen) = self.chosen {
+            return (chosen, self.election == Election::Unclean);
+        }
+        let preferred = self.replicas.first().copied().unwrap_or(NO_LEADER);
+        if self.election == Election::Preferred && self.may_lead(preferred) {
+            return (preferred, false);
+        }
+        if self.may_lead(partition.leader) {
+            return (partition.leader, false);
+        }
+        let replicas = || self.replicas.iter().copied();
+        let mut candidates = self.successor.into_iter().chain(replicas());
+        if let Some(leader) = candidates.find(|id| self.may_lead(*id)) {
+            return (leader, false);
+        }
+        if tracks_eligible
+            && !self.compares_logs
+            && self.isr.is_empty()
+            && self.eligible.is_empty()
+            && let [.., last] = partition.last_known_eligible_leader_replicas[..]
+            && self.is_alive(last)
+        {
+            return (last, true);
+        }
+        // A member that is alive is about to be compared with the others. A replica that is being added has only a part of the log.
+        let is_member = |id| self.isr.contains(&id) || self.eligible.contains(&id);
+        if self.election == Election::Unclean
+            && !replicas().any(|id| is_member(id) && self.is_claim(id) && self.is_alive(id))
+            && let Some(leader) =
+                difference(&self.replicas, &self.adding).find(|id| self.is_alive(*id))
+        {
+            return (leader, true);
+        }
+        (NO_LEADER, false)
+    }
+
+    pub(super) fn may_lead(&self, id: i32) -> bool {
+        let in_sync = self.isr.contains(&id);
+        (in_sync || self.isr.is_empty() && self.eligible.contains(&id))
+            && self.is_alive(id)
+            && !self.is_claim(id)
+    }
+
+    /// Must the log of this member of the ISR or the ELR be compared before it leads?
+    fn is_claim(&self, id: i32) -> bool {
+        let has_caught_up = self.isr.contains(&id) && !self.partition.isr.contains(&id);
+        self.compares_logs
+            && self.last_known.contains(&id)
+            && !has_caught_up
+            && self.chosen != Some(id)
+    }
+
+    pub(super) fn is_alive(&self, id: i32) -> bool {
+        let image = self.scene.image;
+        self.leaving != Some(id)
+            && (self.arriving == Some(id) || image.is_active(id))
+            && self.directory_is_online(image, id)
+    }
+
+    fn directory_is_online(&self, image: &ClusterImage, id: i32) -> bool {
+        let Some(broker) = image
+            .brokers
+            .get(&id)
+            .filter(|_| self.replicas.contains(&id))
+        else {
+            return false;
+        };
+        let directory = self.directory_of(id);
+        directory.is_none_or(|directory| may_be_online(directory, &broker.log_dirs))
+    }
+
+    /// Where the broker keeps its replica; `None` if that is not noted, or if it has none yet.
+    fn directory_of(&self, id: i32) -> Option<Uuid> {
+        let at = self
+            .partition
+            .replicas
+            .iter()
+            .position(|known| *known == id)?;
+        let directories = self.directories.as_ref();
+        directories
+            .unwrap_or(&self.partition.directories)
+            .get(at)
+            .copied()
+    }
+
+    fn directories_of_replicas(&self) -> Vec<Uuid> {
+        let image = self.scene.image;
+        let directory = |id: &i32| {
+            self.directory_of(*id)
+                .unwrap_or_else(|| directories::default_directory(image, *id))
+        };
+        self.replicas.iter().map(directory).collect()
+    }
+
+    /// Who left the in-sync set in good order since it fell below its minimum.
+    fn eligible_leaders(&self) -> Vec<i32> {
+        if self.min_isr() <= self.isr.len() {
+            return Vec::new();
+        }
+        let mut eligible = self.eligible.clone();
+        for id in &self.partition.isr {
+            if !eligible.contains(id) {
+                eligible.push(*id);
+            }
+        }
+        eligible.retain(|id| {
+            let has_lost =
+                self.lost.is_some_and(|(lost, _)| lost == *id) || self.behind.contains(id);
+            self.replicas.contains(id) && !self.isr.contains(id) && !has_lost
+        });
+        eligible
+    }
+
+    /// The [last known ELR](super::recovery). The last leader is in it, as Apache Kafka shows it. Replicas outside the ISR stay only
+    /// while the high watermark `is_frozen`.
+    fn last_known(&self, record: &PartitionChangeRecord, leader: i32, is_frozen: bool) -> Vec<i32> {
+        let before = self.partition;
+        let isr = record.isr.as_ref().unwrap_or(&before.isr);
+        let last_leader = self.last_known_leader(record).unwrap_or_default();
+        let lost = self.lost.map(|(id, _)| id);
+        let lost = lost
+            .filter(|id| before.isr.contains(id) || before.eligible_leader_replicas.contains(id));
+        let provisional = (self.is_provisional && leader == NO_LEADER).then_some(before.leader);
+        let mut known = Vec::new();
+        for id in self
+            .last_known
+            .iter()
+            .copied()
+            .chain(last_leader)
+            .chain(lost)
+            .chain(provisional)
+        {
+            // A replica that joins the ISR has caught up.
+            let stays = if isr.contains(&id) {
+                before.isr.contains(&id)
+            } else {
+                is_frozen
+            };
+            if stays
+                && id != leader
+                && self.replicas.contains(&id)
+                && self.lost != Some((id, Loss::Disk))
+                && !known.contains(&id)
+            {
+                known.push(id);
+            }
+        }
+        if self.is_provisional && leader != NO_LEADER && isr.len() < self.replicas.len() {
+            known.push(leader);
+        }
+        known
+    }
+
+    fn last_known_leader(&self, record: &PartitionChangeRecord) -> Option<Vec<i32>> {
+        let partition = self.partition;
+        let known = &partition.last_known_eligible_leader_replicas;
+        let emptied = record.isr.as_ref().is_some_and(Vec::is_empty);
+        // An ISR of fenced brokers has no leader. Its last member has everything that the last leader has committed.
+        let last = match partition.isr[..] {
+            [member, ..] if !partition.has_leader() => member,
+            _ => partition.leader,
+        };
+        if emptied && known[..] != [last] {
+            return Some(vec![last]);
+        }
+        let leads_on = partition.has_leader() && record.leader != NO_LEADER;
+        if (0 <= record.leader || leads_on) && !known.is_empty() {
+            return Some(Vec::new());
+        }
+        None
+    }
+
+    pub(super) fn min_isr(&self) -> usize {
+        let configured = topic_config(self.scene, self.topic, "min.insync.replicas")
+            .and_then(|value| value.trim().parse().ok())
+            .unwrap_or(1);
+        self.replicas.len().min(configured)
+    }
+}
+
+pub(super) fn allows_unclean(scene: &Scene<'_>, topic: &Topic) -> bool {
+    let allowed = topic_config(scene, topic, "unclean.leader.election.enable");
+    allowed.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        && !scene.rules.forbids_unclean_elections(&topic.name)
+}
+
+fn topic_config(scene: &Scene<'_>, topic: &Topic, name: &str) -> Option<String> {
+    configs::effective(scene.image, scene.rules, scene.node_id, &topic.name, name)
+}
+
+pub(super) fn unchanged(topic_id: Uuid, partition_id: i32) -> PartitionChangeRecord {
+    PartitionChangeRecord {
+        topic_id,
+        partition_id,
+        leader: LEADER_UNCHANGED,
+        ..PartitionChangeRecord::default()
+    }
+}
+
+/// Those of `ids` that are not in `others`.
+fn difference(ids: &[i32], others: &[i32]) -> impl Iterator<Item = i32> {
+    ids.iter().copied().filter(|id| !others.contains(id))
+}

@@ -1,0 +1,151 @@
+//! Leaders that the controller elects without being asked (pure).
+//!
+//! - A preferred leader that has come back leads again, so that the load is spread as it was meant to be.
+//! - A partition without a leader gets one that may lack records, if its topic has come to allow that.
+
+use cluster::ClusterImage;
+use protocol::records::metadata::MetadataRecord;
+
+use super::{
+    Decision, Scene,
+    disks::{Reports, State, state_of},
+    leaders::Election,
+    partition_change::Change,
+    recovery::{self, description},
+};
+
+/// The most elections of one decision, so that other decisions need not wait long.
+const ELECTIONS_MAX: usize = 1000;
+
+/// Gives partitions back to their preferred leaders. Answers whether there may be more.
+pub fn prefer(scene: &Scene<'_>) -> Decision<bool> {
+    prefer_beside(scene, &Reports::new())
+}
+
+/// The same, except for replicas that would give way again by the `reports` of their disks.
+pub(crate) fn prefer_beside(scene: &Scene<'_>, reports: &Reports) -> Decision<bool> {
+    elect(scene, |change| {
+        let partition = change.partition;
+        let preferred = partition.preferred_leader();
+        let is_due =
+            partition.leader != preferred && state_of(reports, partition, preferred) < State::Full;
+        is_due.then_some(Change {
+            election: Election::Preferred,
+            ..change
+        })
+    })
+}
+
+/// Elects leaders where there is none. Answers whether there may be more.
+pub fn find_leaders(scene: &Scene<'_>) -> Decision<bool> {
+    elect(scene, |change| {
+        let is_due = !change.partition.has_leader();
+        is_due.then(|| change.unclean_if_configured())
+    })
+}
+
+/// A sentence on the partitions without a leader, and on the brokers for which the first of them wait. `None` if there are none.
+pub fn offline(image: &ClusterImage) -> Option<String> {
+    description::summary(image, &recovery::Reports::default())
+}
+
+fn elect(
+    scene: &Scene<'_>,
+    due: impl for<'a> Fn(Change<'a>) -> Option<Change<'a>>,
+) -> Decision<bool> {
+    let topics = scene.image.topics();
+    let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    let changes = partitions.filter_map(|(topic, (index, partition))| {
+        due(Change::of(scene, topic, *index, partition))?.record()
+    });
+    let records: Vec<_> = changes
+        .take(ELECTIONS_MAX)
+        .map(MetadataRecord::PartitionChange)
+        .collect();
+    Decision {
+        answer: records.len() == ELECTIONS_MAX,
+        records,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::decisions::script::check;
+
+    #[test]
+    fn a_partition_without_a_leader_is_named_with_the_broker_that_it_needs() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             fence 1
+             offline => none
+             fence 2
+             offline => partitions without a leader: 1. orders-0 waits for a broker of [2], because no other is known to have every committed record",
+        );
+    }
+
+    #[test]
+    fn a_partition_does_not_wait_for_a_broker_that_runs_without_the_log() {
+        check(
+            "broker 1 dirs=210
+             create orders 0:1 => 1x1
+             restart 1 dirs=211
+             offline => partitions without a leader: 1. orders-0 waits for its log, which is missing or unusable on the brokers [1]",
+        );
+    }
+
+    #[test]
+    fn preferred_leaders_that_are_back_lead_again() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 1:2,1 => 2x2
+             fence 1
+             isr 2 orders-0 2 => leader 2 epoch 1 isr [2]
+             balance
+             show orders-0 => leader 2 epoch 1 isr [2]
+             unfence 1
+             balance
+             show orders-0 => leader 2 epoch 1 isr [2]
+             isr 2 orders-0 2,1 => leader 2 epoch 1 isr [2, 1]
+             balance
+             show orders-0 => leader 1 epoch 2 isr [2, 1]
+             show orders-1 => leader 2 epoch 0 isr [2]",
+        );
+    }
+
+    #[test]
+    fn a_topic_that_comes_to_allow_it_gets_a_leader_that_lacks_records() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1,2 => 1x2
+             fence 2
+             fence 1
+             unfence 2
+             balance
+             show orders-0 => leader -1 epoch 1 isr [] eligible [1] last [1]
+             set topic:orders unclean.leader.election.enable=true
+             balance
+             show orders-0 => leader 2 epoch 2 isr [2] recovering",
+        );
+    }
+
+    #[test]
+    fn a_thousand_are_elected_at_a_time() {
+        check(
+            "broker 1
+             broker 2
+             create orders 1500 2 => 1500x2
+             fence 2
+             fence 1
+             unfence 2
+             set topic:orders unclean.leader.election.enable=true
+             balance => more
+             show orders-1499 => leader -1 epoch 2 isr [] eligible [1] last [1]
+             balance
+             show orders-1499 => leader 2 epoch 3 isr [2] recovering",
+        );
+    }
+}

@@ -1,0 +1,364 @@
+//! Limits for users, client ids and addresses (pure).
+//!
+//! An entity's limits are altered all together or not at all. One that is refused leaves the others alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::{ClusterImage, QuotaEntity};
+use protocol::records::metadata::{ClientQuotaRecord, EntityData, MetadataRecord};
+use security::quotas::key::{CLIENT_ID, IP, Key, USER};
+
+use super::Decision;
+use crate::error::Refusal;
+
+/// How far from a whole number a limit may be that has to be one.
+const TOLERANCE: f64 = 1e-6;
+
+/// From here on a whole number does not fit into 64 bits.
+const WHOLE_MAX: f64 = 9_223_372_036_854_775_807.0;
+
+/// What shall become of an entity's limits: by key the new limit, or `None` to remove it.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Alteration {
+    /// Types and names, `None` for the default.
+    pub entity: Vec<(String, Option<String>)>,
+    pub limits: Vec<(String, Option<f64>)>,
+}
+
+pub fn alter(
+    image: &ClusterImage,
+    alterations: &[Alteration],
+    validate_only: bool,
+) -> Decision<Vec<Result<(), Refusal>>> {
+    let mut records = Vec::new();
+    let mut seen = BTreeSet::new();
+    let answer = alterations.iter().map(|Alteration { entity, limits }| {
+        let parts = entity.len();
+        let entity: QuotaEntity = entity.iter().cloned().collect();
+        if entity.len() < parts {
+            return Err(invalid("An entity type appears more than once."));
+        }
+        if seen.contains(&entity) {
+            return Err(invalid("The entity is named twice in this request."));
+        }
+        check(&entity, limits)?;
+        records.extend(changes(image, &entity, limits));
+        seen.insert(entity);
+        Ok(())
+    });
+    let answer = answer.collect();
+    if validate_only {
+        records.clear();
+    }
+    Decision { records, answer }
+}
+
+fn changes(
+    image: &ClusterImage,
+    entity: &QuotaEntity,
+    limits: &[(String, Option<f64>)],
+) -> impl Iterator<Item = MetadataRecord> {
+    let known = image.quotas().get(entity);
+    let is_news = move |(key, limit): &&(String, Option<f64>)| {
+        known.and_then(|known| known.get(key)) != limit.as_ref()
+    };
+    limits.iter().filter(is_news).map(move |(key, limit)| {
+        let parts = entity.iter().map(|(kind, name)| EntityData {
+            entity_type: kind.clone(),
+            entity_name: name.clone(),
+        });
+        MetadataRecord::ClientQuota(ClientQuotaRecord {
+            entity: parts.collect(),
+            key: key.clone(),
+            value: limit.unwrap_or_default(),
+            remove: limit.is_none(),
+        })
+    })
+}
+
+fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> Result<(), Refusal> {
+    check_entity(entity)?;
+    let is_address = entity.contains_key(IP);
+    let mut keys = BTreeSet::new();
+    for (key, limit) in limits {
+        if !keys.insert(key) {
+            return Err(invalid(format!("Duplicate quota key {key}")));
+        }
+        // To remove what is not there is no error, whatever it is called.
+        let Some(limit) = limit else { continue };
+        let known = Key::parse(key).filter(|key| key.is_of_addresses() == is_address);
+        let known = known.ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;
+        check_limit(known, *limit)?;
+    }
+    Ok(())
+}
+
+fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
+    if entity.is_empty() {
+        return Err(invalid("Invalid empty client quota entity"));
+    }
+    for (kind, name) in entity {
+        if ![USER, CLIENT_ID, IP].contains(&&**kind) {
+            return Err(invalid(format!(
+                "Unhandled client quota entity type: {kind}"
+            )));
+        }
+        if name.as_ref().is_some_and(String::is_empty) {
+            return Err(invalid(format!("Empty {kind} not supported")));
+        }
+    }
+    match entity.get(IP) {
+        Some(_) if 1 < entity.len() => Err(invalid(
+            "Invalid quota entity combination, IP entity should not be combined with User or ClientId",
+        )),
+        Some(Some(ip)) if ip.parse::<std::net::IpAddr>().is_err() => {
+            Err(invalid(format!("{ip} is not a valid IP.")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_limit(key: Key, limit: f64) -> Result<(), Refusal> {
+    let name = key.name();
+    let refuse = |why: String| Err(invalid(why));
+    if !limit.is_finite() {
+        return refuse(format!("Quota {name} must be a finite number"));
+    }
+    if limit <= 0.0 {
+        return refuse(format!("Quota {name} must be greater than 0"));
+    }
+    match key.is_whole() {
+        true if WHOLE_MAX <= limit => refuse(format!(
+            "Proposed value for {name} is too large for a LONG."
+        )),
+        true if TOLERANCE < (limit - limit.round()).abs() => {
+            refuse(format!("{name} cannot be a fractional value."))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn invalid(why: impl Into<String>) -> Refusal {
+    Refusal::invalid_request(why)
+}
+
+/// The limits that a filter asks for, as DescribeClientQuotas has it.
+#[derive(Debug, Default)]
+pub struct Filter {
+    pub parts: BTreeMap<String, Match>,
+    /// Only entities that have no other parts.
+    pub strict: bool,
+}
+
+/// What a part of an entity must be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Match {
+    Name(String),
+    Default,
+    Any,
+}
+
+impl Filter {
+    pub fn fits(&self, entity: &QuotaEntity) -> bool {
+        if self.strict && (self.parts.is_empty() || entity.len() != self.parts.len()) {
+            return false;
+        }
+        let mut parts = self.parts.iter();
+        parts.all(|(kind, wanted)| match (entity.get(kind), wanted) {
+            (None, _) => false,
+            (Some(_), Match::Any) => true,
+            (Some(name), Match::Default) => name.is_none(),
+            (Some(name), Match::Name(wanted)) => name.as_ref() == Some(wanted),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The refusals are those of Apache Kafka 4.4.0, but for host names instead of addresses: it looks them up.
+    #[test]
+    fn a_limit_must_make_sense() {
+        for (entity, limit, want) in [
+            (
+                "",
+                "producer_byte_rate=1",
+                "Invalid empty client quota entity",
+            ),
+            ("user=", "producer_byte_rate=1", "Empty user not supported"),
+            (
+                "planet=x",
+                "producer_byte_rate=1",
+                "Unhandled client quota entity type: planet",
+            ),
+            (
+                "ip=1.2.3.4 user=a",
+                "producer_byte_rate=1",
+                "Invalid quota entity combination, IP entity should not be combined with User or ClientId",
+            ),
+            (
+                "ip=1.2.3.4.5",
+                "connection_creation_rate=1",
+                "1.2.3.4.5 is not a valid IP.",
+            ),
+            ("ip=::1", "connection_creation_rate=1", "ok"),
+            (
+                "ip=::1",
+                "producer_byte_rate=1",
+                "Invalid configuration key producer_byte_rate",
+            ),
+            (
+                "user=a",
+                "connection_creation_rate=1",
+                "Invalid configuration key connection_creation_rate",
+            ),
+            ("user=a", "nonsense=1", "Invalid configuration key nonsense"),
+            ("user=a", "nonsense=", "ok"),
+            (
+                "user=a",
+                "producer_byte_rate=0",
+                "Quota producer_byte_rate must be greater than 0",
+            ),
+            (
+                "user=a",
+                "producer_byte_rate=NaN",
+                "Quota producer_byte_rate must be a finite number",
+            ),
+            (
+                "user=a",
+                "producer_byte_rate=1.5",
+                "producer_byte_rate cannot be a fractional value.",
+            ),
+            (
+                "user=a",
+                "producer_byte_rate=1e30",
+                "Proposed value for producer_byte_rate is too large for a LONG.",
+            ),
+            ("user=a", "producer_byte_rate=1.00000001", "ok"),
+            ("user=*", "request_percentage=0.5", "ok"),
+            (
+                "user=a",
+                "producer_byte_rate=1 producer_byte_rate=2",
+                "Duplicate quota key producer_byte_rate",
+            ),
+            (
+                "user=a",
+                "producer_byte_rate=5 request_percentage=-2",
+                "Quota request_percentage must be greater than 0",
+            ),
+        ] {
+            let image = ClusterImage::empty("c");
+            let decision = alter(&image, &[alteration(entity, limit)], false);
+            let got = match &decision.answer[0] {
+                Ok(()) => "ok",
+                Err(refusal) => refusal.message.as_deref().unwrap_or_default(),
+            };
+            assert_eq!(got, want, "{entity} {limit}");
+            assert!(got == "ok" || decision.records.is_empty());
+        }
+    }
+
+    #[test]
+    fn only_what_changes_is_written() {
+        let mut image = ClusterImage::empty("c");
+        let entity = alteration("user=a client-id=*", "")
+            .entity
+            .into_iter()
+            .collect();
+        let limits = BTreeMap::from([("producer_byte_rate".to_owned(), 5.0)]);
+        image.client_quotas = BTreeMap::from([(entity, limits)]).into();
+        let records = |limits: &str, validate_only| {
+            let asked = [alteration("user=a client-id=*", limits)];
+            alter(&image, &asked, validate_only).records.len()
+        };
+        assert_eq!(records("producer_byte_rate=5", false), 0);
+        assert_eq!(records("producer_byte_rate=6", false), 1);
+        assert_eq!(records("producer_byte_rate=6", true), 0);
+        assert_eq!(records("producer_byte_rate=", false), 1);
+        assert_eq!(records("consumer_byte_rate=", false), 0);
+    }
+
+    #[test]
+    fn an_entity_is_altered_once_in_a_request() {
+        let asked = [
+            alteration("user=a", "producer_byte_rate=1"),
+            alteration("user=a", "producer_byte_rate=2"),
+        ];
+        let decision = alter(&ClusterImage::empty("c"), &asked, false);
+        assert!(decision.answer[0].is_ok() && decision.answer[1].is_err());
+        assert_eq!(decision.records.len(), 1);
+    }
+
+    /// What Apache Kafka 4.4.0 finds for the same filters.
+    #[test]
+    fn filters_find_what_they_name() {
+        let all = [
+            "user=a",
+            "user=*",
+            "client-id=c",
+            "client-id=*",
+            "client-id=c user=a",
+            "client-id=* user=a",
+            "client-id=* user=*",
+            "ip=1.2.3.4",
+        ];
+        for (filter, strict, want) in [
+            ("", false, &all[..]),
+            ("", true, &[]),
+            (
+                "user=a",
+                false,
+                &["user=a", "client-id=c user=a", "client-id=* user=a"],
+            ),
+            ("user=a", true, &["user=a"]),
+            ("user=*", true, &["user=*"]),
+            ("user=?", true, &["user=a", "user=*"]),
+            (
+                "client-id=? user=a",
+                true,
+                &["client-id=c user=a", "client-id=* user=a"],
+            ),
+            (
+                "client-id=*",
+                false,
+                &["client-id=*", "client-id=* user=a", "client-id=* user=*"],
+            ),
+            ("ip=?", false, &["ip=1.2.3.4"]),
+        ] {
+            let parts = parts(filter).map(|(kind, name)| {
+                let wanted = match name {
+                    "*" => Match::Default,
+                    "?" => Match::Any,
+                    name => Match::Name(name.to_owned()),
+                };
+                (kind.to_owned(), wanted)
+            });
+            let filter = Filter {
+                parts: parts.collect(),
+                strict,
+            };
+            let found = all.into_iter();
+            let found: Vec<&str> = found
+                .filter(|entity| filter.fits(&alteration(entity, "").entity.into_iter().collect()))
+                .collect();
+            assert_eq!(found, want, "{filter:?}");
+        }
+    }
+
+    /// `type=name ...`, where the name `*` is the default, and `key=limit ...`, where no limit removes it.
+    fn alteration(entity: &str, limits: &str) -> Alteration {
+        let entity = parts(entity)
+            .map(|(kind, name)| (kind.to_owned(), (name != "*").then(|| name.to_owned())));
+        let limits = parts(limits).map(|(key, limit)| (key.to_owned(), limit.parse().ok()));
+        Alteration {
+            entity: entity.collect(),
+            limits: limits.collect(),
+        }
+    }
+
+    fn parts(text: &str) -> impl Iterator<Item = (&str, &str)> {
+        text.split_whitespace()
+            .map(|part| part.split_once('=').expect("a pair"))
+    }
+}

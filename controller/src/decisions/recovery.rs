@@ -1,0 +1,213 @@
+//! Unclean recovery (KIP-966): the election of a leader by the replicas' logs, when none is known to have every committed record (pure).
+//!
+//! A broker that did not stop cleanly claims in its registration which logs are [`Intact`]. Its disk may be a snapshot, which nothing on
+//! it shows, so a claim proves nothing. The last known ELR names the replicas that had every committed record before such a stop:
+//!
+//! | in the last known ELR, and | the replica |
+//! |---|---|
+//! | in neither the ISR nor the ELR | may have lost a tail |
+//! | in the ISR or the ELR | claims to have lost nothing. It does not lead before the logs are compared, and a leader takes it out of the ISR. |
+//! | the leader | is **provisional**: it was elected on a claim, and a replica outside the ISR may have more |
+//!
+//! Brokers [report](reports) the logs of partitions without a leader or with a provisional one, and the controller
+//! [compares](comparison) them. This holds for partitions whose brokers all register [`FEATURE`]. The others wait for their last known
+//! leader, as in Apache Kafka.
+
+mod comparison;
+pub mod description;
+mod log_end;
+mod reports;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use bytes::{Buf, BufMut, Bytes};
+use cluster::{ClusterImage, PartitionInfo, RECOVERING};
+use protocol::records::metadata::MetadataRecord;
+use storage::{directory::Directory, log::Shutdown};
+use uuid::Uuid;
+
+use self::comparison::Verdict;
+pub use self::{
+    log_end::LogEnd,
+    reports::{BrokerReport, Report, Reports},
+};
+use super::{
+    Decision, Scene,
+    partition_change::{Change, Election, allows_unclean},
+};
+
+/// In a broker's registration: the broker reports its logs. No controller finalizes this feature.
+pub const FEATURE: &str = "sordini.unclean.recovery";
+
+/// The tagged field of BrokerRegistration with [`Intact`], and of BrokerHeartbeat with [`Report`]s.
+pub const TAG: i32 = 20_001;
+
+/// The tagged field of BrokerHeartbeat with [`BrokerReport::synced_after`].
+pub const SYNCED_TAG: i32 = 20_005;
+
+/// The logs in which a broker claims to have every record that it has acknowledged, or reported to a leader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Intact {
+    /// The claim is about this registration. If the broker has had a later one, its disk is an old copy.
+    pub broker_epoch: i64,
+    /// The ids of their topics. `None` means all logs: only the process was killed, and the page cache has survived.
+    pub topics: Option<BTreeSet<Uuid>>,
+}
+
+/// What a replica may have lost while its broker was away.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Loss {
+    None,
+    /// The records that were not synced, or all of them. The rest is a prefix of the log that it had.
+    Tail,
+    /// Its log is another one: an old copy, which may end with records that it had truncated since, or a new one.
+    Disk,
+}
+
+/// What [`elect`] has done to a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Outcome {
+    /// This leader has every record of a replica that claims to have lost nothing.
+    Claimed(i32),
+    /// This leader has the best log, and no replica claims to have lost nothing.
+    Best(i32),
+    /// A provisional leader has stepped down, because this replica has more records.
+    Outranked(i32),
+}
+
+/// Acts on the logs wherever enough replicas have reported. Responds with the partitions that have changed.
+pub fn elect(scene: &Scene<'_>, reports: &Reports) -> Decision<Vec<(String, Outcome)>> {
+    let (mut records, mut answer) = (Vec::new(), Vec::new());
+    for (topic, index, logs) in reports.comparisons(scene.image) {
+        let mut change = Change::of(scene, topic, index, logs.partition);
+        let outcome = match logs.verdict() {
+            Verdict::Elect { leader, .. } if !change.is_alive(leader) => continue,
+            Verdict::Elect {
+                leader,
+                is_provisional,
+            } if logs.has_claim() => {
+                (change.chosen, change.isr) = (Some(leader), vec![leader]);
+                change.behind = logs.others_than(leader);
+                change.is_provisional = is_provisional && !allows_unclean(scene, topic);
+                Outcome::Claimed(leader)
+            }
+            Verdict::Elect { leader, .. } => {
+                (change.chosen, change.election) = (Some(leader), Election::Unclean);
+                Outcome::Best(leader)
+            }
+            // The leader may have appended since its report, so the logs are compared again when it has stopped.
+            Verdict::StepDown { better } => {
+                change.leaving = Some(logs.partition.leader);
+                change
+                    .last_known
+                    .extend(logs.partition.isr.iter().chain(&change.eligible));
+                Outcome::Outranked(better)
+            }
+            Verdict::Wait(_) | Verdict::Stay => continue,
+        };
+        records.extend(change.record().map(MetadataRecord::PartitionChange));
+        answer.push((format!("{}-{index}", topic.name), outcome));
+    }
+    Decision { records, answer }
+}
+
+pub fn has_provisional_leader(partition: &PartitionInfo) -> bool {
+    partition.has_leader()
+        && partition
+            .last_known_eligible_leader_replicas
+            .contains(&partition.leader)
+}
+
+/// Do the partition's replicas report their logs?
+pub fn wants_reports(partition: &PartitionInfo) -> bool {
+    1 < partition.replicas.len() && (!partition.has_leader() || has_provisional_leader(partition))
+}
+
+/// Is a leader of this partition chosen by the logs, when none is known to have every committed record? `registering` reports its logs from now on.
+pub(super) fn compares_logs(
+    image: &ClusterImage,
+    partition: &PartitionInfo,
+    registering: Option<i32>,
+) -> bool {
+    let reports = |id: &i32| match registering == Some(*id) {
+        true => Some(true),
+        false => Some(image.brokers.get(id)?.features.contains_key(FEATURE)),
+    };
+    let mut registered = partition.replicas.iter().filter_map(reports);
+    1 < registered.clone().count() && registered.all(|reports| reports)
+}
+
+impl Intact {
+    /// What a broker with these log directories can claim. Call it before the broker registers.
+    pub fn of<'a>(directories: impl IntoIterator<Item = &'a Directory>) -> Option<Intact> {
+        let claims = directories.into_iter().map(|directory| {
+            let note = directory.registration()?;
+            let has_lost_power = directory.shutdown() == Shutdown::PowerLost;
+            Some(Intact {
+                broker_epoch: note.broker_epoch,
+                topics: has_lost_power.then_some(note.synced_topics),
+            })
+        });
+        claims.reduce(|one, other| Some(one?.and(other?)))?
+    }
+
+    fn and(self, other: Intact) -> Intact {
+        let topics = match (self.topics, other.topics) {
+            (Some(one), Some(other)) => Some(&one & &other),
+            (one, other) => one.or(other),
+        };
+        Intact {
+            // If they differ, one directory is an old copy, and its epoch is the lower one.
+            broker_epoch: self.broker_epoch.min(other.broker_epoch),
+            topics,
+        }
+    }
+
+    /// What a replica of the topic may have lost, if the broker's last registration has this epoch.
+    pub(super) fn loss(&self, broker_epoch: Option<i64>, topic_id: Uuid) -> Loss {
+        match &self.topics {
+            _ if broker_epoch != Some(self.broker_epoch) => Loss::Disk,
+            Some(topics) if !topics.contains(&topic_id) => Loss::Tail,
+            _ => Loss::None,
+        }
+    }
+
+    /// The value of [`TAG`] in a registration: the broker epoch, a byte that is 1 for all logs, and the topics' ids.
+    pub fn encode(&self) -> Bytes {
+        let mut field = Vec::new();
+        field.put_i64(self.broker_epoch);
+        field.put_u8(self.topics.is_none().into());
+        (self.topics.iter().flatten()).for_each(|id| field.put_u128(id.as_u128()));
+        field.into()
+    }
+
+    /// `None` if the field is too short.
+    pub fn decode(mut field: &[u8]) -> Option<Intact> {
+        let (broker_epoch, are_all) = (field.try_get_i64().ok()?, field.try_get_u8().ok()? == 1);
+        let ids = std::iter::from_fn(|| field.try_get_u128().ok().map(Uuid::from_u128));
+        Some(Intact {
+            broker_epoch,
+            topics: (!are_all).then(|| ids.collect()),
+        })
+    }
+}
+
+/// How many of these records elect a leader that may lack committed records. One whose log was compared with an eligible one's does not.
+pub(crate) fn unclean_elections(before: &ClusterImage, records: &[MetadataRecord]) -> u64 {
+    let is_unclean = |record: &MetadataRecord| {
+        let MetadataRecord::PartitionChange(change) = record else {
+            return None;
+        };
+        let topic = before.topic_by_id(change.topic_id)?;
+        let partition = topic.partitions.get(&change.partition_id)?;
+        let mut clean = partition
+            .isr
+            .iter()
+            .chain(&partition.eligible_leader_replicas);
+        let recovers = change.leader_recovery_state == RECOVERING || partition.leader_recovering;
+        Some(0 <= change.leader && recovers && !clean.any(|id| *id == change.leader))
+    };
+    records.iter().filter_map(is_unclean).map(u64::from).sum()
+}

@@ -1,0 +1,178 @@
+//! What a partition waits for, as an operator is shown it (pure).
+//!
+//! ElectLeaders carries it with election types of sordini's own. Any other controller refuses those, where it would ignore a tagged
+//! field and elect.
+
+use bytes::{Buf, BufMut, Bytes};
+use cluster::{ClusterImage, Topic};
+use kafka_protocol::messages::ElectLeadersResponse;
+
+use super::{
+    Reports,
+    comparison::{Comparison, Verdict},
+};
+
+/// The election type that elects nothing, and responds with a [`Description`] of each partition that waits.
+pub const DRY_RUN: i8 = 100;
+
+/// The election type of an unclean election of the replica whose broker id is in the request's field [`TAG`], big-endian.
+pub const OF_REPLICA: i8 = 101;
+
+/// The tagged field of the request, and that of each partition in the response.
+pub const TAG: i32 = 20_006;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Description {
+    /// For whom the partition waits, and why: the object of "waits for".
+    pub waits_for: String,
+    pub replicas: Vec<Replica>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Replica {
+    pub broker_id: i32,
+    /// A few words, such as `in the ISR, away`.
+    pub state: String,
+    /// `None` if it has reported no log.
+    pub log: Option<Log>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Log {
+    pub end_offset: i64,
+    /// The leader epoch of its last record, or -1.
+    pub last_epoch: i32,
+    /// How many offsets of the other reported logs its election would give up.
+    pub given_up: i64,
+}
+
+impl Description {
+    /// `None` if the partition does not exist, or does not wait.
+    pub fn of(image: &ClusterImage, reports: &Reports, topic: &Topic, index: i32) -> Option<Self> {
+        let partition = topic.partitions.get(&index)?;
+        if partition.has_leader() && !super::has_provisional_leader(partition) {
+            return None;
+        }
+        let logs = reports.compare(image, (topic.id, index), partition);
+        let waits_for = match logs.verdict() {
+            Verdict::Stay => return None,
+            Verdict::Wait(wait) => wait.to_string(),
+            Verdict::Elect { leader, .. } | Verdict::StepDown { better: leader } => {
+                format!("the election of broker {leader}, which is due")
+            }
+        };
+        let replicas = partition
+            .replicas
+            .iter()
+            .map(|id| Replica::of(image, &logs, *id));
+        Some(Self {
+            waits_for,
+            replicas: replicas.collect(),
+        })
+    }
+
+    /// The value of [`TAG`] in a response: the text, and for each replica its id, its state, and its end offset (-1 without a log), last
+    /// epoch and offsets given up. Numbers are big-endian, and texts end with a zero byte.
+    pub fn encode(&self) -> Bytes {
+        let mut field = [self.waits_for.as_bytes(), &[0]].concat();
+        for replica in &self.replicas {
+            field.put_i32(replica.broker_id);
+            field.extend(replica.state.bytes().chain([0]));
+            field.put_i64(replica.log.map_or(-1, |it| it.end_offset));
+            field.put_i32(replica.log.map_or(-1, |it| it.last_epoch));
+            field.put_i64(replica.log.map_or(0, |it| it.given_up));
+        }
+        field.into()
+    }
+
+    /// The descriptions in the response to a [`DRY_RUN`], with their topics and indexes.
+    pub fn all_in(response: &ElectLeadersResponse) -> impl Iterator<Item = (&str, i32, Self)> {
+        response.replica_election_results.iter().flat_map(|topic| {
+            topic.partition_result.iter().filter_map(move |result| {
+                let description = Self::decode(result.unknown_tagged_fields.get(&TAG)?)?;
+                Some((topic.topic.as_str(), result.partition_id, description))
+            })
+        })
+    }
+
+    fn decode(mut field: &[u8]) -> Option<Self> {
+        let waits_for = text(&mut field)?;
+        let replica = || {
+            let (broker_id, state) = (field.try_get_i32().ok()?, text(&mut field)?);
+            let log = Log {
+                end_offset: field.try_get_i64().ok()?,
+                last_epoch: field.try_get_i32().ok()?,
+                given_up: field.try_get_i64().ok()?,
+            };
+            let log = (0 <= log.end_offset).then_some(log);
+            Some(Replica {
+                broker_id,
+                state,
+                log,
+            })
+        };
+        let replicas = std::iter::from_fn(replica).collect();
+        Some(Self {
+            waits_for,
+            replicas,
+        })
+    }
+}
+
+impl Replica {
+    fn of(image: &ClusterImage, logs: &Comparison<'_>, id: i32) -> Self {
+        let partition = logs.partition;
+        let role = match () {
+            () if id == partition.leader => "leader",
+            () if partition.isr.contains(&id) => "in the ISR",
+            () if partition.eligible_leader_replicas.contains(&id) => "eligible",
+            () if partition.last_known_eligible_leader_replicas.contains(&id) => "was in sync",
+            () if partition.adding_replicas.contains(&id) => "unfinished copy",
+            () => "out of sync",
+        };
+        let trouble = match () {
+            () if !image.brokers.contains_key(&id) => ", unregistered",
+            () if logs.lost.contains(&id) => ", log missing",
+            () if logs.starting.contains(&id) => ", starting",
+            () if !image.is_active(id) => ", away",
+            () => "",
+        };
+        let log = logs
+            .log_of(id)
+            .zip(logs.given_up_by(id))
+            .map(|(log, given_up)| Log {
+                end_offset: log.offset,
+                last_epoch: log.last_epoch().unwrap_or(-1),
+                given_up,
+            });
+        Self {
+            broker_id: id,
+            state: format!("{role}{trouble}"),
+            log,
+        }
+    }
+}
+
+/// A sentence on the partitions without a leader, and on what the first of them wait for. `None` if there are none.
+pub fn summary(image: &ClusterImage, reports: &Reports) -> Option<String> {
+    const NAMED_MAX: usize = 5;
+    let partitions = image
+        .topics()
+        .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    let mut offline = partitions.filter(|(_, (_, it))| !it.has_leader());
+    let named = offline
+        .by_ref()
+        .take(NAMED_MAX)
+        .filter_map(|(topic, (index, _))| {
+            let waits_for = Description::of(image, reports, topic, *index)?.waits_for;
+            Some(format!("{}-{index} waits for {waits_for}", topic.name))
+        });
+    let named: Vec<String> = named.collect();
+    let count = named.len() + offline.count();
+    (0 < count).then(|| format!("partitions without a leader: {count}. {}", named.join(". ")))
+}
+
+fn text(field: &mut &[u8]) -> Option<String> {
+    let text = field.split_off(..=field.iter().position(|it| *it == 0)?)?;
+    Some(String::from_utf8_lossy(text.strip_suffix(&[0])?).into_owned())
+}

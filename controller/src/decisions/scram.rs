@@ -1,0 +1,228 @@
+//! Accounts of SCRAM users (pure).
+//!
+//! A client sends what it has made of the password, and the record keeps what is enough to check a login. Each user of a request is
+//! answered on its own, in the order of Apache Kafka: deletions, then new credentials, then refusals.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use cluster::{ClusterImage, METADATA_VERSION};
+use protocol::records::metadata::{
+    MetadataRecord, RemoveUserScramCredentialRecord, UserScramCredentialRecord,
+};
+use security::sasl::scram::{Credential, Hash, ITERATIONS};
+
+use super::Decision;
+use crate::error::{Reason, Refusal};
+
+/// The first metadata version with records of SCRAM.
+const METADATA_VERSION_FOR_SCRAM: i16 = 11;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Change {
+    pub user: String,
+    /// As Kafka numbers them; it may be unknown.
+    pub mechanism: i8,
+    /// `None` deletes the credential.
+    pub new: Option<NewCredential>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub struct NewCredential {
+    pub iterations: i32,
+    pub salt: Bytes,
+    pub salted_password: Bytes,
+}
+
+impl std::fmt::Debug for NewCredential {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("[hidden]")
+    }
+}
+
+/// What became of each user.
+pub type Altered = Vec<(String, Result<(), Refusal>)>;
+
+pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altered> {
+    let mut decided: Vec<(&str, Result<MetadataRecord, Refusal>)> = Vec::new();
+    let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+    let (deletions, others): (Vec<_>, Vec<_>) = changes.iter().partition(|it| it.new.is_none());
+    for change in deletions.into_iter().chain(others) {
+        let user = change.user.as_str();
+        match places.get(user).map(|place| &mut decided[*place].1) {
+            None => {
+                places.insert(user, decided.len());
+                decided.push((user, record(image, change)));
+            }
+            Some(first @ Ok(_)) => {
+                let why = "A user credential cannot be altered twice in the same request";
+                *first = Err(Refusal::new(Reason::DuplicateResource, why));
+            }
+            Some(Err(_)) => (),
+        }
+    }
+    let (mut records, mut done, mut refused) = (Vec::new(), Vec::new(), Vec::new());
+    for (user, result) in decided {
+        match result {
+            Ok(record) => {
+                records.push(record);
+                done.push((user.to_owned(), Ok(())));
+            }
+            Err(refusal) => refused.push((user.to_owned(), Err(refusal))),
+        }
+    }
+    done.append(&mut refused);
+    Decision {
+        records,
+        answer: done,
+    }
+}
+
+fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refusal> {
+    let refusal = |reason, why: &str| Refusal::new(reason, why);
+    if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_SCRAM {
+        let why = "The current metadata.version does not support SCRAM";
+        return Err(refusal(Reason::UnsupportedVersion, why));
+    }
+    if change.user.is_empty() {
+        let why = "Username must not be empty";
+        return Err(refusal(Reason::UnacceptableCredential, why));
+    }
+    let hash = Hash::from_code(change.mechanism);
+    let unknown = || refusal(Reason::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let hash = hash.ok_or_else(unknown)?;
+    let Some(new) = &change.new else {
+        let key = (change.user.clone(), change.mechanism);
+        if !image.credentials().contains_key(&key) {
+            let why = "Attempt to delete a user credential that does not exist";
+            return Err(refusal(Reason::ResourceNotFound, why));
+        }
+        return Ok(MetadataRecord::RemoveUserScramCredential(
+            RemoveUserScramCredentialRecord {
+                name: change.user.clone(),
+                mechanism: change.mechanism,
+            },
+        ));
+    };
+    let iterations = u32::try_from(new.iterations).unwrap_or_default();
+    if iterations < *ITERATIONS.start() {
+        return Err(refusal(
+            Reason::UnacceptableCredential,
+            "Too few iterations",
+        ));
+    }
+    if *ITERATIONS.end() < iterations {
+        return Err(refusal(
+            Reason::UnacceptableCredential,
+            "Too many iterations",
+        ));
+    }
+    let salt = new.salt.to_vec();
+    let credential = Credential::of_salted_password(hash, &new.salted_password, salt, iterations);
+    Ok(MetadataRecord::UserScramCredential(credential_record(
+        &change.user,
+        hash,
+        credential,
+    )))
+}
+
+/// What the metadata log keeps of an account.
+pub fn credential_record(
+    user: &str,
+    hash: Hash,
+    credential: Credential,
+) -> UserScramCredentialRecord {
+    UserScramCredentialRecord {
+        name: user.to_owned(),
+        mechanism: hash.code(),
+        salt: credential.salt.into(),
+        stored_key: credential.stored_key.into(),
+        server_key: credential.server_key.into(),
+        iterations: i32::try_from(credential.iterations).unwrap_or(i32::MAX),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use security::sasl::Secret;
+
+    use super::*;
+
+    fn image(records: &[MetadataRecord]) -> ClusterImage {
+        let mut image = ClusterImage::empty("");
+        image.features.insert(METADATA_VERSION.to_owned(), 33);
+        for record in records {
+            image
+                .replay(image.offset + 1, record)
+                .expect("a record that fits");
+        }
+        image
+    }
+
+    fn set(user: &str, mechanism: i8, iterations: i32) -> Change {
+        let salted = Hash::Sha256.salted_password(&Secret::new("geheim"), b"salt", 4096);
+        Change {
+            user: user.to_owned(),
+            mechanism,
+            new: Some(NewCredential {
+                iterations,
+                salt: Bytes::from_static(b"salt"),
+                salted_password: salted.into(),
+            }),
+        }
+    }
+
+    fn delete(user: &str, mechanism: i8) -> Change {
+        Change {
+            new: None,
+            ..set(user, mechanism, 0)
+        }
+    }
+
+    fn reasons(altered: &Altered) -> Vec<(&str, Option<Reason>)> {
+        let reason = |result: &Result<(), Refusal>| result.as_ref().err().map(|err| err.reason);
+        altered
+            .iter()
+            .map(|(user, result)| (user.as_str(), reason(result)))
+            .collect()
+    }
+
+    #[test]
+    fn each_user_is_answered_on_its_own() {
+        let before = alter(&image(&[]), &[set("old", 1, 4096), set("old2", 2, 4096)]);
+        let image = image(&before.records);
+        let changes = [
+            set("a", 1, 4096),
+            set("b", 1, 4095),
+            set("c", 1, 16_385),
+            set("", 1, 4096),
+            set("d", 0, 4096),
+            set("e", 1, 4096),
+            set("e", 2, 4096),
+            delete("old", 1),
+            delete("old2", 1),
+            delete("nobody", 1),
+        ];
+        let Decision { records, answer } = alter(&image, &changes);
+        assert_eq!(
+            reasons(&answer),
+            [
+                ("old", None),
+                ("a", None),
+                ("old2", Some(Reason::ResourceNotFound)),
+                ("nobody", Some(Reason::ResourceNotFound)),
+                ("b", Some(Reason::UnacceptableCredential)),
+                ("c", Some(Reason::UnacceptableCredential)),
+                ("", Some(Reason::UnacceptableCredential)),
+                ("d", Some(Reason::UnsupportedSaslMechanism)),
+                ("e", Some(Reason::DuplicateResource)),
+            ]
+        );
+        assert_eq!(records.len(), 2);
+        let MetadataRecord::UserScramCredential(record) = &records[1] else {
+            panic!("{records:?}");
+        };
+        let want = Credential::new(Hash::Sha256, &Secret::new("geheim"), b"salt".to_vec(), 4096);
+        assert_eq!(*record, credential_record("a", Hash::Sha256, want));
+    }
+}

@@ -1,0 +1,764 @@
+//! Tests of the pure decisions, as scripts: one command a line, and after `=>` what came of it.
+//!
+//! ```text
+//! broker 1 [RACK | dirs=ID,ID]             a broker registers and may serve
+//! restart 1 [dirs=ID,ID]                   the same after it stopped in good order
+//! register 1 clean|killed                  a new process registers, and stays fenced
+//! register 1 intact|tail|old               the same after a kill, after a power cut, and on an old copy of its disk
+//! brokers-report                           brokers that register from now on take part in unclean recovery
+//! report BROKER NAME-INDEX END|none [EPOCH:FIRST ...]
+//!                                          a broker says where its log ends
+//! starting BROKER | synced BROKER FENCED   it is opening its logs; it has synced them after the fencing of another broker
+//! later                                    two seconds pass, and all brokers repeat their reports
+//! describe NAME-INDEX                      each replica's state, its end, and what its election would give up
+//! claim 1                                  a process registers that has found the id free
+//! place BROKER NAME-INDEX DIR              a broker says where its replica is
+//! online BROKER ID,ID                      the directories a broker has left
+//! cordon BROKER ID,ID|none                 the directories that take no new partitions
+//! create NAME COUNT FACTOR [KEY=VALUE]     also: create NAME 0:1,2 1:2,1 (replicas of each partition)
+//! delete NAME | grow NAME COUNT [2,1 ...]  (replicas of each new partition)
+//! set|append|subtract|unset RESOURCE KEY[=VALUE], replace RESOURCE [KEY=VALUE]
+//! fence|unfence|stop|kill|unregister ID
+//! disks ID DIR=STATE ...                   a broker reports: healthy, low, full, slow, cannot-lead or hung
+//! witness ID                               its witnesses find a broker silent
+//! elect preferred|unclean|BROKER NAME-INDEX
+//! balance                                  what the controller elects without being asked
+//! unclean                                  how many elections the metrics count as unclean
+//! offline                                  what it logs of partitions without a leader
+//! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering]
+//!                                          the leader wants this in-sync set; epochs are told off by N
+//! move NAME-INDEX 1,3 [fixed]              replicas go to other brokers; fixed: their number may not change
+//! move NAME-INDEX cancel
+//! feature NAME LEVEL upgrade|safe|unsafe [bare]
+//!                                          bare: only the level is written, as by another version
+//! ids BROKER
+//! show NAME-INDEX | leader NAME-INDEX | replicas NAME-INDEX | show RESOURCE
+//! ```
+//!
+//! A resource is `topic:NAME`, `broker:ID` or `broker:`. What is decided is replayed before the next
+//! line; a refusal shows as its reason and message.
+
+use std::collections::BTreeMap;
+
+use cluster::{ClusterImage, Resource, ResourceKind};
+use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
+use uuid::Uuid;
+
+use super::{
+    Decision, Scene,
+    brokers::{self, Registration, SupportedFeature},
+    configs::{self, ConfigRules, Operation, OperationKind},
+    directories::{self, Place},
+    disks,
+    features::{self, Direction, Supported, Update},
+    isr::{self, Member, Wish},
+    leaders::{self, Election},
+    preferred_leaders, producer_ids,
+    reassignments::{self, Reassignment},
+    recovery::{
+        self, BrokerReport, Intact, LogEnd, Report, Reports,
+        description::{self, Description},
+        unclean_elections,
+    },
+    rng::Dice,
+    topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
+};
+use crate::error::{Reason, Refusal};
+
+const CLUSTER: &str = "cluster";
+
+#[track_caller]
+pub(super) fn check(script: &str) {
+    let mut cluster = Cluster::new();
+    for line in script
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty())
+    {
+        let (command, want) = match line.split_once("=>") {
+            Some((command, want)) => (command.trim(), Some(want.trim())),
+            None => (line, None),
+        };
+        let got = cluster.run(command);
+        match want {
+            Some(want) => assert_eq!(got, want, "after `{command}`"),
+            None => assert_eq!(got, "ok", "after `{command}`"),
+        }
+    }
+    // Whatever the script did, a checkpoint of it says the same.
+    let mut again = ClusterImage::empty(CLUSTER);
+    for record in cluster.image.records() {
+        again.replay(0, &record).unwrap();
+    }
+    assert_eq!(again.records(), cluster.image.records());
+}
+
+struct Cluster {
+    image: ClusterImage,
+    dice: Dice,
+    incarnations: u128,
+    /// `None` while brokers are of a release that does not report.
+    reports: Option<Reports>,
+    logs: BTreeMap<i32, BrokerReport>,
+    now: i64,
+    disks: disks::Reports,
+    unclean_elections: u64,
+}
+
+impl Cluster {
+    fn new() -> Cluster {
+        let mut image = ClusterImage::empty(CLUSTER);
+        for (name, feature_level) in [
+            ("metadata.version", 33),
+            ("eligible.leader.replicas.version", 1),
+        ] {
+            let name = name.to_owned();
+            let record = FeatureLevelRecord {
+                name,
+                feature_level,
+            };
+            image
+                .replay(image.offset + 1, &MetadataRecord::FeatureLevel(record))
+                .unwrap();
+        }
+        Cluster {
+            image,
+            dice: Dice::new(7),
+            incarnations: 0,
+            reports: None,
+            logs: BTreeMap::new(),
+            now: 0,
+            disks: disks::Reports::new(),
+            unclean_elections: 0,
+        }
+    }
+
+    fn run(&mut self, command: &str) -> String {
+        let words: Vec<&str> = command.split_whitespace().collect();
+        match words[..] {
+            ["broker", id, ref more @ ..] => {
+                let registration = self.registration(number(id), -1, more.first().copied());
+                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+            }
+            ["kill", id] => {
+                let id = number(id);
+                self.decide(|scene| shown(brokers::fence(scene, id, epoch(scene, id)), |()| ok()));
+                let registration = self.registration(id, -1, None);
+                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+            }
+            ["restart", id, ref more @ ..] => {
+                let id = number(id);
+                let epoch = self.image.brokers[&id].epoch;
+                let registration = self.registration(id, epoch, more.first().copied());
+                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+            }
+            ["register", id, how] => {
+                let id = number(id);
+                let known = self.image.brokers.get(&id).map(|it| it.epoch);
+                let epoch = known.filter(|_| how == "clean").unwrap_or(-1);
+                let intact = match how {
+                    "intact" => known.zip(Some(None)),
+                    "tail" => known.zip(Some(Some([].into()))),
+                    "old" => Some((-1, None)),
+                    _ => None,
+                };
+                let intact = intact.map(|(broker_epoch, topics)| Intact {
+                    broker_epoch,
+                    topics,
+                });
+                let registration = Registration {
+                    ready: false,
+                    ..self.registration(id, epoch, None)
+                };
+                self.decide(|scene| {
+                    shown(
+                        brokers::readmit(scene, known, &registration, intact.as_ref()),
+                        |_| ok(),
+                    )
+                })
+            }
+            ["brokers-report"] => {
+                self.reports = Some(Reports::default());
+                ok()
+            }
+            ["report", id, target, end, ref epochs @ ..] => {
+                self.report(number(id), target, end, epochs)
+            }
+            ["starting", id] => {
+                self.logs.entry(number(id)).or_default().is_starting = true;
+                self.repeat_reports()
+            }
+            ["synced", id, fenced] => {
+                let fenced = (number(fenced), self.image.brokers[&number(fenced)].epoch);
+                self.logs
+                    .entry(number(id))
+                    .or_default()
+                    .synced_after
+                    .insert(fenced);
+                self.repeat_reports()
+            }
+            ["later"] => {
+                self.now += 2000;
+                self.repeat_reports()
+            }
+            ["unclean"] => self.unclean_elections.to_string(),
+            ["describe", target] => self.describe(target),
+            ["leader", target] => {
+                let (topic, index) = partition(target);
+                self.image
+                    .partition(&topic, index)
+                    .unwrap()
+                    .leader
+                    .to_string()
+            }
+            ["claim", id] => {
+                let registration = self.registration(number(id), -1, None);
+                self.decide(|scene| {
+                    let Decision { records, answer } = brokers::replace(scene, None, &registration);
+                    (
+                        records,
+                        answer.map_or_else(|it| refused(Refusal::bare(it.reason)), |_| ok()),
+                    )
+                })
+            }
+            ["offline"] => {
+                description::summary(&self.image, &self.reports.clone().unwrap_or_default())
+                    .unwrap_or_else(|| "none".to_owned())
+            }
+            ["crash", id] => {
+                // Back before anyone noticed.
+                let registration = self.registration(number(id), -1, None);
+                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+            }
+            ["place", id, target, directory] => {
+                let (topic, index) = partition(target);
+                let place = Place {
+                    topic_id: self.image.topic(&topic).unwrap().id,
+                    index,
+                    directory: Uuid::from_u128(number(directory)),
+                };
+                self.broker(id, |scene, id, epoch| {
+                    directories::assign(scene, id, epoch, &[place])
+                })
+            }
+            ["online", id, ids] => self.broker(id, |scene, id, epoch| {
+                directories::fail(scene, id, epoch, &uuids(ids))
+            }),
+            ["cordon", id, ids] => self.broker(id, |scene, id, epoch| {
+                let cordoned = if ids == "none" {
+                    Vec::new()
+                } else {
+                    uuids(ids)
+                };
+                directories::cordon(scene, id, epoch, &cordoned)
+            }),
+            ["disks", id, ref states @ ..] => {
+                let id = number(id);
+                self.disks.insert(id, disks::tests::parse(states));
+                let reports = self.disks.clone();
+                self.decide(|scene| {
+                    shown(
+                        disks::relieve(scene, id, epoch(scene, id), &reports),
+                        |it| it.to_string(),
+                    )
+                })
+            }
+            ["fence", id] => self.broker(id, brokers::fence),
+            ["witness", id] => self.broker(id, brokers::fence_witnessed),
+            ["unfence", id] => self.broker(id, brokers::unfence),
+            ["stop", id] => {
+                let id = number(id);
+                self.decide(|scene| {
+                    let epoch = epoch(scene, id);
+                    shown(brokers::begin_controlled_shutdown(scene, id, epoch), |_| {
+                        ok()
+                    })
+                })
+            }
+            ["unregister", id] => {
+                let id = number(id);
+                self.decide(|scene| shown(brokers::unregister(scene, id), |()| ok()))
+            }
+            ["create", name, ref rest @ ..] => self.create(name, rest),
+            ["delete", name] => {
+                let topics = [TopicRef::Name(name.to_owned())];
+                self.decide(|scene| first(topics::delete(scene.image, &topics), |_| ok()))
+            }
+            ["grow", topic, count, ref assignments @ ..] => {
+                let more = MorePartitions {
+                    topic: topic.to_owned(),
+                    count: number(count),
+                    assignments: (!assignments.is_empty())
+                        .then(|| assignments.iter().map(|ids| list(ids)).collect()),
+                };
+                self.decide(|scene| {
+                    first(topics::create_partitions(scene, &[more], false), |()| ok())
+                })
+            }
+            [verb @ ("set" | "append" | "subtract" | "unset"), on, config] => {
+                let (name, value) = match config.split_once('=') {
+                    Some((name, value)) => (name, Some(value.to_owned())),
+                    None => (config, None),
+                };
+                let kind = match verb {
+                    "set" => OperationKind::Set,
+                    "append" => OperationKind::Append,
+                    "subtract" => OperationKind::Subtract,
+                    _ => OperationKind::Delete,
+                };
+                let name = name.to_owned();
+                let changes = [(resource(on), vec![Operation { name, kind, value }])];
+                self.decide(|scene| {
+                    first(
+                        configs::alter(scene.image, scene.rules, &changes, false),
+                        |()| ok(),
+                    )
+                })
+            }
+            ["replace", on, ref configs @ ..] => {
+                let changes = [(resource(on), pairs(configs))];
+                self.decide(|scene| {
+                    first(
+                        configs::replace(scene.image, scene.rules, &changes, false),
+                        |()| ok(),
+                    )
+                })
+            }
+            ["elect", kind, target] => {
+                let (topic, index) = partition(target);
+                let election = match kind {
+                    "preferred" => Election::Preferred,
+                    _ => Election::Unclean,
+                };
+                let targets = Some(vec![(topic, vec![index])]);
+                let reports = self.reports.clone().unwrap_or_default();
+                self.decide(|scene| {
+                    let decided =
+                        leaders::elect_by(scene, election, &targets, kind.parse().ok(), &reports);
+                    let elected = decided.answer[0].partitions[0].1.clone();
+                    (decided.records, elected.map_or_else(refused, |()| ok()))
+                })
+            }
+            ["balance"] => {
+                let more = |has_more: bool| if has_more { "more".to_owned() } else { ok() };
+                let reports = self.disks.clone();
+                let mut balance = |decide: &dyn Fn(&Scene<'_>) -> Decision<bool>| {
+                    self.decide(|scene| {
+                        let decided = decide(scene);
+                        (decided.records, more(decided.answer))
+                    })
+                };
+                let preferred = balance(&|scene| preferred_leaders::prefer_beside(scene, &reports));
+                let found = balance(&preferred_leaders::find_leaders);
+                if preferred == ok() { found } else { preferred }
+            }
+            ["isr", broker, target, ids, ref more @ ..] => {
+                self.alter_isr(number(broker), target, &list(ids), more)
+            }
+            ["move", target, to, ref more @ ..] => {
+                let (topic, index) = partition(target);
+                let wanted = Reassignment {
+                    topic,
+                    index,
+                    replicas: (to != "cancel").then(|| list(to)),
+                };
+                let may_change_factor = !more.contains(&"fixed");
+                self.decide(|scene| {
+                    first(
+                        reassignments::alter(scene, &[wanted], may_change_factor),
+                        |()| ok(),
+                    )
+                })
+            }
+            ["replicas", target] => {
+                let (topic, index) = partition(target);
+                format!(
+                    "{:?}",
+                    self.image.partition(&topic, index).unwrap().replicas
+                )
+            }
+            ["feature", name, level, direction, ref more @ ..] => {
+                let update = Update {
+                    feature: name.to_owned(),
+                    level: number(level),
+                    direction: match direction {
+                        "upgrade" => Direction::Upgrade,
+                        "safe" => Direction::SafeDowngrade,
+                        _ => Direction::UnsafeDowngrade,
+                    },
+                };
+                let supported = supported();
+                self.decide(|scene| {
+                    let updates = [update];
+                    let decided = match more {
+                        ["bare"] => features::update(scene.image, &supported, 1, &updates, false),
+                        _ => features::finalize(scene, &supported, &updates, false),
+                    };
+                    shown(decided, |()| ok())
+                })
+            }
+            ["ids", broker] => {
+                let id = number(broker);
+                self.decide(|scene| {
+                    let epoch = epoch(scene, id);
+                    let allocated = producer_ids::allocate(scene.image, id, epoch);
+                    shown(allocated, |block| {
+                        format!("{}..{}", block.first, block.first + block.count)
+                    })
+                })
+            }
+            ["show", what] if what.contains(':') => self.show_configs(&resource(what)),
+            ["show", what] => self.show_partition(what),
+            _ => panic!("unknown command: {command}"),
+        }
+    }
+
+    fn create(&mut self, name: &str, rest: &[&str]) -> String {
+        let mut topic = NewTopic {
+            name: name.trim_matches('"').to_owned(),
+            partition_count: -1,
+            replication_factor: -1,
+            ..NewTopic::default()
+        };
+        match rest {
+            [assignment, ..] if assignment.contains(':') => {
+                topic.assignments = rest
+                    .iter()
+                    .map(|assignment| {
+                        let (index, ids) = assignment.split_once(':').unwrap();
+                        (number(index), list(ids))
+                    })
+                    .collect();
+            }
+            [count, factor, configs @ ..] => {
+                topic.partition_count = number(count);
+                topic.replication_factor = number(factor);
+                topic.configs = pairs(configs);
+            }
+            _ => {}
+        }
+        let defaults = Defaults {
+            partition_count: 1,
+            replication_factor: 1,
+        };
+        self.decide(|scene| {
+            first(
+                topics::create(scene, defaults, &[topic], false),
+                |created| format!("{}x{}", created.partition_count, created.replication_factor),
+            )
+        })
+    }
+
+    fn report(&mut self, id: i32, target: &str, end: &str, epochs: &[&str]) -> String {
+        let (topic, index) = partition(target);
+        let epochs = epochs.iter().map(|it| it.split_once(':').unwrap());
+        let epochs = epochs.map(|(epoch, first)| (number(epoch), number(first)));
+        let report = Report {
+            topic_id: self.image.topic(&topic).unwrap().id,
+            index,
+            leader_epoch: 0,
+            log: (end != "none").then(|| LogEnd::new(number(end), epochs.collect())),
+        };
+        let reported = self.logs.entry(id).or_default();
+        (reported.logs, reported.is_starting) = (vec![report], false);
+        self.repeat_reports()
+    }
+
+    /// Each broker repeats its report, in the current leader epoch.
+    fn repeat_reports(&mut self) -> String {
+        let reports = self.reports.as_mut().unwrap();
+        for (id, mut reported) in self.logs.clone() {
+            for log in &mut reported.logs {
+                let topic = self.image.topic_by_id(log.topic_id).unwrap();
+                log.leader_epoch = topic.partitions[&log.index].leader_epoch;
+            }
+            reports.note(
+                &self.image,
+                id,
+                self.image.brokers[&id].epoch,
+                reported,
+                self.now,
+            );
+        }
+        let reports = reports.clone();
+        self.decide(|scene| (recovery::elect(scene, &reports).records, ok()))
+    }
+
+    fn describe(&self, target: &str) -> String {
+        let (topic, index) = partition(target);
+        let (topic, reports) = (
+            self.image.topic(&topic).unwrap(),
+            self.reports.as_ref().unwrap(),
+        );
+        let replicas = Description::of(&self.image, reports, topic, index)
+            .unwrap()
+            .replicas;
+        let shown = replicas.iter().map(|it| {
+            let log = it.log.unwrap();
+            format!(
+                "{} {} {} -{}",
+                it.broker_id, it.state, log.end_offset, log.given_up
+            )
+        });
+        Vec::from_iter(shown).join(", ")
+    }
+
+    fn alter_isr(&mut self, broker: i32, target: &str, ids: &[i32], more: &[&str]) -> String {
+        let (topic, index) = partition(target);
+        let topic = self.image.topic(&topic).unwrap().clone();
+        let known = topic.partitions.get(&index);
+        let off = |name: &str| {
+            let found = more.iter().find_map(|word| word.strip_prefix(name));
+            found.map_or(0, number::<i32>)
+        };
+        let wish = Wish {
+            topic_id: topic.id,
+            index,
+            leader_epoch: known.map_or(0, |it| it.leader_epoch) + off("leader="),
+            partition_epoch: known.map_or(0, |it| it.partition_epoch) + off("partition="),
+            isr: ids
+                .iter()
+                .map(|&broker_id| Member {
+                    broker_id,
+                    broker_epoch: self.image.brokers[&broker_id].epoch,
+                })
+                .collect(),
+            recovering: more.contains(&"recovering"),
+        };
+        let reports = self.disks.clone();
+        let altered = self.decide(|scene| {
+            let decided = isr::alter_beside(scene, broker, epoch(scene, broker), &[wish], &reports);
+            let granted = decided.answer.unwrap().remove(0);
+            (decided.records, granted.map_or_else(refused, |_| ok()))
+        });
+        match altered == ok() {
+            true => self.show_partition(target),
+            false => altered,
+        }
+    }
+
+    fn broker(
+        &mut self,
+        id: &str,
+        change: impl FnOnce(&Scene<'_>, i32, i64) -> Decision<Result<(), Refusal>>,
+    ) -> String {
+        let id = number(id);
+        self.decide(|scene| shown(change(scene, id, epoch(scene, id)), |()| ok()))
+    }
+
+    /// `more` is the broker's rack, or its directories as `dirs=1,2`.
+    fn registration(&mut self, id: i32, previous_epoch: i64, more: Option<&str>) -> Registration {
+        self.incarnations += 1;
+        let dirs = more.and_then(|more| more.strip_prefix("dirs="));
+        let rack = more.filter(|_| dirs.is_none());
+        let log_dirs = match dirs {
+            Some(dirs) => uuids(dirs),
+            None => vec![Uuid::from_u128(1000 + u128::try_from(id).unwrap())],
+        };
+        Registration {
+            broker_id: id,
+            cluster_id: CLUSTER.to_owned(),
+            incarnation_id: Uuid::from_u128(self.incarnations),
+            endpoints: Vec::new(),
+            features: supported()
+                .into_iter()
+                .chain(
+                    self.reports
+                        .as_ref()
+                        .map(|_| (recovery::FEATURE.to_owned(), (0, 1))),
+                )
+                .map(|(name, (min, max))| SupportedFeature { name, min, max })
+                .collect(),
+            rack: rack.map(str::to_owned),
+            log_dirs,
+            previous_epoch,
+            ready: true,
+        }
+    }
+
+    fn decide(
+        &mut self,
+        decide: impl FnOnce(&mut Scene<'_>) -> (Vec<MetadataRecord>, String),
+    ) -> String {
+        let mut scene = Scene {
+            image: &self.image,
+            rules: &Rules,
+            node_id: 1,
+            dice: &mut self.dice,
+        };
+        let (records, answer) = decide(&mut scene);
+        self.unclean_elections += unclean_elections(&self.image, &records);
+        for record in records {
+            let offset = self.image.offset + 1;
+            self.image.replay(offset, &record).unwrap();
+        }
+        answer
+    }
+
+    fn show_partition(&self, what: &str) -> String {
+        let (topic, index) = partition(what);
+        let Some(partition) = self.image.partition(&topic, index) else {
+            return "none".to_owned();
+        };
+        let mut shown = format!(
+            "leader {} epoch {} isr {:?}",
+            partition.leader, partition.leader_epoch, partition.isr
+        );
+        if !partition.eligible_leader_replicas.is_empty() {
+            shown += &format!(" eligible {:?}", partition.eligible_leader_replicas);
+        }
+        if !partition.last_known_eligible_leader_replicas.is_empty() {
+            shown += &format!(" last {:?}", partition.last_known_eligible_leader_replicas);
+        }
+        if partition.leader_recovering {
+            shown += " recovering";
+        }
+        if partition.is_reassigning() {
+            shown += &format!(" replicas {:?}", partition.replicas);
+        }
+        for (what, ids) in [
+            ("adding", &partition.adding_replicas),
+            ("removing", &partition.removing_replicas),
+        ] {
+            if !ids.is_empty() {
+                shown += &format!(" {what} {ids:?}");
+            }
+        }
+        // Only where a test has given brokers directories to choose from.
+        if self
+            .image
+            .brokers
+            .values()
+            .any(|broker| broker.log_dirs[0] < Uuid::from_u128(1000))
+        {
+            let places: Vec<u128> = partition.directories.iter().map(Uuid::as_u128).collect();
+            shown += &format!(" in {places:?}");
+        }
+        shown
+    }
+
+    fn show_configs(&self, resource: &Resource) -> String {
+        let configs = self.image.configs_of(resource).into_iter();
+        let pairs = configs.flat_map(|configs| configs.iter());
+        let pairs: Vec<String> = pairs
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        pairs.join(" ")
+    }
+}
+
+/// Knows a list, a number that must be one, and takes anything else.
+pub(crate) struct Rules;
+
+impl ConfigRules for Rules {
+    fn validate(
+        &self,
+        _: &Resource,
+        proposed: &BTreeMap<String, String>,
+        _: &BTreeMap<String, String>,
+    ) -> Result<(), Refusal> {
+        match proposed.get("retention.ms") {
+            Some(value) if value.parse::<i64>().is_err() => {
+                Err(Refusal::new(Reason::InvalidConfig, "not a number"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn is_list(&self, _: ResourceKind, name: &str) -> bool {
+        name == "cleanup.policy"
+    }
+
+    fn default_value(&self, _: ResourceKind, name: &str) -> Option<String> {
+        match name {
+            "cleanup.policy" => Some("delete".to_owned()),
+            "min.insync.replicas" => Some("1".to_owned()),
+            _ => None,
+        }
+    }
+}
+
+fn supported() -> Supported {
+    [
+        ("metadata.version", (7, 33)),
+        ("eligible.leader.replicas.version", (0, 1)),
+        ("transaction.version", (0, 2)),
+    ]
+    .map(|(name, range)| (name.to_owned(), range))
+    .into()
+}
+
+fn shown<T>(
+    decided: Decision<Result<T, Refusal>>,
+    show: impl FnOnce(T) -> String,
+) -> (Vec<MetadataRecord>, String) {
+    (decided.records, decided.answer.map_or_else(refused, show))
+}
+
+fn first<T>(
+    decided: Decision<Vec<Result<T, Refusal>>>,
+    show: impl FnOnce(T) -> String,
+) -> (Vec<MetadataRecord>, String) {
+    let mut answers = decided.answer.into_iter();
+    let answer = answers.next().expect("one was asked");
+    (decided.records, answer.map_or_else(refused, show))
+}
+
+fn ok() -> String {
+    "ok".to_owned()
+}
+
+fn refused(refusal: Refusal) -> String {
+    refusal.to_string()
+}
+
+fn epoch(scene: &Scene<'_>, id: i32) -> i64 {
+    scene
+        .image
+        .brokers
+        .get(&id)
+        .map_or(-1, |broker| broker.epoch)
+}
+
+fn resource(text: &str) -> Resource {
+    let (kind, name) = text.split_once(':').expect("kind:name");
+    let kind = match kind {
+        "topic" => ResourceKind::Topic,
+        "broker" => ResourceKind::Broker,
+        _ => ResourceKind::Group,
+    };
+    let name = name.to_owned();
+    Resource { kind, name }
+}
+
+fn pairs(configs: &[&str]) -> Vec<(String, Option<String>)> {
+    configs
+        .iter()
+        .map(|config| match config.split_once('=') {
+            Some((name, value)) => (name.to_owned(), Some(value.to_owned())),
+            None => ((*config).to_owned(), None),
+        })
+        .collect()
+}
+
+fn partition(text: &str) -> (String, i32) {
+    let (topic, index) = text.rsplit_once('-').expect("topic-index");
+    (topic.to_owned(), number(index))
+}
+
+fn list(text: &str) -> Vec<i32> {
+    text.split(',')
+        .filter(|id| !id.is_empty())
+        .map(number)
+        .collect()
+}
+
+fn uuids(text: &str) -> Vec<Uuid> {
+    let ids = text.split(',').map(number);
+    ids.map(Uuid::from_u128).collect()
+}
+
+fn number<T: std::str::FromStr>(text: &str) -> T {
+    text.parse()
+        .unwrap_or_else(|_| panic!("not a number: {text}"))
+}

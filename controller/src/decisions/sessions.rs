@@ -1,0 +1,517 @@
+//! Sessions of brokers: who was heard of lately, and what a heartbeat asks for (pure).
+//!
+//! - They are in memory. A controller that becomes active gives every registered broker a whole session, so that a broker
+//!   that died meanwhile is found, too.
+//! - Another process gets a broker's id when the session has expired, or on evidence that the broker's process is gone. A broken
+//!   connection or a new controller is no evidence: see [`Succession`].
+//! - Evidence is a refused connection, at an address where the process has accepted one or at the controller address of its node.
+//!   Without it, another process gets the id only after a clean stop, or if it has the broker's log directory and the broker does not
+//!   respond.
+//! - Times are milliseconds of a clock that is never set back.
+//! - The steps are those of Apache Kafka's `BrokerHeartbeatManager`.
+
+use std::collections::BTreeMap;
+
+use cluster::{Broker, ClusterImage, PartitionInfo};
+
+use super::brokers::Registration;
+
+#[derive(Debug)]
+pub struct Sessions {
+    /// `broker.session.timeout.ms`
+    timeout_ms: i64,
+    /// In which this controller is active.
+    epoch: i32,
+    brokers: BTreeMap<i32, Session>,
+}
+
+#[derive(Debug)]
+struct Session {
+    epoch: i64,
+    heard_at: i64,
+    process: Process,
+    /// The broker has asked to stop. An earlier heartbeat that arrives late does not take this back.
+    wants_shutdown: bool,
+    /// The newest metadata that the broker has applied.
+    offset: i64,
+    /// The broker has caught up when it has applied this: its own registration, and what was before.
+    registered_at: i64,
+    /// Its partitions were given to others by this offset. The broker may stop when they know.
+    left_at: Option<i64>,
+}
+
+/// What this controller knows of a broker's process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Process {
+    /// It has registered or sent a heartbeat, and that connection is open.
+    Connected,
+    /// It has not contacted this controller yet, or its connection has ended.
+    Unheard,
+    /// It is gone, or has been told that it may stop.
+    Ended,
+}
+
+/// Whether a process may register with the id of a registered broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Succession {
+    Allowed,
+    Refused,
+    /// Allowed if an address that the registered process has accepted connections on refuses them now.
+    IfEnded,
+    /// The new process has a log directory of the registered one, which held a lock on it. Allowed unless the registered process
+    /// responds: the directory may be a copy.
+    UnlessResponding,
+}
+
+/// What a broker says of itself, all the time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Heartbeat {
+    pub broker_id: i32,
+    /// The newest metadata that it has applied.
+    pub offset: i64,
+    pub wants_fence: bool,
+    pub wants_shutdown: bool,
+}
+
+/// What to do about a heartbeat.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    Stay,
+    Fence,
+    Unfence,
+    /// Others take over what the broker leads.
+    BeginShutdown,
+    /// Nothing needs the broker any more.
+    Stop,
+}
+
+impl Sessions {
+    pub fn new(timeout_ms: i64) -> Sessions {
+        Sessions {
+            timeout_ms,
+            epoch: -1,
+            brokers: BTreeMap::new(),
+        }
+    }
+
+    /// This controller is active in `epoch`, and what was heard in an earlier one is out of date. Each of `brokers` that has no
+    /// session gets a whole one.
+    pub fn take_over<'a>(
+        &mut self,
+        epoch: i32,
+        brokers: impl IntoIterator<Item = &'a Broker>,
+        offset: i64,
+        now: i64,
+    ) {
+        if self.epoch != epoch {
+            self.epoch = epoch;
+            self.brokers.clear();
+        }
+        for broker in brokers {
+            if self.session(broker.id, broker.epoch).is_none() {
+                self.begin(broker, offset, now);
+                self.disconnect(broker.id, broker.epoch);
+            }
+        }
+    }
+
+    /// This controller is not active in `epoch` any more. It may become so again when a majority is back, and has refused all
+    /// heartbeats until then.
+    pub fn step_down(&mut self, epoch: i32) {
+        if self.epoch == epoch {
+            *self = Sessions::new(self.timeout_ms);
+        }
+    }
+
+    /// A broker has registered.
+    pub fn begin(&mut self, broker: &Broker, registered_at: i64, now: i64) {
+        let session = Session {
+            epoch: broker.epoch,
+            heard_at: now,
+            process: Process::Connected,
+            wants_shutdown: false,
+            offset: -1,
+            registered_at,
+            left_at: None,
+        };
+        self.brokers.insert(broker.id, session);
+    }
+
+    /// Is a broker's session alive that has registered in this epoch?
+    pub fn is_alive(&self, id: i32, epoch: i64, now: i64) -> bool {
+        self.process(id, epoch, now)
+            .is_some_and(|it| it != Process::Ended)
+    }
+
+    /// Is the session alive, although the broker has no connection to this controller?
+    pub fn is_unheard(&self, id: i32, epoch: i64, now: i64) -> bool {
+        self.process(id, epoch, now) == Some(Process::Unheard)
+    }
+
+    /// May `next` take the place of `known`? A broker without a session, such as the controller's own, keeps its id.
+    pub fn succession(&self, known: &Broker, next: &Registration, now: i64) -> Succession {
+        let Some(process) = self.process(known.id, known.epoch, now) else {
+            return Succession::Refused;
+        };
+        // A process writes its epoch into its directories as the last step of a clean stop.
+        if next.incarnation_id == known.incarnation_id || next.previous_epoch == known.epoch {
+            return Succession::Allowed;
+        }
+        let has_its_directory = next.log_dirs.iter().any(|it| known.log_dirs.contains(it));
+        match process {
+            Process::Connected => Succession::Refused,
+            Process::Unheard if has_its_directory => Succession::UnlessResponding,
+            Process::Unheard => Succession::IfEnded,
+            Process::Ended => Succession::Allowed,
+        }
+    }
+
+    /// A process whose session has expired counts as ended.
+    fn process(&self, id: i32, epoch: i64, now: i64) -> Option<Process> {
+        let session = self.session(id, epoch)?;
+        let has_expired = self.timeout_ms <= now - session.heard_at;
+        Some(if has_expired {
+            Process::Ended
+        } else {
+            session.process
+        })
+    }
+
+    fn session(&self, id: i32, epoch: i64) -> Option<&Session> {
+        self.brokers.get(&id).filter(|it| it.epoch == epoch)
+    }
+
+    /// Notes a heartbeat. The caller has checked its broker epoch.
+    pub fn hear(&mut self, heartbeat: &Heartbeat, now: i64) {
+        if let Some(session) = self.brokers.get_mut(&heartbeat.broker_id) {
+            session.heard_at = now;
+            session.process = Process::Connected;
+            session.wants_shutdown |= heartbeat.wants_shutdown;
+            session.offset = session.offset.max(heartbeat.offset);
+        }
+    }
+
+    /// The connection of the broker's heartbeats has ended. The session goes on.
+    pub fn disconnect(&mut self, id: i32, epoch: i64) {
+        if let Some(session) = self.brokers.get_mut(&id)
+            && (session.epoch, session.process) == (epoch, Process::Connected)
+        {
+            session.process = Process::Unheard;
+        }
+    }
+
+    /// The broker's process is gone or may stop, and another may take its place. If it sends a heartbeat all the same, its session
+    /// goes on.
+    pub fn end(&mut self, id: i32, epoch: i64) {
+        if let Some(session) = self.brokers.get_mut(&id)
+            && session.epoch == epoch
+        {
+            session.process = Process::Ended;
+        }
+    }
+
+    pub fn has_caught_up(&self, id: i32) -> bool {
+        let session = self.brokers.get(&id);
+        session.is_some_and(|it| it.registered_at <= it.offset)
+    }
+
+    /// `broker` is what the metadata says of the sender.
+    pub fn step(&self, image: &ClusterImage, broker: &Broker, heartbeat: &Heartbeat) -> Step {
+        let leads = || {
+            let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+            partitions.any(|partition| partition.leader == broker.id)
+        };
+        let session = self.brokers.get(&broker.id);
+        let has_asked_to_stop = session.is_some_and(|it| it.wants_shutdown);
+        match (broker.fenced, broker.in_controlled_shutdown) {
+            (true, _) if heartbeat.wants_shutdown || has_asked_to_stop => Step::Stop,
+            (true, _) if !heartbeat.wants_fence && self.has_caught_up(broker.id) => Step::Unfence,
+            (true, _) => Step::Stay,
+            (false, true) if leads() || !self.others_know(image, broker.id) => Step::Stay,
+            (false, true) => Step::Stop,
+            (false, false) if heartbeat.wants_fence && heartbeat.wants_shutdown => Step::Stop,
+            (false, false) if heartbeat.wants_fence => Step::Fence,
+            (false, false) if !heartbeat.wants_shutdown => Step::Stay,
+            (false, false) if leads() => Step::BeginShutdown,
+            (false, false) => Step::Stop,
+        }
+    }
+
+    /// The partitions of a broker that wants to stop were given to others by this offset.
+    pub fn leave(&mut self, id: i32, offset: i64) {
+        if let Some(session) = self.brokers.get_mut(&id) {
+            session.left_at = Some(offset);
+        }
+    }
+
+    /// Has every active broker applied that `id` leads nothing any more?
+    fn others_know(&self, image: &ClusterImage, id: i32) -> bool {
+        let left_at = self.brokers.get(&id).and_then(|it| it.left_at);
+        let mut others = self.brokers.iter().filter(|(other, _)| **other != id);
+        others.all(|(other, session)| !image.is_active(*other) || left_at <= Some(session.offset))
+    }
+
+    /// Has every active broker that sends heartbeats applied the metadata up to `offset`?
+    pub fn all_know(&self, image: &ClusterImage, offset: i64) -> bool {
+        let mut sessions = self.brokers.iter();
+        sessions.all(|(id, it)| {
+            it.process != Process::Connected || !image.is_active(*id) || offset <= it.offset
+        })
+    }
+
+    /// A broker that was silent for too long, and is unfenced or keeps other replicas waiting. It is to be fenced, and then the next.
+    pub fn expired(&self, image: &ClusterImage, now: i64) -> Option<(i32, i64)> {
+        let is_due = |id: i32, session: &Session| {
+            let broker = image.brokers.get(&id);
+            let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+            self.timeout_ms <= now - session.heard_at
+                && broker.is_some_and(|it| !it.fenced || partitions.any(|it| waits_for(it, id)))
+        };
+        self.brokers
+            .iter()
+            .find(|(id, session)| is_due(**id, session))
+            .map(|(id, session)| (*id, session.epoch))
+    }
+}
+
+/// Would the partition be better off if this broker left its ISR?
+fn waits_for(partition: &PartitionInfo, id: i32) -> bool {
+    let has_others = 1 < partition.isr.len() || !partition.eligible_leader_replicas.is_empty();
+    partition.isr.contains(&id) && (has_others || partition.leader == id)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use protocol::records::metadata::{
+        MetadataRecord, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+    };
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::decisions::partition_change::unchanged;
+
+    const TIMEOUT: i64 = 9_000;
+
+    /// Brokers 1 and 2, of which `leader` leads a partition.
+    fn cluster(leader: i32, change: impl Fn(&mut RegisterBrokerRecord)) -> ClusterImage {
+        let mut image = ClusterImage::empty("cluster");
+        let topic_id = Uuid::from_u128(1 << 70);
+        let mut records: Vec<MetadataRecord> = [1, 2]
+            .map(|broker_id| {
+                let mut record = RegisterBrokerRecord {
+                    broker_id,
+                    broker_epoch: 5,
+                    fenced: false,
+                    ..RegisterBrokerRecord::default()
+                };
+                if broker_id == 1 {
+                    change(&mut record);
+                }
+                MetadataRecord::RegisterBroker(record)
+            })
+            .into();
+        records.push(MetadataRecord::Topic(TopicRecord {
+            name: "orders".to_owned(),
+            topic_id,
+        }));
+        records.push(MetadataRecord::Partition(PartitionRecord {
+            topic_id,
+            partition_id: 0,
+            replicas: vec![1, 2],
+            isr: vec![1, 2],
+            leader,
+            ..PartitionRecord::default()
+        }));
+        for (offset, record) in (0..).zip(&records) {
+            image.replay(offset, record).unwrap();
+        }
+        image
+    }
+
+    fn sessions(image: &ClusterImage) -> Sessions {
+        let mut sessions = Sessions::new(TIMEOUT);
+        let brokers: Vec<&Arc<Broker>> = image.brokers.values().collect();
+        brokers
+            .iter()
+            .for_each(|broker| sessions.begin(broker, 10, 0));
+        sessions
+    }
+
+    fn beat(offset: i64, wants_fence: bool, wants_shutdown: bool) -> Heartbeat {
+        Heartbeat {
+            broker_id: 1,
+            offset,
+            wants_fence,
+            wants_shutdown,
+        }
+    }
+
+    #[track_caller]
+    fn check(image: &ClusterImage, sessions: &mut Sessions, heartbeat: Heartbeat, want: Step) {
+        sessions.hear(&heartbeat, 0);
+        let broker = &image.brokers[&1];
+        assert_eq!(
+            sessions.step(image, broker, &heartbeat),
+            want,
+            "{heartbeat:?}"
+        );
+    }
+
+    #[test]
+    fn a_broker_serves_when_it_has_seen_its_own_registration() {
+        let image = cluster(2, |broker| broker.fenced = true);
+        let mut sessions = sessions(&image);
+        check(&image, &mut sessions, beat(9, false, false), Step::Stay);
+        check(&image, &mut sessions, beat(10, true, false), Step::Stay);
+        check(&image, &mut sessions, beat(10, false, false), Step::Unfence);
+        check(&image, &mut sessions, beat(10, false, true), Step::Stop);
+    }
+
+    #[test]
+    fn a_broker_that_wants_to_stop_hands_over_what_it_leads() {
+        let image = cluster(1, |_| ());
+        let mut before = sessions(&image);
+        check(&image, &mut before, beat(10, false, false), Step::Stay);
+        check(&image, &mut before, beat(10, true, false), Step::Fence);
+        check(
+            &image,
+            &mut before,
+            beat(10, false, true),
+            Step::BeginShutdown,
+        );
+        let idle = cluster(2, |_| ());
+        check(
+            &idle,
+            &mut sessions(&idle),
+            beat(10, false, true),
+            Step::Stop,
+        );
+
+        let leaving = |broker: &mut RegisterBrokerRecord| broker.in_controlled_shutdown = true;
+        let image = cluster(1, leaving);
+        let mut sessions = sessions(&image);
+        check(&image, &mut sessions, beat(20, false, true), Step::Stay);
+        // Broker 2 leads now, and does not know it yet.
+        let image = cluster(2, leaving);
+        sessions.leave(1, 20);
+        check(&image, &mut sessions, beat(20, false, true), Step::Stay);
+        let other = Heartbeat {
+            broker_id: 2,
+            ..beat(20, false, false)
+        };
+        sessions.hear(&other, 0);
+        check(&image, &mut sessions, beat(20, false, true), Step::Stop);
+    }
+
+    #[test]
+    fn a_late_heartbeat_does_not_bring_back_a_broker_that_has_asked_to_stop() {
+        let image = cluster(2, |broker| broker.fenced = true);
+        let mut sessions = sessions(&image);
+        check(&image, &mut sessions, beat(10, false, true), Step::Stop);
+        check(&image, &mut sessions, beat(10, false, false), Step::Stop);
+        // Its next process is welcome.
+        sessions.begin(&image.brokers[&1], 10, 0);
+        check(&image, &mut sessions, beat(10, false, false), Step::Unfence);
+    }
+
+    #[test]
+    fn a_silent_broker_is_fenced_once() {
+        let image = cluster(1, |_| ());
+        let mut sessions = sessions(&image);
+        sessions.hear(&beat(10, false, false), 1_000);
+        assert_eq!(sessions.expired(&image, TIMEOUT - 1), None);
+        assert_eq!(sessions.expired(&image, TIMEOUT), Some((2, 5)));
+        assert!(sessions.is_alive(1, 5, TIMEOUT));
+        assert!(!sessions.is_alive(1, 4, TIMEOUT));
+        assert_eq!(sessions.expired(&image, TIMEOUT + 1_000), Some((1, 5)));
+        let mut fenced = cluster(2, |broker| broker.fenced = true);
+        let in_isr = sessions.expired(&fenced, TIMEOUT + 1_000);
+        assert_eq!(in_isr, Some((1, 5)), "the leader waits for it");
+        let shrunk = PartitionChangeRecord {
+            isr: Some(vec![2]),
+            ..unchanged(Uuid::from_u128(1 << 70), 0)
+        };
+        fenced.replay(fenced.offset + 1, &shrunk.into()).unwrap();
+        assert_eq!(sessions.expired(&fenced, TIMEOUT + 1_000), Some((2, 5)));
+    }
+
+    #[test]
+    fn a_controller_that_becomes_active_has_heard_of_nobody() {
+        let image = cluster(1, |_| ());
+        let brokers = || image.brokers.values().map(|broker| &**broker);
+        let mut sessions = Sessions::new(TIMEOUT);
+        sessions.take_over(3, brokers(), 10, 0);
+        assert!(sessions.is_alive(1, 5, 0) && sessions.is_unheard(1, 5, 0));
+        sessions.hear(&beat(10, false, false), 1_000);
+        assert!(sessions.is_alive(1, 5, 1_000));
+        sessions.take_over(3, brokers(), 10, 2_000);
+        assert!(!sessions.is_unheard(1, 5, 2_000), "it is the same epoch");
+        sessions.take_over(5, brokers(), 10, 8_000);
+        assert_eq!(sessions.expired(&image, 8_000 + TIMEOUT - 1), None);
+        assert_eq!(sessions.expired(&image, 8_000 + TIMEOUT), Some((1, 5)));
+    }
+
+    #[test]
+    fn a_controller_that_is_active_again_in_its_epoch_gives_whole_sessions() {
+        let image = cluster(1, |_| ());
+        let brokers = || image.brokers.values().map(|broker| &**broker);
+        let mut sessions = Sessions::new(TIMEOUT);
+        sessions.take_over(3, brokers(), 10, 0);
+        sessions.step_down(3);
+        sessions.take_over(3, brokers(), 10, 60_000);
+        assert_eq!(sessions.expired(&image, 60_000 + TIMEOUT - 1), None);
+    }
+
+    #[test]
+    fn a_broker_that_has_ended_may_be_replaced_until_it_speaks_again() {
+        let image = cluster(1, |_| ());
+        let mut sessions = sessions(&image);
+        sessions.end(1, 4);
+        assert!(sessions.is_alive(1, 5, 0), "that was the process before");
+        sessions.end(1, 5);
+        assert!(!sessions.is_alive(1, 5, 0));
+        sessions.hear(&beat(10, false, false), 1);
+        assert!(sessions.is_alive(1, 5, 1));
+    }
+
+    #[test]
+    fn another_process_needs_evidence_that_the_registered_one_is_gone() {
+        use Succession::{Allowed, IfEnded, Refused, UnlessResponding};
+        let directory = Uuid::from_u128(1 << 80);
+        let image = cluster(1, |broker| broker.log_dirs = vec![directory]);
+        let process = |directory, previous_epoch| Registration {
+            broker_id: 1,
+            cluster_id: "cluster".to_owned(),
+            incarnation_id: Uuid::from_u128(7),
+            endpoints: Vec::new(),
+            features: Vec::new(),
+            rack: None,
+            log_dirs: vec![directory],
+            previous_epoch,
+            ready: false,
+        };
+        // With an empty disk, after a kill, and after a clean stop.
+        let next = [
+            process(Uuid::max(), -1),
+            process(directory, -1),
+            process(directory, 5),
+        ];
+        let verdicts = |sessions: &Sessions, now| {
+            next.each_ref()
+                .map(|it| sessions.succession(&image.brokers[&1], it, now))
+        };
+        let mut sessions = sessions(&image);
+        assert_eq!(verdicts(&sessions, 0), [Refused, Refused, Allowed]);
+        sessions.disconnect(1, 5);
+        assert_eq!(
+            verdicts(&sessions, TIMEOUT - 1),
+            [IfEnded, UnlessResponding, Allowed]
+        );
+        assert_eq!(verdicts(&sessions, TIMEOUT), [Allowed; 3]);
+        sessions.end(1, 5);
+        sessions.disconnect(1, 5);
+        assert_eq!(verdicts(&sessions, 0), [Allowed; 3]);
+    }
+}

@@ -1,0 +1,237 @@
+//! Delegation tokens: who gets one, and how long it lives (pure).
+
+pub use cluster::settings::Lifetimes;
+use cluster::{ClusterImage, METADATA_VERSION};
+use protocol::records::metadata::{
+    DelegationTokenRecord, MetadataRecord, RemoveDelegationTokenRecord,
+};
+
+use super::Decision;
+use crate::error::{Reason, Refusal};
+
+/// The first metadata version with records of tokens.
+const METADATA_VERSION_FOR_TOKENS: i16 = 14;
+
+/// How many expired tokens one decision removes.
+const REMOVED_MAX: usize = 1000;
+
+/// A token that somebody wants. Principals are `User:name`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewToken {
+    pub id: String,
+    pub owner: String,
+    pub requester: String,
+    pub renewers: Vec<String>,
+    /// 0 or less: as long as possible.
+    pub max_lifetime_ms: i64,
+}
+
+pub(crate) fn create(
+    image: &ClusterImage,
+    new: &NewToken,
+    lifetimes: Lifetimes,
+    now: i64,
+) -> Decision<Result<DelegationTokenRecord, Refusal>> {
+    if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_TOKENS {
+        return Decision::refused(Err(Refusal::bare(Reason::UnsupportedVersion)));
+    }
+    let max_timestamp = now.saturating_add(shortest(new.max_lifetime_ms, lifetimes.max));
+    let record = DelegationTokenRecord {
+        owner: new.owner.clone(),
+        requester: new.requester.clone(),
+        renewers: new.renewers.clone(),
+        issue_timestamp: now,
+        max_timestamp,
+        expiration_timestamp: max_timestamp.min(now.saturating_add(lifetimes.until_renewed)),
+        token_id: new.id.clone(),
+    };
+    let records = vec![MetadataRecord::DelegationToken(record.clone())];
+    Decision::accepted(records, record)
+}
+
+/// The answer is when the token expires now.
+pub(crate) fn renew(
+    image: &ClusterImage,
+    id: &str,
+    principal: &str,
+    period_ms: i64,
+    lifetimes: Lifetimes,
+    now: i64,
+) -> Decision<Result<i64, Refusal>> {
+    let token = match found(image, id) {
+        Ok(token) if has_expired(token, now) => Err(Refusal::bare(Reason::DelegationTokenExpired)),
+        found => found.and_then(|token| of_owner_or_renewer(token, principal)),
+    };
+    let period = shortest(period_ms, lifetimes.until_renewed);
+    token.map_or_else(
+        |err| Decision::refused(Err(err)),
+        |token| expire_at(token, now.saturating_add(period)),
+    )
+}
+
+/// A negative period ends the token at once.
+pub(crate) fn expire(
+    image: &ClusterImage,
+    id: &str,
+    principal: &str,
+    period_ms: i64,
+    now: i64,
+) -> Decision<Result<i64, Refusal>> {
+    let token = found(image, id).and_then(|token| of_owner_or_renewer(token, principal));
+    match token {
+        Err(refusal) => Decision::refused(Err(refusal)),
+        Ok(token) if period_ms < 0 => Decision::accepted(vec![removal(token)], now),
+        Ok(token) if has_expired(token, now) => {
+            Decision::refused(Err(Refusal::bare(Reason::DelegationTokenExpired)))
+        }
+        Ok(token) => expire_at(token, now.saturating_add(period_ms)),
+    }
+}
+
+/// Removes tokens that have expired. Answers how many.
+pub(crate) fn sweep(image: &ClusterImage, now: i64) -> Decision<usize> {
+    let expired = image
+        .tokens()
+        .values()
+        .filter(|token| has_expired(token, now));
+    let records: Vec<_> = expired.take(REMOVED_MAX).map(removal).collect();
+    Decision {
+        answer: records.len(),
+        records,
+    }
+}
+
+/// Is the token of no use any more?
+pub fn has_expired(token: &DelegationTokenRecord, now: i64) -> bool {
+    token.max_timestamp.min(token.expiration_timestamp) < now
+}
+
+pub fn is_owner_or_renewer(token: &DelegationTokenRecord, principal: &str) -> bool {
+    token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
+}
+
+fn found<'a>(image: &'a ClusterImage, id: &str) -> Result<&'a DelegationTokenRecord, Refusal> {
+    let token = image.tokens().get(id);
+    token.ok_or_else(|| Refusal::bare(Reason::DelegationTokenNotFound))
+}
+
+fn of_owner_or_renewer<'a>(
+    token: &'a DelegationTokenRecord,
+    principal: &str,
+) -> Result<&'a DelegationTokenRecord, Refusal> {
+    match is_owner_or_renewer(token, principal) {
+        true => Ok(token),
+        false => Err(Refusal::bare(Reason::DelegationTokenOwnerMismatch)),
+    }
+}
+
+fn expire_at(token: &DelegationTokenRecord, at: i64) -> Decision<Result<i64, Refusal>> {
+    let expiration_timestamp = at.min(token.max_timestamp);
+    let record = MetadataRecord::DelegationToken(DelegationTokenRecord {
+        expiration_timestamp,
+        ..token.clone()
+    });
+    Decision::accepted(vec![record], expiration_timestamp)
+}
+
+fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
+    MetadataRecord::RemoveDelegationToken(RemoveDelegationTokenRecord {
+        token_id: token.token_id.clone(),
+    })
+}
+
+/// A wish of 0 or less is none.
+fn shortest(wished_ms: i64, max_ms: i64) -> i64 {
+    match wished_ms {
+        ..=0 => max_ms,
+        wished => wished.min(max_ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_700_000_000_000;
+    const LIFETIMES: Lifetimes = Lifetimes {
+        max: 1000,
+        until_renewed: 100,
+    };
+
+    fn image() -> ClusterImage {
+        let mut image = ClusterImage::empty("");
+        image.features.insert(METADATA_VERSION.to_owned(), 33);
+        let new = NewToken {
+            id: "t".to_owned(),
+            owner: "User:alice".to_owned(),
+            requester: "User:admin".to_owned(),
+            renewers: vec!["User:bob".to_owned()],
+            max_lifetime_ms: 150,
+        };
+        let created = create(&image, &new, LIFETIMES, NOW);
+        apply(&mut image, created).expect("a token");
+        image
+    }
+
+    fn apply<T>(image: &mut ClusterImage, decision: Decision<T>) -> T {
+        for record in &decision.records {
+            image
+                .replay(image.offset + 1, record)
+                .expect("a record that fits");
+        }
+        decision.answer
+    }
+
+    fn reason(result: Result<i64, Refusal>) -> Result<i64, Reason> {
+        result.map_err(|refusal| refusal.reason)
+    }
+
+    #[test]
+    fn a_token_lives_until_it_is_not_renewed_and_never_longer_than_its_longest_time() {
+        let mut image = image();
+        let token = image.delegation_tokens["t"].clone();
+        assert_eq!(
+            (token.expiration_timestamp, token.max_timestamp),
+            (NOW + 100, NOW + 150)
+        );
+        assert!(!has_expired(&token, NOW + 100) && has_expired(&token, NOW + 101));
+        let renewed = renew(&image, "t", "User:bob", -1, LIFETIMES, NOW + 20);
+        assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 120));
+        let renewed = renew(&image, "t", "User:alice", 0, LIFETIMES, NOW + 90);
+        assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 150));
+        assert_eq!(sweep(&image, NOW + 150).answer, 0);
+        let swept = sweep(&image, NOW + 151);
+        assert_eq!(apply(&mut image, swept), 1);
+        assert!(image.delegation_tokens.is_empty());
+    }
+
+    #[test]
+    fn only_owner_and_renewers_change_a_token() {
+        let mut image = image();
+        let stranger = "User:admin";
+        let refused =
+            |decision: Decision<Result<i64, Refusal>>| reason(decision.answer).unwrap_err();
+        let mismatch = Reason::DelegationTokenOwnerMismatch;
+        assert_eq!(
+            refused(renew(&image, "t", stranger, 0, LIFETIMES, NOW)),
+            mismatch
+        );
+        assert_eq!(refused(expire(&image, "t", stranger, -1, NOW)), mismatch);
+        assert_eq!(
+            refused(expire(&image, "x", stranger, -1, NOW)),
+            Reason::DelegationTokenNotFound
+        );
+        let late = NOW + 101;
+        let expired = Reason::DelegationTokenExpired;
+        assert_eq!(
+            refused(renew(&image, "t", "User:bob", 0, LIFETIMES, late)),
+            expired
+        );
+        assert_eq!(refused(expire(&image, "t", "User:bob", 5, late)), expired);
+        let shortened = expire(&image, "t", "User:bob", 5, NOW);
+        assert_eq!(reason(apply(&mut image, shortened)), Ok(NOW + 5));
+        let ended = expire(&image, "t", "User:alice", -1, late);
+        assert_eq!(reason(apply(&mut image, ended)), Ok(late));
+        assert!(image.delegation_tokens.is_empty());
+    }
+}

@@ -1,0 +1,208 @@
+//! The last step of an [undelete](self::plan): the records that create a deleted topic again (pure).
+//!
+//! They are ordinary records with the topic's old id. All epochs go on from the old ones, so replicas and clients notice only an
+//! election. A reassignment that was under way is cancelled, and a replica of a broker that is no longer registered goes to another.
+
+pub mod plan;
+
+use balancer::tasks::is_decommissioned;
+use cluster::{Broker, ClusterImage, EndedTransaction, ResourceKind, Undeleted};
+use protocol::records::metadata::{ConfigRecord, MetadataRecord, PartitionRecord, TopicRecord};
+
+use self::plan::{Deletion, Holder, LastState, Plan};
+use super::{Decision, directories, topics};
+use crate::error::{Reason, Refusal};
+
+/// Repeating a plan that was carried out succeeds, and writes nothing.
+pub fn decide(image: &ClusterImage, plan: &Plan, now: i64) -> Decision<Result<(), Refusal>> {
+    let deletion = &plan.deletion;
+    let is_undone = image
+        .undeleted(deletion.topic_id)
+        .is_some_and(|it| it.offset == deletion.offset);
+    if is_undone && image.topic_by_id(deletion.topic_id).is_some() {
+        return Decision::accepted(Vec::new(), ());
+    }
+    match check(image, deletion).and_then(|()| records(image, plan, now)) {
+        Ok(records) => Decision::accepted(records, ()),
+        Err(refusal) => Decision::refused(Err(refusal)),
+    }
+}
+
+/// Whether the metadata allows the topic to come back.
+pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
+    let name = &deletion.topic;
+    if let Some(why) = topics::why_invalid(name) {
+        return Err(Refusal::new(
+            Reason::InvalidTopic,
+            format!("Topic name is invalid: {why}"),
+        ));
+    }
+    if is_outdated(image, deletion) {
+        let why = format!("Topic '{name}' has been undeleted since this deletion.");
+        return Err(Refusal::new(Reason::UnknownTopicId, why));
+    }
+    if image.topic(name).is_some() {
+        let why = format!(
+            "The name is taken: a new topic '{name}' exists, which a client may have created automatically. Stop its clients and delete it \
+             first."
+        );
+        return Err(Refusal::new(Reason::TopicAlreadyExists, why));
+    }
+    if let Some(why) = topics::why_shares_folders(image, [], name) {
+        return Err(Refusal::new(Reason::TopicAlreadyExists, why));
+    }
+    if image.colliding_topic(name).is_some() {
+        let why = "The name is taken: it differs from that of another topic only by '.' and '_'.";
+        return Err(Refusal::new(Reason::TopicAlreadyExists, why));
+    }
+    Ok(())
+}
+
+/// Whether the topic has come back since this deletion, so that the copies of it may lack records.
+pub fn is_outdated(image: &ClusterImage, deletion: &Deletion) -> bool {
+    let id = deletion.topic_id;
+    image.topic_by_id(id).is_some()
+        || image
+            .undeleted(id)
+            .is_some_and(|it| deletion.offset <= it.offset)
+        || image
+            .removal(id)
+            .is_some_and(|it| deletion.offset < it.offset)
+}
+
+fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRecord>, Refusal> {
+    let again = |why: String| {
+        Refusal::new(
+            Reason::RequestTimedOut,
+            format!("{why} Nothing was changed: try again."),
+        )
+    };
+    if plan.deadline < now {
+        return Err(again(
+            "The time for which the brokers keep their copies is over.".to_owned(),
+        ));
+    }
+    let Deletion {
+        topic, topic_id, ..
+    } = &plan.deletion;
+    let mark = Undeleted {
+        offset: plan.deletion.offset,
+        partition_count: i32::try_from(plan.deletion.partitions.len()).unwrap_or(i32::MAX),
+    };
+    let endings = plan.endings.iter().map(|it| {
+        let ended = EndedTransaction {
+            producer_id: it.transaction.producer_id,
+            first_offset: it.transaction.first_offset,
+            is_committed: it.is_committed,
+        };
+        ended.record(*topic_id, it.index)
+    });
+    let partial = plan
+        .partial
+        .iter()
+        .map(|it| Undeleted::partial_record(*topic_id, *it));
+    let marks = image
+        .partition_mark_removals(*topic_id)
+        .chain(endings)
+        .chain(partial);
+    let mut records = Vec::from_iter(
+        marks
+            .chain([mark.record(*topic_id)])
+            .map(MetadataRecord::Config),
+    );
+    records.push(MetadataRecord::Topic(TopicRecord {
+        name: topic.clone(),
+        topic_id: *topic_id,
+    }));
+    records.extend(plan.deletion.configs.iter().map(|(name, value)| {
+        MetadataRecord::Config(ConfigRecord {
+            resource_type: ResourceKind::Topic.id(),
+            resource_name: topic.clone(),
+            name: name.clone(),
+            value: Some(value.clone()),
+        })
+    }));
+    for (index, state) in &plan.deletion.partitions {
+        let isr = plan.isrs.get(index).map_or(&[][..], Vec::as_slice);
+        if (isr.is_empty() && !plan.partial.contains(index))
+            || isr.iter().any(|it| !state.replicas.contains(&it.broker_id))
+        {
+            return Err(Refusal::invalid_request(format!(
+                "Partition {index} has no valid ISR."
+            )));
+        }
+        let has_left = |holder: &&Holder| {
+            let broker = image.brokers.get(&holder.broker_id);
+            !broker.is_some_and(|it| it.is_active() && it.epoch == holder.broker_epoch)
+        };
+        if let Some(Holder { broker_id, .. }) = isr.iter().find(has_left) {
+            return Err(again(format!(
+                "Broker {broker_id} has stopped or restarted meanwhile."
+            )));
+        }
+        records.push(MetadataRecord::Partition(PartitionRecord {
+            partition_id: *index,
+            topic_id: *topic_id,
+            ..partition(image, *index, state, isr)?
+        }));
+    }
+    Ok(records)
+}
+
+/// Without an `isr`, a running broker leads with an empty log.
+fn partition(
+    image: &ClusterImage,
+    index: i32,
+    state: &LastState,
+    isr: &[Holder],
+) -> Result<PartitionRecord, Refusal> {
+    let holder = |id: i32| isr.iter().find(|it| it.broker_id == id);
+    let mut replicas = state.replicas.clone();
+    replicas.retain(|id| !state.adding_replicas.contains(id) || holder(*id).is_some());
+    let count = replicas.len();
+    replicas.retain(|id| image.brokers.contains_key(id));
+    while replicas.len() < count
+        && let Some(id) = replacement(image, index, &replicas)
+    {
+        replicas.push(id);
+    }
+    let mut ids = Vec::from_iter(isr.iter().map(|it| it.broker_id));
+    if ids.is_empty() {
+        ids.extend(replicas.iter().find(|id| image.is_active(**id)));
+    }
+    let leader = *ids.first().ok_or_else(|| {
+        Refusal::invalid_request(format!(
+            "No broker of partition {index} runs. Start one of {replicas:?}, or unregister them if they are gone for good."
+        ))
+    })?;
+    let directory = |id: &i32| match holder(*id).filter(|_| directories::knows_directories(image)) {
+        Some(holder) => holder.directory,
+        None => directories::default_directory(image, *id),
+    };
+    Ok(PartitionRecord {
+        directories: replicas.iter().map(directory).collect(),
+        replicas,
+        isr: ids,
+        leader,
+        leader_epoch: state.leader_epoch.saturating_add(1),
+        partition_epoch: state.partition_epoch.saturating_add(1),
+        ..PartitionRecord::default()
+    })
+}
+
+/// A further broker for a partition, in another rack if possible. The partitions of a topic take turns among equal brokers.
+fn replacement(image: &ClusterImage, index: i32, replicas: &[i32]) -> Option<i32> {
+    let is_usable = |it: &&Broker| {
+        !it.is_cordoned() && !is_decommissioned(image, it.id) && !replicas.contains(&it.id)
+    };
+    let rank = |it: &Broker| {
+        let shares_rack = replicas
+            .iter()
+            .any(|id| it.rack.is_some() && image.brokers[id].rack == it.rack);
+        (!it.is_active(), shares_rack)
+    };
+    let mut usable = Vec::from_iter(image.brokers.values().map(|it| &**it).filter(is_usable));
+    let best = usable.iter().map(|it| rank(it)).min()?;
+    usable.retain(|it| rank(it) == best);
+    Some(usable[index.unsigned_abs() as usize % usable.len()].id)
+}

@@ -1,0 +1,387 @@
+//! What brokers know of a deleted topic, and the choice of the replicas with which it comes back (pure).
+//!
+//! ```text
+//! delete     each broker renames its logs, and leaves a note with them             partitions::keeping
+//! hold       each broker checks and syncs its copies, and keeps them for a while   partitions::undeleting
+//! choose     the broker that serves the client picks the complete copies           here
+//! search     it finds the outcomes of the transactions that are open in them       coordinator::transaction::outcomes
+//! decide     the controller creates the topic with its old id and later epochs     controller::undelete
+//! restore    each broker renames its logs back, and opens them                     partitions::undeleting
+//! end        each leader writes the markers that its log lacks                     partition::ending
+//! ```
+//!
+//! The id stays, so a broker that has missed all this just follows the new leaders, and remote segments keep their metadata. Nothing
+//! changes before the decision, and a broker restores by the metadata alone, so any process may die between two steps.
+//!
+//! These types are stored and sent as JSON. A new field needs a default.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::{Configs, NO_LEADER, Removal};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+/// How long a broker keeps the copies that an undelete has asked for, whatever their retention and the disk say.
+pub const HOLD_MS: i64 = 10 * 60 * 1000;
+
+/// The metadata that a deletion has removed.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Deletion {
+    pub topic: String,
+    pub topic_id: Uuid,
+    /// Of its record in the metadata log.
+    pub offset: i64,
+    pub timestamp: i64,
+    pub configs: Configs,
+    pub partitions: BTreeMap<i32, LastState>,
+}
+
+/// A partition at its deletion.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct LastState {
+    pub replicas: Vec<i32>,
+    pub adding_replicas: Vec<i32>,
+    /// The replicas with all committed records: the ISR, or the eligible leader replicas if that was empty.
+    pub complete: Vec<i32>,
+    pub leader: i32,
+    pub leader_epoch: i32,
+    pub partition_epoch: i32,
+}
+
+/// The log of a deleted replica.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct LogCopy {
+    /// `None` once its files are gone.
+    pub folder: Option<String>,
+    /// Why it cannot be used. The text continues "the copy on broker 1".
+    pub flaw: Option<String>,
+    pub start_offset: i64,
+    pub local_start_offset: i64,
+    pub flushed_offset: i64,
+    pub high_watermark: i64,
+    pub end_offset: i64,
+    /// The leader epoch of its last record.
+    pub last_epoch: Option<i32>,
+    pub size_bytes: u64,
+    /// The first offset of its oldest open transaction. Known once it is held.
+    pub open_transaction: Option<i64>,
+    /// Known once it is held. Empty in the report of an earlier release.
+    #[serde(default)]
+    pub open_transactions: Vec<OpenTransaction>,
+    /// What the files of a flawed copy still have. Known once it is held.
+    #[serde(default)]
+    pub remains: Option<Box<LogCopy>>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct OpenTransaction {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub first_offset: i64,
+}
+
+/// The outcome of a transaction that is open in a chosen copy.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Ending {
+    pub index: i32,
+    pub transaction: OpenTransaction,
+    pub is_committed: bool,
+}
+
+/// What one log directory has of a deletion.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Report {
+    pub holder: Holder,
+    pub deletion: Deletion,
+    pub kept_until: i64,
+    /// The broker has left the topic's remote segments alone.
+    pub keeps_remote: bool,
+    pub copies: BTreeMap<i32, LogCopy>,
+}
+
+/// A log directory of a running broker.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+pub struct Holder {
+    pub broker_id: i32,
+    pub broker_epoch: i64,
+    pub directory: Uuid,
+}
+
+/// The replicas with which a partition comes back.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Choice {
+    pub index: i32,
+    /// The new ISR, with the leader first. These copies have the same records. Empty if the partition comes back without any.
+    pub isr: Vec<Holder>,
+    /// The leader's.
+    pub copy: LogCopy,
+    /// The highest local start offset in the ISR. Earlier records must be in remote storage.
+    pub local_start_offset: i64,
+    /// Until when any complete copy is kept.
+    pub kept_until: i64,
+    /// A broker without a usable copy, which may have had later records. They were not committed.
+    pub absent_leader: Option<i32>,
+    /// Sentences about the committed records that the copy lacks.
+    pub loss: Option<String>,
+}
+
+/// What the controller is asked to write.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Plan {
+    pub deletion: Deletion,
+    /// [`Choice::isr`] of each partition.
+    pub isrs: BTreeMap<i32, Vec<Holder>>,
+    /// The copies may be gone after this time.
+    pub deadline: i64,
+    #[serde(default)]
+    pub endings: Vec<Ending>,
+    /// The partitions with a [`Choice::loss`].
+    #[serde(default)]
+    pub partial: BTreeSet<i32>,
+}
+
+impl LogCopy {
+    /// The copy itself, or its remains if it has a flaw. `None` if nothing can be read.
+    pub fn readable(&self) -> Option<&LogCopy> {
+        match (&self.flaw, &self.folder) {
+            (None, _) => Some(self),
+            (Some(_), Some(_)) => self.remains.as_deref(),
+            (Some(_), None) => None,
+        }
+    }
+}
+
+impl Deletion {
+    pub fn of(removal: &Removal) -> Self {
+        let partitions = removal.topic.partitions.iter().map(|(index, info)| {
+            let state = LastState {
+                replicas: info.replicas.clone(),
+                adding_replicas: info.adding_replicas.clone(),
+                complete: match info.isr.is_empty() {
+                    true => info.eligible_leader_replicas.clone(),
+                    false => info.isr.clone(),
+                },
+                leader: info.leader,
+                leader_epoch: info.leader_epoch,
+                partition_epoch: info.partition_epoch,
+            };
+            (*index, state)
+        });
+        Self {
+            topic: removal.topic.name.to_string(),
+            topic_id: removal.topic.id,
+            offset: removal.offset,
+            timestamp: removal.timestamp,
+            configs: Configs::clone(&removal.configs),
+            partitions: partitions.collect(),
+        }
+    }
+
+    pub fn is_tiered(&self) -> bool {
+        cluster::enables_tiering(&self.configs)
+    }
+}
+
+/// Chooses the replicas of every partition. The brokers that are not `responding` may have copies too. A partition without a complete copy
+/// gets the best that is left, and a [`Choice::loss`].
+pub fn choose(deletion: &Deletion, reports: &[Report], responding: &[i32]) -> Vec<Choice> {
+    let is_meant = |it: &&Report| {
+        (it.deletion.topic_id, it.deletion.offset) == (deletion.topic_id, deletion.offset)
+    };
+    let reports: Vec<&Report> = reports.iter().filter(is_meant).collect();
+    let choose = |(index, state): (&i32, &LastState)| {
+        choose_complete(*index, state, &reports, responding)
+            .unwrap_or_else(|why| choose_remains(*index, state, &reports, &why))
+    };
+    deletion.partitions.iter().map(choose).collect()
+}
+
+/// `why` says why no copy is complete.
+fn choose_remains(index: i32, state: &LastState, reports: &[&Report], why: &str) -> Choice {
+    let own = reports
+        .iter()
+        .filter(|it| state.replicas.contains(&it.holder.broker_id));
+    let copies: Vec<_> = own
+        .filter_map(|it| Some((*it, it.copies.get(&index)?)))
+        .collect();
+    let readable = copies
+        .iter()
+        .filter_map(|(report, copy)| Some((*report, copy.readable()?)));
+    let best = readable.max_by_key(|(_, it)| (it.last_epoch, it.end_offset, it.size_bytes));
+    let extent = |it: &LogCopy| {
+        format!(
+            "{} bytes from offset {} to {}",
+            it.size_bytes, it.start_offset, it.end_offset
+        )
+    };
+    let mut loss = format!("Partition {index} has no complete copy: {why}.");
+    if let Some((_, longest)) = copies.iter().max_by_key(|(_, it)| it.end_offset) {
+        loss += &format!(" The longest known one had {}.", extent(longest));
+    }
+    if let Some((report, copy)) = best {
+        loss += &format!(" Broker {} has {}.", report.holder.broker_id, extent(copy));
+    }
+    let copy = best.map(|(_, it)| it.clone()).unwrap_or_default();
+    Choice {
+        index,
+        isr: Vec::from_iter(best.map(|(report, _)| report.holder)),
+        local_start_offset: copy.local_start_offset,
+        copy,
+        kept_until: best.map_or(i64::MAX, |(report, _)| report.kept_until),
+        absent_leader: None,
+        loss: Some(loss),
+    }
+}
+
+fn choose_complete(
+    index: i32,
+    state: &LastState,
+    reports: &[&Report],
+    responding: &[i32],
+) -> Result<Choice, String> {
+    let of_broker = |id: i32| {
+        let own = reports.iter().filter(move |it| it.holder.broker_id == id);
+        own.filter_map(move |it| Some((*it, it.copies.get(&index)?)))
+    };
+    // In the order of the replicas, so that the preferred leader wins a tie.
+    let complete = state
+        .replicas
+        .iter()
+        .filter(|id| state.complete.contains(id));
+    let copies: Vec<_> = complete.clone().flat_map(|id| of_broker(*id)).collect();
+    let committed = copies.iter().map(|(_, copy)| copy.high_watermark).max();
+    let mut usable = copies.clone();
+    usable.retain(|(_, copy)| copy.flaw.is_none() && committed <= Some(copy.end_offset));
+    let end = |copy: &LogCopy| (copy.last_epoch, copy.end_offset);
+    usable.sort_by_key(|(_, copy)| std::cmp::Reverse((end(copy), copy.start_offset)));
+    let Some(&(_, best)) = usable.first() else {
+        let why = |id: &i32| match of_broker(*id).next() {
+            Some((_, copy)) => format!(
+                "the copy on broker {id} {}",
+                copy.flaw.as_deref().unwrap_or("lacks committed records")
+            ),
+            None if responding.contains(id) => format!("broker {id} has none"),
+            None => format!("broker {id} is not available"),
+        };
+        let reasons: Vec<String> = complete.map(why).collect();
+        return Err(match reasons.is_empty() {
+            true => "no replica was known to have all committed records".to_owned(),
+            false => reasons.join(", "),
+        });
+    };
+    let kept_until = usable.iter().map(|(report, _)| report.kept_until).max();
+    usable.retain(|(_, copy)| end(copy) == end(best));
+    let mut isr: Vec<Holder> = Vec::new();
+    for (report, _) in &usable {
+        if isr.iter().all(|it| it.broker_id != report.holder.broker_id) {
+            isr.push(report.holder);
+        }
+    }
+    let may_be_ahead = |id: &&i32| {
+        [NO_LEADER, **id].contains(&state.leader)
+            && of_broker(**id).all(|(_, copy)| end(best) < end(copy))
+    };
+    let local_starts = usable.iter().map(|(_, copy)| copy.local_start_offset);
+    Ok(Choice {
+        index,
+        isr,
+        copy: best.clone(),
+        local_start_offset: local_starts.max().unwrap_or_default(),
+        kept_until: kept_until.unwrap_or_default(),
+        absent_leader: state.complete.iter().find(may_be_ahead).copied(),
+        loss: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A copy: its broker, its last epoch, its end offset and its high watermark. Broker 4 was not in the ISR.
+    type Known = (i32, i32, i64, i64);
+
+    fn deletion(offset: i64) -> Deletion {
+        let state = LastState {
+            replicas: vec![1, 2, 3, 4],
+            adding_replicas: Vec::new(),
+            complete: vec![3, 2, 1],
+            leader: 2,
+            leader_epoch: 6,
+            partition_epoch: 9,
+        };
+        Deletion {
+            topic: "t".to_owned(),
+            topic_id: Uuid::from_u128(7),
+            offset,
+            timestamp: 0,
+            configs: Configs::new(),
+            partitions: [(0, state)].into(),
+        }
+    }
+
+    fn report((broker_id, epoch, end_offset, high_watermark): Known) -> Report {
+        let copy = LogCopy {
+            last_epoch: Some(epoch),
+            end_offset,
+            high_watermark,
+            ..LogCopy::default()
+        };
+        Report {
+            holder: Holder {
+                broker_id,
+                broker_epoch: 1,
+                directory: Uuid::nil(),
+            },
+            deletion: deletion(50),
+            kept_until: 0,
+            keeps_remote: false,
+            copies: [(0, copy)].into(),
+        }
+    }
+
+    fn chosen(reports: &[Report]) -> Result<(Vec<i32>, Option<i32>), String> {
+        let choice = choose(&deletion(50), reports, &[1, 2, 4]).remove(0);
+        choice.loss.map_or(Ok(()), Err)?;
+        Ok((
+            choice.isr.iter().map(|it| it.broker_id).collect(),
+            choice.absent_leader,
+        ))
+    }
+
+    #[test]
+    fn the_longest_copies_of_the_last_isr_are_chosen() {
+        let cases: [(&[Known], &[i32], Option<i32>); 5] = [
+            (
+                &[(3, 6, 9, 9), (2, 6, 9, 9), (1, 6, 9, 8)],
+                &[1, 2, 3],
+                None,
+            ),
+            (&[(1, 6, 8, 8), (2, 6, 9, 8), (3, 6, 9, 8)], &[2, 3], None),
+            // The tail of a former leader is longer, but the current one has replaced it.
+            (&[(1, 5, 12, 5), (2, 6, 9, 5)], &[2], None),
+            (&[(1, 6, 8, 8), (4, 6, 9, 8)], &[1], Some(2)),
+            (&[(1, 6, 7, 7), (3, 6, 8, 7)], &[3], Some(2)),
+        ];
+        for (copies, isr, absent) in cases {
+            let reports: Vec<Report> = copies.iter().copied().map(report).collect();
+            assert_eq!(chosen(&reports), Ok((isr.to_vec(), absent)), "{copies:?}");
+        }
+    }
+
+    #[test]
+    fn the_leader_is_the_copy_that_has_deleted_most_records() {
+        let mut reports = [(1, 6, 9, 9), (2, 6, 9, 9)].map(report);
+        reports[1].copies.get_mut(&0).unwrap().start_offset = 4;
+        assert_eq!(chosen(&reports), Ok((vec![2, 1], None)));
+    }
+
+    #[test]
+    fn a_copy_that_is_short_flawed_outdated_or_out_of_sync_is_never_complete() {
+        let mut reports = [(1, 6, 7, 7), (2, 6, 9, 9), (3, 6, 9, 9), (4, 6, 9, 9)].map(report);
+        reports[1].copies.get_mut(&0).unwrap().flaw = Some("is gone".to_owned());
+        reports[2].deletion.offset = 40;
+        let why = "Partition 0 has no complete copy: the copy on broker 1 lacks committed records, the copy on broker 2 is gone, \
+                   broker 3 is not available. The longest known one had 0 bytes from offset 0 to 9. Broker 4 has 0 bytes from offset 0 to 9.";
+        assert_eq!(chosen(&reports), Err(why.to_owned()));
+    }
+}

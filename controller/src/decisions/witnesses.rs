@@ -1,0 +1,267 @@
+//! Witnesses: the evidence on which a silent broker is fenced before its session expires (pure).
+//!
+//! Brokers that register [`FEATURE`] form a ring. Each one probes its two neighbours, and is their witness. While a probe is overdue,
+//! the witness sends a [`Report`] in frequent heartbeats. The active controller fences a broker if all of this holds:
+//!
+//! - Both witnesses have waited for [`SILENCE_MS`]. One is enough if the broker has no other, or if a third broker finds the other
+//!   silent too.
+//! - A witness runs on another node than the controller. One node cannot tell a silent broker from a bad link to it.
+//! - The controller has had no sign of life from the broker meanwhile. A live broker that is cut off from its witnesses reports them in
+//!   turn, so its heartbeats are frequent too.
+//!
+//! Even then the session decides where records are at stake: see [`fence_witnessed`](super::brokers::fence_witnessed).
+//!
+//! An observer that was paused has no evidence: the response may lie unread in its socket. A witness therefore measures by a
+//! [`Wait`], and the controller counts only reports that keep coming.
+//!
+//! A broker's cost does not grow with the cluster. The probes do not depend on the controller, so their evidence is ready when the
+//! successor of a silent controller is elected. Fencing by witnesses does not end the broker's session, so the broker keeps its id.
+//!
+//! Times are milliseconds of a clock that is never set back.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut, Bytes};
+use cluster::{Broker, ClusterImage};
+
+pub use crate::wait::{LOOK_INTERVAL_MS, Wait};
+
+/// In a broker's registration: the broker has witnesses, and is one. No controller finalizes this feature.
+pub const FEATURE: &str = "sordini.witness";
+
+/// The tagged field of BrokerHeartbeat, far above Apache Kafka's tags. In a request it holds reports, possibly none. In a response it is
+/// empty, and says that the controller takes reports.
+pub const TAG: i32 = 20_000;
+
+/// The pause between a response and the next probe.
+pub const PROBE_INTERVAL_MS: u64 = 300;
+
+/// A witness reports a probe that has had no response for so long.
+pub const OVERDUE_MS: i64 = 300;
+
+/// A broker is silent if a probe has had no response for so long. It outlasts a pause of half a second.
+pub const SILENCE_MS: i64 = 800;
+
+/// A report lapses unless it is repeated within this time.
+const REPORT_GAP_MAX_MS: i64 = 400;
+
+/// A sign of life refutes the reports of this time after it.
+const REFUTED_MS: i64 = 500;
+
+/// How long the controller listens for a sign of life while reports keep coming.
+const LISTEN_MS: i64 = 400;
+
+/// The same for a broker with two reports that this controller has never heard, usually the node of the controller before it. The
+/// election has taken most of the time that there is.
+const LISTEN_UNHEARD_MS: i64 = 40;
+
+/// A witness's claim that a broker does not respond.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Report {
+    pub broker_id: i32,
+    pub broker_epoch: i64,
+    /// How long the witness has waited.
+    pub silent_ms: i64,
+}
+
+/// The reports and signs of life that a controller has had since it became active.
+#[derive(Debug, Default)]
+pub struct Evidence {
+    heard_at: BTreeMap<i32, i64>,
+    /// By the ids of the suspect and of the witness. A witness has two at most.
+    testimonies: BTreeMap<(i32, i32), Testimony>,
+}
+
+/// A report that has been repeated without a gap.
+#[derive(Debug, Clone, Copy)]
+struct Testimony {
+    report: Report,
+    first_at: i64,
+    last_at: i64,
+}
+
+/// A broker is to be fenced.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verdict {
+    pub broker_id: i32,
+    pub broker_epoch: i64,
+    /// Their ids, in ascending order.
+    pub witnesses: Vec<i32>,
+    /// The shortest wait among them.
+    pub silent_ms: i64,
+}
+
+/// The witnesses of broker `id`, which are also the brokers that it probes: two at most, and none if it is not in the ring.
+///
+/// Racks take turns in the ring, so that the brokers of a failed rack have witnesses outside of it. Fenced brokers keep their turns:
+/// otherwise a fencing would move the rest of the rack to new witnesses, which cannot connect to them and so have no evidence.
+pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
+    let brokers = image.brokers.values().map(|broker| &**broker);
+    let members = brokers.filter(|it| it.features.contains_key(FEATURE));
+    let mut counts = BTreeMap::new();
+    let mut ring = BTreeMap::new();
+    for broker in members {
+        let turn = counts.entry(&broker.rack).or_insert(0_usize);
+        *turn += 1;
+        ring.insert((*turn, &broker.rack), broker);
+    }
+    let ring: Vec<&Broker> = ring.into_values().filter(|it| !it.fenced).collect();
+    let Some(at) = ring.iter().position(|it| it.id == id) else {
+        return Vec::new();
+    };
+    let mut neighbours = [1, ring.len() - 1]
+        .map(|step| ring[(at + step) % ring.len()])
+        .to_vec();
+    neighbours.retain(|it| it.id != id);
+    neighbours.sort_by_key(|it| it.id);
+    neighbours.dedup_by_key(|it| it.id);
+    neighbours
+}
+
+impl Report {
+    /// The value of [`TAG`] in a request: for each report its fields in their order, big-endian.
+    pub fn encode(reports: impl IntoIterator<Item = Report>) -> Bytes {
+        let mut field = Vec::new();
+        for report in reports {
+            field.put_i32(report.broker_id);
+            field.put_i64(report.broker_epoch);
+            field.put_i64(report.silent_ms);
+        }
+        field.into()
+    }
+
+    /// The first two reports, as far as they are whole. Further bytes are ignored.
+    pub fn decode(mut field: &[u8]) -> Vec<Report> {
+        let next = || {
+            Some(Report {
+                broker_id: field.try_get_i32().ok()?,
+                broker_epoch: field.try_get_i64().ok()?,
+                silent_ms: field.try_get_i64().ok()?,
+            })
+        };
+        std::iter::from_fn(next).take(2).collect()
+    }
+}
+
+impl Evidence {
+    /// Notes a sign of life of a registered broker.
+    pub fn hear(&mut self, id: i32, now: i64) {
+        self.heard_at.insert(id, now);
+        self.testimonies.retain(|(suspect, _), _| *suspect != id);
+    }
+
+    /// Notes a heartbeat of a registered broker. Its `reports` replace its earlier ones. Returns the brokers that it has begun to
+    /// report, which the controller should probe itself.
+    pub fn take<'a>(
+        &mut self,
+        image: &'a ClusterImage,
+        witness: i32,
+        reports: &[Report],
+        now: i64,
+    ) -> Vec<&'a Broker> {
+        self.hear(witness, now);
+        self.testimonies.retain(|(suspect, by), it| {
+            let is_withdrawn = *by == witness && reports.iter().all(|it| it.broker_id != *suspect);
+            !is_withdrawn && it.is_current(now)
+        });
+        let mut suspects = Vec::new();
+        for &report in reports {
+            let id = report.broker_id;
+            let is_refuted = self.heard_at.get(&id);
+            let is_refuted = is_refuted.is_some_and(|at| now - at < REFUTED_MS);
+            let mut neighbours = neighbours(image, witness).into_iter();
+            let suspect = neighbours.find(|it| (it.id, it.epoch) == (id, report.broker_epoch));
+            let Some(suspect) = suspect.filter(|_| !is_refuted) else {
+                continue;
+            };
+            let earlier = self.testimonies.get(&(id, witness));
+            let first_at = earlier.map(|it| it.first_at);
+            suspects.extend(first_at.is_none().then_some(suspect));
+            let testimony = Testimony {
+                report,
+                first_at: first_at.unwrap_or(now),
+                last_at: now,
+            };
+            self.testimonies.insert((id, witness), testimony);
+        }
+        suspects
+    }
+
+    /// The brokers that the active controller, on node `controller_id`, is to fence now.
+    pub fn verdicts(&self, image: &ClusterImage, controller_id: i32, now: i64) -> Vec<Verdict> {
+        let mut suspects: Vec<i32> = self.testimonies.keys().map(|(id, _)| *id).collect();
+        suspects.dedup();
+        let judge = |id| self.judge(image, id, controller_id, now);
+        suspects.into_iter().filter_map(judge).collect()
+    }
+
+    fn judge(
+        &self,
+        image: &ClusterImage,
+        id: i32,
+        controller_id: i32,
+        now: i64,
+    ) -> Option<Verdict> {
+        let (found, others) = self.findings(image, id, now);
+        let is_witness = |id| found.contains_key(&id);
+        // A witness that hears neither of its neighbours is more likely at fault itself, so its word excuses nobody.
+        // An excuse takes as long as a verdict, so that two silent neighbours are fenced together. The one that was left would have a
+        // new witness, which cannot connect to it.
+        let is_excused = |other: &i32| {
+            let (found, _) = self.findings(image, *other, now);
+            (found.iter()).any(|(by, it)| !is_witness(*by) && *by != id && it.has_lasted(LISTEN_MS))
+        };
+        let listen_ms = match found.len() == 2 && !self.heard_at.contains_key(&id) {
+            true => LISTEN_UNHEARD_MS,
+            false => LISTEN_MS,
+        };
+        let is_proven = found.keys().any(|by| *by != controller_id)
+            && others.iter().all(is_excused)
+            && (found.values()).all(|it| it.has_lasted(listen_ms));
+        let verdict = Verdict {
+            broker_id: id,
+            broker_epoch: image.brokers.get(&id)?.epoch,
+            witnesses: found.keys().copied().collect(),
+            silent_ms: found.values().map(|it| it.report.silent_ms).min()?,
+        };
+        is_proven.then_some(verdict)
+    }
+
+    /// The witnesses that find broker `id` silent, and its other witnesses.
+    fn findings(
+        &self,
+        image: &ClusterImage,
+        id: i32,
+        now: i64,
+    ) -> (BTreeMap<i32, Testimony>, Vec<i32>) {
+        let epoch = image.brokers.get(&id).map(|it| it.epoch);
+        let finds_silent = |it: &&Testimony| {
+            it.is_current(now)
+                && Some(it.report.broker_epoch) == epoch
+                && SILENCE_MS <= it.report.silent_ms
+        };
+        let (mut found, mut others) = (BTreeMap::new(), Vec::new());
+        for witness in neighbours(image, id) {
+            match self.testimonies.get(&(id, witness.id)).filter(finds_silent) {
+                Some(testimony) => {
+                    found.insert(witness.id, *testimony);
+                }
+                None => others.push(witness.id),
+            }
+        }
+        (found, others)
+    }
+}
+
+impl Testimony {
+    fn is_current(&self, now: i64) -> bool {
+        now - self.last_at <= REPORT_GAP_MAX_MS
+    }
+
+    fn has_lasted(&self, time_ms: i64) -> bool {
+        time_ms <= self.last_at - self.first_at
+    }
+}

@@ -1,0 +1,23 @@
+//! The metadata log: its files on a controller, and its copy on a node that has no vote.
+//!
+//! A broker whose controllers are other processes follows the metadata log by Fetch, as Apache Kafka's brokers do, and keeps what it amounts to in memory: a
+//! start fetches a snapshot and what came after it.
+
+mod active;
+pub(crate) mod batches;
+pub mod checkpoint;
+mod controllers;
+mod copy;
+pub(crate) mod damage;
+mod follower;
+mod images;
+pub mod log;
+mod status;
+
+pub use active::{Active, Way};
+pub use controllers::Address;
+pub(crate) use controllers::{host_and_port, split_address};
+pub use follower::{Followed, Setup, Task, cluster_at, cluster_id, follow};
+pub(crate) use follower::{Following, Observed};
+pub use images::Images;
+pub use status::{Monitor, Role, Status};

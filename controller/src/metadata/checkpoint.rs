@@ -1,0 +1,429 @@
+//! The cluster image in a file, so that a start need not fold the whole metadata log.
+//!
+//! ```text
+//! 00000000000000004711-0000000003.checkpoint     everything before offset 4711, whose epoch is 3
+//!
+//!   SnapshotHeader    control batch: the timestamp of the newest batch in it
+//!   records           what rebuilds the image, in batches
+//!   SnapshotFooter    control batch: the file is whole
+//! ```
+//!
+//! It is Apache Kafka's format, offsets within the file from 0. A file without its footer, or damaged,
+//! is passed over: an older one, or the log from its start, gives the same image.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use bytes::{Bytes, BytesMut};
+use cluster::{ClusterImage, METADATA_VERSION};
+use protocol::{
+    batch::{Batch, Builder},
+    records::{
+        control::{ControlRecord, SnapshotFooterRecord, SnapshotHeaderRecord, VoterNode},
+        metadata::MetadataRecord,
+    },
+};
+use storage::disk::{Disk, File, Mode};
+
+use super::batches::{control_batch, fold};
+use crate::error::Error;
+
+const LOG: &str = "sordini_replication::controller::checkpoint";
+
+const SUFFIX: &str = ".checkpoint";
+
+/// In the log directory itself: how a cluster begins, as `kafka-storage format` leaves it, or has left it up to Kafka 4.x.
+pub(crate) const BOOTSTRAP: &str = "bootstrap.checkpoint";
+
+/// What it is called until it is whole.
+const UNFINISHED: &str = ".checkpoint.tmp";
+
+/// About how large a batch in the file gets.
+const BATCH_SIZE: usize = 1 << 20;
+
+/// A snapshot holds everything before an offset, whose epoch is the one of the record before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SnapshotId {
+    pub end_offset: i64,
+    pub epoch: i32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Checkpoint {
+    pub(crate) end_offset: i64,
+    pub(crate) epoch: i32,
+    path: PathBuf,
+}
+
+impl Checkpoint {
+    /// Those in `dir`, the oldest first.
+    pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<Checkpoint>, Error> {
+        let entries = disk
+            .list(dir)
+            .map_err(|source| Error::io("list", dir, source))?;
+        let mut found: Vec<Checkpoint> = entries
+            .iter()
+            .filter_map(|entry| Checkpoint::named(dir, &entry.name))
+            .collect();
+        found.sort_by_key(|checkpoint| (checkpoint.end_offset, checkpoint.epoch));
+        Ok(found)
+    }
+
+    /// What `kafka-storage format` left in a log directory beside the metadata log's own.
+    pub(crate) fn bootstrap(disk: &dyn Disk, log_dir: &Path) -> Result<Option<Checkpoint>, Error> {
+        let entries = disk
+            .list(log_dir)
+            .map_err(|source| Error::io("list", log_dir, source))?;
+        let is_there = entries.iter().any(|entry| entry.name == BOOTSTRAP);
+        Ok(is_there.then(|| Checkpoint {
+            end_offset: 0,
+            epoch: 0,
+            path: log_dir.join(BOOTSTRAP),
+        }))
+    }
+
+    /// One that comes from another voter. It is in a file of its own until it has [settled](Checkpoint::settle).
+    pub(crate) fn arriving(dir: &Path, id: SnapshotId) -> Checkpoint {
+        let SnapshotId { end_offset, epoch } = id;
+        Checkpoint {
+            end_offset,
+            epoch,
+            path: dir.join(format!("{end_offset:020}-{epoch:010}.arriving{UNFINISHED}")),
+        }
+    }
+
+    /// An empty file for it.
+    pub(crate) fn create(&self, disk: &dyn Disk) -> Result<Arc<dyn File>, Error> {
+        let file = disk.open(&self.path, Mode::Replace);
+        Ok(file.map_err(|err| self.failed("create", err))?.into())
+    }
+
+    /// Gives one that is whole, and on disk, its name.
+    pub(crate) fn settle(&self, disk: &dyn Disk, dir: &Path) -> Result<Checkpoint, Error> {
+        let path = dir.join(self.name());
+        let renamed = disk.rename(&self.path, &path);
+        renamed
+            .and_then(|()| disk.sync_dir(dir))
+            .map_err(|err| self.failed("rename", err))?;
+        Ok(Checkpoint {
+            path,
+            ..self.clone()
+        })
+    }
+
+    pub(crate) fn named(dir: &Path, name: &str) -> Option<Checkpoint> {
+        let (end_offset, epoch) = name.strip_suffix(SUFFIX)?.split_once('-')?;
+        if end_offset.len() != 20 || epoch.len() != 10 {
+            return None;
+        }
+        Some(Checkpoint {
+            end_offset: end_offset.parse().ok()?,
+            epoch: epoch.parse().ok()?,
+            path: dir.join(name),
+        })
+    }
+
+    pub(crate) fn name(&self) -> String {
+        file_name(self.end_offset, self.epoch)
+    }
+
+    pub(crate) fn write(
+        disk: &dyn Disk,
+        dir: &Path,
+        image: &ClusterImage,
+    ) -> Result<Checkpoint, Error> {
+        let (end_offset, epoch) = (image.offset + 1, image.epoch);
+        let path = dir.join(file_name(end_offset, epoch));
+        storage::checkpoint::replace(disk, &path, &encode(image)?)
+            .map_err(|source| Error::io("write", &path, source))?;
+        Ok(Checkpoint {
+            end_offset,
+            epoch,
+            path,
+        })
+    }
+
+    /// Writes `image` as one that has not [settled](Checkpoint::settle): a start removes the file.
+    pub(crate) fn write_unsettled(
+        disk: &dyn Disk,
+        dir: &Path,
+        image: &ClusterImage,
+    ) -> Result<Checkpoint, Error> {
+        let id = SnapshotId {
+            end_offset: image.offset + 1,
+            epoch: image.epoch,
+        };
+        let checkpoint = Checkpoint::arriving(dir, id);
+        let written = storage::checkpoint::replace(disk, &checkpoint.path, &encode(image)?);
+        written.map_err(|err| checkpoint.failed("write", err))?;
+        Ok(checkpoint)
+    }
+
+    /// Writes `image` under a name that no program reads or removes, and returns the path.
+    pub(crate) fn write_copy(
+        disk: &dyn Disk,
+        dir: &Path,
+        image: &ClusterImage,
+    ) -> Result<PathBuf, Error> {
+        let name = file_name(image.offset + 1, image.epoch.max(0));
+        let path = dir.join(format!("{name}.replaced"));
+        let written = storage::checkpoint::replace(disk, &path, &encode(image)?);
+        written.map_err(|err| Error::io("write", &path, err))?;
+        Ok(path)
+    }
+
+    /// The image in it; `None`, and a line in the log, if the file is not whole.
+    pub(crate) fn read(
+        &self,
+        disk: &dyn Disk,
+        cluster_id: &str,
+    ) -> Result<Option<ClusterImage>, Error> {
+        let bytes = self.bytes(disk)?;
+        match snapshot_image(&bytes, self.id(), cluster_id) {
+            Some(image) => Ok(Some(image)),
+            None => {
+                tracing::warn!(target: LOG, path = %self.path.display(), "skipping a damaged checkpoint");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Is there an image in it?
+    pub(crate) fn is_whole(&self, disk: &dyn Disk) -> Result<bool, Error> {
+        Ok(self.read(disk, "")?.is_some())
+    }
+
+    /// Can a broker load this file? Cheaper than [`Checkpoint::is_whole`], because no record is decoded.
+    pub(crate) fn check(&self, disk: &dyn Disk) -> Result<(), Error> {
+        match snapshot_damage(&self.bytes(disk)?) {
+            None => Ok(()),
+            Some(why) => Err(Error::Corrupt(format!("{}: {why}", self.path.display()))),
+        }
+    }
+
+    /// The voters in one that says how to begin (`kafka-storage format`).
+    pub(crate) fn voters(&self, disk: &dyn Disk) -> Result<Vec<VoterNode>, Error> {
+        let damaged = || Error::Setup(format!("{} is damaged", self.path.display()));
+        let mut image = ClusterImage::empty("");
+        let batches = Batch::split(self.bytes(disk)?).map_err(|_| damaged())?;
+        for batch in batches.iter().filter(|it| it.header().is_control()) {
+            fold(&mut image, batch, 0, 0)?;
+        }
+        let voters = image.quorum.iter().flat_map(|it| &it.voters.voters);
+        Ok(voters.cloned().collect())
+    }
+
+    /// Its records, for one that says how to begin rather than what is (`kafka-storage format`).
+    pub(crate) fn records(&self, disk: &dyn Disk) -> Result<Vec<MetadataRecord>, Error> {
+        let damaged = || Error::Setup(format!("{} is damaged", self.path.display()));
+        let mut records = Vec::new();
+        for batch in Batch::split(self.bytes(disk)?).map_err(|_| damaged())? {
+            if batch.header().is_control() {
+                continue;
+            }
+            for record in batch.records(usize::MAX).map_err(|_| damaged())? {
+                let value = record.map_err(|_| damaged())?.value.ok_or_else(damaged)?;
+                records.push(MetadataRecord::decode(value).map_err(|_| damaged())?);
+            }
+        }
+        Ok(records)
+    }
+
+    /// Removes what a stop has left that came while one was written.
+    pub(crate) fn remove_unfinished(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+        let io_error = |op, path: PathBuf| move |source| Error::Io { op, path, source };
+        let entries = disk.list(dir).map_err(io_error("list", dir.to_owned()))?;
+        for entry in entries {
+            if entry.name.ends_with(UNFINISHED) {
+                let path = dir.join(entry.name);
+                disk.remove_file(&path).map_err(io_error("remove", path))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// In bytes.
+    pub(crate) fn size(&self, disk: &dyn Disk) -> Result<u64, Error> {
+        disk.size(&self.path)
+            .map_err(|source| self.failed("stat", source))
+    }
+
+    /// When (ms).
+    pub(crate) fn written(&self, disk: &dyn Disk) -> Result<i64, Error> {
+        disk.modified(&self.path)
+            .map_err(|source| self.failed("stat", source))
+    }
+
+    pub(crate) fn failed(&self, op: &'static str, source: std::io::Error) -> Error {
+        Error::io(op, &self.path, source)
+    }
+
+    pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), Error> {
+        disk.remove_file(&self.path)
+            .map_err(|source| self.failed("remove", source))
+    }
+
+    pub(crate) fn id(&self) -> SnapshotId {
+        SnapshotId {
+            end_offset: self.end_offset,
+            epoch: self.epoch,
+        }
+    }
+
+    fn bytes(&self, disk: &dyn Disk) -> Result<Bytes, Error> {
+        Ok(self.part(disk, 0, usize::MAX)?.0)
+    }
+
+    /// The file from a position on, as far as `size_max` goes, and the size of all of it.
+    pub(crate) fn part(
+        &self,
+        disk: &dyn Disk,
+        position: u64,
+        size_max: usize,
+    ) -> Result<(Bytes, u64), Error> {
+        let read = || {
+            let file = disk.open_to_read(&self.path)?;
+            let size = file.size()?;
+            let left = usize::try_from(size.saturating_sub(position));
+            let mut bytes = vec![0; left.map_err(std::io::Error::other)?.min(size_max)];
+            let read = file.read_at(&mut bytes, position)?;
+            bytes.truncate(read);
+            Ok((bytes.into(), size))
+        };
+        read().map_err(|source| self.failed("read", source))
+    }
+}
+
+/// Leaves in a log directory how its cluster is to begin, as `kafka-storage format` does: with these records.
+pub fn write_beginning(
+    disk: &dyn Disk,
+    log_dir: &Path,
+    records: &[MetadataRecord],
+) -> Result<(), Error> {
+    let mut image = ClusterImage::empty("");
+    for record in records {
+        image.replay(image.offset + 1, record)?;
+    }
+    let path = log_dir.join(BOOTSTRAP);
+    let written = storage::checkpoint::replace(disk, &path, &encode(&image)?);
+    written.map_err(|source| Error::io("write", &path, source))
+}
+
+fn file_name(end_offset: i64, epoch: i32) -> String {
+    format!("{end_offset:020}-{epoch:010}{SUFFIX}")
+}
+
+pub(crate) fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
+    // No clock: two controllers at the same offset write the same file.
+    let now = image.timestamp;
+    let mut out = BytesMut::new();
+    let mut next_offset = 0;
+    let mut add = |batch: Builder| {
+        let batch = batch
+            .base_offset(next_offset)
+            .leader_epoch(image.epoch.max(0))
+            .build()
+            .ok_or_else(|| Error::Corrupt("a checkpoint's batch is too large".to_owned()))?;
+        next_offset = batch.header().next_offset();
+        out.extend_from_slice(batch.bytes());
+        Ok::<(), Error>(())
+    };
+
+    let header = SnapshotHeaderRecord {
+        last_contained_log_timestamp: image.timestamp,
+        ..SnapshotHeaderRecord::default()
+    };
+    add(control_batch(&ControlRecord::SnapshotHeader(header), now))?;
+    if let Some(quorum) = &image.quorum {
+        for record in [
+            ControlRecord::KRaftVersion(quorum.version.clone()),
+            ControlRecord::Voters(quorum.voters.clone()),
+        ] {
+            add(control_batch(&record, now))?;
+        }
+    }
+
+    let mut batch = Builder::new();
+    for record in image.records() {
+        let value = record
+            .encode_for(image.feature(METADATA_VERSION))
+            .map_err(|err| Error::Corrupt(err.to_string()))?;
+        if let Some(value) = value {
+            batch.push(now, None, Some(&value), &[]);
+        }
+        if BATCH_SIZE <= batch.size() {
+            add(std::mem::take(&mut batch))?;
+        }
+    }
+    if !batch.is_empty() {
+        add(batch)?;
+    }
+
+    let footer = SnapshotFooterRecord::default();
+    add(control_batch(&ControlRecord::SnapshotFooter(footer), now))?;
+    Ok(out.freeze())
+}
+
+/// The image in the bytes of a snapshot; `None` if they are not all of it.
+pub(crate) fn snapshot_image(
+    bytes: &Bytes,
+    id: SnapshotId,
+    cluster_id: &str,
+) -> Option<ClusterImage> {
+    let mut image = decode(bytes, cluster_id)?;
+    image.offset = id.end_offset - 1;
+    image.epoch = id.epoch;
+    image.snapshot_end = id.end_offset;
+    Some(image)
+}
+
+/// Why these bytes are not the snapshot that was written; `None` if they are.
+pub(crate) fn snapshot_damage(bytes: &Bytes) -> Option<String> {
+    let batches = match Batch::split(bytes.clone()) {
+        Ok(batches) => batches,
+        Err(err) => return Some(err.to_string()),
+    };
+    let last = batches.last().and_then(control_record);
+    if !matches!(last, Some(ControlRecord::SnapshotFooter(_))) {
+        return Some("its end is missing".to_owned());
+    }
+    // The CRC covers neither a batch's base offset nor its epoch.
+    let mut pairs = batches
+        .windows(2)
+        .map(|it| (it[0].header(), it[1].header()));
+    let are_in_sequence = pairs.all(|(one, next)| {
+        let count = i64::from(one.last_offset_delta) + 1;
+        one.base_offset.checked_add(count) == Some(next.base_offset)
+            && one.leader_epoch == next.leader_epoch
+    });
+    (!are_in_sequence).then(|| "its batches are not in sequence".to_owned())
+}
+
+fn decode(bytes: &Bytes, cluster_id: &str) -> Option<ClusterImage> {
+    let batches = Batch::split(bytes.clone()).ok()?;
+    let [header, .., footer] = &batches[..] else {
+        return None;
+    };
+    let (ControlRecord::SnapshotHeader(header), ControlRecord::SnapshotFooter(_)) =
+        (control_record(header)?, control_record(footer)?)
+    else {
+        return None;
+    };
+    let mut image = ClusterImage::empty(cluster_id);
+    // Apache Kafka writes who votes into the batch of the header.
+    for batch in &batches {
+        fold(&mut image, batch, batch.header().base_offset, 0).ok()?;
+    }
+    image.timestamp = header.last_contained_log_timestamp;
+    Some(image)
+}
+
+fn control_record(batch: &Batch) -> Option<ControlRecord> {
+    if !batch.header().is_control() {
+        return None;
+    }
+    let record = batch.records(usize::MAX).ok()?.next()?.ok()?;
+    ControlRecord::decode(record.key?, record.value?).ok()
+}

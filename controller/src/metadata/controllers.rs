@@ -1,0 +1,247 @@
+//! Where to ask for the metadata (pure).
+//!
+//! The configured addresses are only where to begin. Each answer says which controller is active, and the metadata says where
+//! all of them are: by who votes, and by what controllers have registered.
+
+use cluster::ClusterImage;
+use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
+
+pub(super) struct Controllers {
+    configured: Vec<Address>,
+    /// The listener by which brokers reach controllers.
+    listener: Option<String>,
+    /// `host:port` of the active controller, as far as the last answer said it.
+    leader: Option<String>,
+    /// The address that was asked last.
+    last: Option<String>,
+    /// The address of a controller that was replaced while it was silent. It has no turn: a connection there takes seconds to fail.
+    silent: Option<String>,
+    /// How often another than the leader was asked.
+    turn: usize,
+}
+
+/// Where a controller is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Address {
+    /// Unknown for `controller.quorum.bootstrap.servers`.
+    pub id: Option<i32>,
+    /// `host:port`
+    pub address: String,
+}
+
+impl Controllers {
+    pub(super) fn new(configured: Vec<Address>, listener: Option<String>) -> Controllers {
+        Controllers {
+            configured,
+            listener,
+            leader: None,
+            last: None,
+            silent: None,
+            turn: 0,
+        }
+    }
+
+    /// Takes what a controller says of the active one.
+    pub(super) fn lead(
+        &mut self,
+        image: &ClusterImage,
+        leader: &LeaderIdAndEpoch,
+        endpoints: &[NodeEndpoint],
+    ) {
+        let id = leader.leader_id;
+        let told = endpoints.iter().find(|endpoint| endpoint.node_id == id);
+        let told = told.map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
+        let listed = || {
+            let mut known = self.known(image).into_iter();
+            known.find(|it| it.id == Some(id.0)).map(|it| it.address)
+        };
+        self.leader = told.or_else(listed);
+    }
+
+    /// Is the active controller known to be there?
+    pub(super) fn leads(&self, address: &str) -> bool {
+        self.leader.as_deref() == Some(address)
+    }
+
+    /// The addresses of all controllers but the one at `address`.
+    pub(super) fn others(&self, image: &ClusterImage, address: &str) -> Vec<String> {
+        let known = self.known(image).into_iter().map(|it| it.address);
+        known.filter(|it| it != address).collect()
+    }
+
+    /// The controller that was asked last is silent, and the one at `address` knows its successor.
+    pub(super) fn leave_for(&mut self, address: String) {
+        self.silent = self.last.clone();
+        self.leader = Some(address);
+    }
+
+    /// The address to ask: the active controller's, or another if that one was just asked in vain.
+    pub(super) fn next(&mut self, image: &ClusterImage) -> Option<String> {
+        let leader = self
+            .leader
+            .clone()
+            .filter(|it| Some(it) != self.last.as_ref());
+        let next = leader.or_else(|| {
+            let mut known = self.known(image);
+            if 1 < known.len() {
+                known.retain(|it| Some(&it.address) != self.silent.as_ref());
+            }
+            let turn = self.turn;
+            self.turn = self.turn.wrapping_add(1);
+            known
+                .get(turn % known.len().max(1))
+                .map(|it| it.address.clone())
+        });
+        self.last.clone_from(&next);
+        next
+    }
+
+    /// The addresses there are: configured ones first, then what the metadata says.
+    fn known(&self, image: &ClusterImage) -> Vec<Address> {
+        let mut known = self.configured.clone();
+        let is_meant = |name: &str| self.listener.as_ref().is_none_or(|it| it == name);
+        let registered = image.controllers.values().filter_map(|controller| {
+            let mut endpoints = controller.end_points.iter();
+            let endpoint = endpoints.find(|it| is_meant(&it.name))?;
+            Some((controller.controller_id, &endpoint.host, endpoint.port))
+        });
+        let quorum = image.quorum.iter().flat_map(|it| &it.voters.voters);
+        let voters = quorum.filter_map(|voter| {
+            let endpoint = voter.endpoints.iter().find(|it| is_meant(&it.name))?;
+            Some((voter.voter_id, &endpoint.host, endpoint.port))
+        });
+        for (id, host, port) in registered.chain(voters) {
+            let found = Address {
+                id: Some(id),
+                address: host_and_port(host, port.into()),
+            };
+            match known.iter_mut().find(|it| it.address == found.address) {
+                Some(configured) => *configured = found,
+                None => known.push(found),
+            }
+        }
+        known
+    }
+}
+
+pub(crate) fn host_and_port(host: &str, port: i32) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}
+
+/// The reverse of [`host_and_port`].
+pub(crate) fn split_address(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some((host.trim_matches(['[', ']']), port.parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use cluster::Quorum;
+    use kafka_protocol::{messages::BrokerId, protocol::StrBytes};
+    use protocol::records::{
+        control::{VoterEndpoint, VoterNode},
+        metadata::{ControllerEndpoint, RegisterControllerRecord},
+    };
+
+    use super::*;
+
+    #[test]
+    fn the_active_controller_is_asked_first_and_others_in_turn_if_it_is_silent() {
+        let image = ClusterImage::empty("cluster");
+        let mut controllers = controllers(&["a:1", "b:1"]);
+        assert_eq!(asked(&mut controllers, &image, 3), ["a:1", "b:1", "a:1"]);
+        controllers.lead(&image, &leader(3), &[endpoint(2, "b"), endpoint(3, "c")]);
+        assert!(controllers.leads("c:1") && !controllers.leads("b:1"));
+        let asked = asked(&mut controllers, &image, 4);
+        assert_eq!(asked, ["c:1", "b:1", "c:1", "a:1"]);
+    }
+
+    /// The successor names no leader until it is active.
+    #[test]
+    fn a_silent_controller_that_was_replaced_is_asked_again_only_when_it_leads() {
+        let image = ClusterImage::empty("cluster");
+        let mut controllers = controllers(&["a:1", "b:1", "c:1"]);
+        assert_eq!(asked(&mut controllers, &image, 1), ["a:1"]);
+        controllers.leave_for("c:1".to_owned());
+        assert_eq!(asked(&mut controllers, &image, 1), ["c:1"]);
+        controllers.lead(&image, &leader(-1), &[]);
+        assert_eq!(asked(&mut controllers, &image, 3), ["c:1", "b:1", "c:1"]);
+        controllers.lead(&image, &leader(1), &[endpoint(1, "a")]);
+        assert_eq!(asked(&mut controllers, &image, 1), ["a:1"]);
+    }
+
+    #[test]
+    fn controllers_that_are_not_configured_are_found_by_their_registration() {
+        let mut image = ClusterImage::empty("cluster");
+        let endpoint = |name: &str, port| ControllerEndpoint {
+            name: name.to_owned(),
+            host: "::1".to_owned(),
+            port,
+            ..ControllerEndpoint::default()
+        };
+        let registered = RegisterControllerRecord {
+            controller_id: 3,
+            end_points: vec![endpoint("OTHER", 1), endpoint("CONTROLLER", 2)],
+            ..RegisterControllerRecord::default()
+        };
+        image.controllers.insert(3, Arc::new(registered));
+        let mut controllers = controllers(&["a:1"]);
+        assert_eq!(asked(&mut controllers, &image, 2), ["a:1", "[::1]:2"]);
+        controllers.lead(&image, &leader(3), &[]);
+        assert!(controllers.leads("[::1]:2"));
+        controllers.lead(&image, &leader(-1), &[]);
+        assert!(!controllers.leads("[::1]:2"));
+    }
+
+    /// Only those that were active have registered.
+    #[test]
+    fn controllers_that_never_led_are_found_by_the_list_of_voters() {
+        let mut image = ClusterImage::empty("cluster");
+        let voter = |id, host: &str| VoterNode {
+            voter_id: id,
+            endpoints: vec![VoterEndpoint {
+                name: "CONTROLLER".to_owned(),
+                host: host.to_owned(),
+                port: 1,
+            }],
+            ..VoterNode::default()
+        };
+        let mut quorum = Quorum::default();
+        quorum.voters.voters = vec![voter(1, "a"), voter(2, "b")];
+        image.quorum = Some(Arc::new(quorum));
+        let mut controllers = controllers(&["a:1"]);
+        assert_eq!(asked(&mut controllers, &image, 2), ["a:1", "b:1"]);
+        controllers.lead(&image, &leader(2), &[]);
+        assert!(controllers.leads("b:1"));
+    }
+
+    fn controllers(configured: &[&str]) -> Controllers {
+        let address = |address: &&str| Address {
+            id: None,
+            address: (*address).to_owned(),
+        };
+        let configured = configured.iter().map(address).collect();
+        Controllers::new(configured, Some("CONTROLLER".to_owned()))
+    }
+
+    fn asked(controllers: &mut Controllers, image: &ClusterImage, times: usize) -> Vec<String> {
+        let next = (0..times).filter_map(|_| controllers.next(image));
+        next.collect()
+    }
+
+    fn leader(id: i32) -> LeaderIdAndEpoch {
+        LeaderIdAndEpoch::default().with_leader_id(BrokerId(id))
+    }
+
+    fn endpoint(id: i32, host: &'static str) -> NodeEndpoint {
+        NodeEndpoint::default()
+            .with_node_id(BrokerId(id))
+            .with_host(StrBytes::from_static_str(host))
+            .with_port(1)
+    }
+}

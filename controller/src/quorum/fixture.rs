@@ -1,0 +1,79 @@
+//! One of two controllers, as far as it is there before Raft starts: for tests. The other one is nowhere.
+
+use std::sync::Arc;
+
+use cluster::ClusterImage;
+use network::{clock::now, stream::Security};
+use storage::{directory::Directory, disk, properties::Identity};
+use tempfile::TempDir;
+
+use super::{
+    log::{Closed, RaftLog, Start},
+    opening::Setup,
+    state_machine::State,
+    types::membership_of,
+    voters::{Timeouts, Voters},
+};
+use crate::metadata::{
+    Images,
+    log::{History, MetadataLog},
+};
+
+pub(crate) struct Stage {
+    pub(crate) setup: Setup,
+    pub(crate) raft_log: RaftLog,
+    pub(crate) closed: Closed,
+    pub(crate) state: State,
+    pub(crate) log: Arc<MetadataLog>,
+    pub(crate) images: Arc<Images>,
+    _dir: TempDir,
+}
+
+impl Stage {
+    pub(crate) fn set() -> Stage {
+        const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
+        const LOG: &str = "__cluster_metadata-0";
+        let dir = tempfile::tempdir().unwrap();
+        let disk = disk::real();
+        let identity = Identity {
+            cluster_id: CLUSTER.to_owned(),
+            node_id: 1,
+        };
+        let directory = Directory::open(disk.clone(), dir.path(), &identity, 100, now()).unwrap();
+        let addresses = [1, 2].map(|id| (id, "127.0.0.1:0".to_owned()));
+        let voters = Voters::new(
+            1,
+            None,
+            addresses.into(),
+            Timeouts::default(),
+            &Security::default(),
+        )
+        .unwrap();
+        let setup = Setup {
+            node_id: 1,
+            voters,
+            cluster_id: CLUSTER.to_owned(),
+            directory: Arc::new(directory),
+            disk: disk.clone(),
+            log: storage::config::Config::default(),
+            history: History { bytes: 0, ms: -1 },
+            metadata_versions: None,
+        };
+        let log = setup.directory.open_log(LOG, setup.log.clone(), now());
+        let path = dir.path().join(LOG);
+        let log = MetadataLog::new(log.unwrap(), disk.clone(), &path, setup.history).unwrap();
+        let first = Start::First(membership_of([1, 2]));
+        let (raft_log, closed) = RaftLog::join(disk, &path, "node 1", None, first).unwrap();
+        let log = Arc::new(log);
+        let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(CLUSTER))));
+        Stage {
+            state: State::open(images.clone(), log.clone(), raft_log.clone(), true).unwrap(),
+            log,
+            images,
+            setup,
+            raft_log,
+            closed,
+            _dir: dir,
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! Which voters a directory was formatted for, before its cluster has begun.
+//!
+//! Initial controllers are in the checkpoint at offset 0, where `kafka-storage format` writes them too.
+//! `sordini storage format --standalone` leaves an empty file instead, because the first active controller writes the voters and their
+//! endpoints itself.
+
+use std::{io, path::Path};
+
+use cluster::ClusterImage;
+use protocol::records::control::{ControlRecord, KRaftVersionRecord, VoterNode, VotersRecord};
+use storage::{directory, disk::Disk};
+
+use crate::{
+    error::Error,
+    metadata::{checkpoint::Checkpoint, log::LOG_NAME},
+};
+
+const STANDALONE: &str = ".sordini_standalone";
+
+/// Beside the metadata folder, so that it stays if an operator moves that away.
+const SEVERAL: &str = ".sordini_several_voters";
+
+/// Records that the cluster in `log_dir` is to begin with this node as its only voter.
+pub fn format_standalone(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
+    let path = log_dir.join(STANDALONE);
+    storage::checkpoint::replace(disk, &path, &[])
+        .map_err(|source| Error::io("write", &path, source))
+}
+
+/// Records that the cluster in `log_dir` is to begin with these voters, at `kraft.version` 1. Creates `log_dir` if it is missing.
+pub fn format_initial_controllers(
+    disk: &dyn Disk,
+    log_dir: &Path,
+    voters: &[VoterNode],
+) -> Result<(), Error> {
+    let mut image = ClusterImage::empty("");
+    (image.offset, image.epoch) = (-1, 0);
+    image.replay_control(&ControlRecord::KRaftVersion(KRaftVersionRecord {
+        version: 0,
+        k_raft_version: 1,
+    }));
+    image.replay_control(&ControlRecord::Voters(VotersRecord {
+        version: 0,
+        voters: voters.to_vec(),
+    }));
+    let dir = log_dir.join(LOG_NAME);
+    directory::create(disk, &dir)?;
+    Checkpoint::write(disk, &dir, &image).map(drop)
+}
+
+/// The ids of the voters that `log_dir` of node `node_id` was formatted for. Empty if formatting named none, or has not happened.
+pub fn formatted_voters(disk: &dyn Disk, log_dir: &Path, node_id: i32) -> Result<Vec<i32>, Error> {
+    let initial = initial_controllers(disk, log_dir)?;
+    if initial.is_empty() && exists(disk, &log_dir.join(STANDALONE))? {
+        return Ok(vec![node_id]);
+    }
+    Ok(initial.iter().map(|voter| voter.voter_id).collect())
+}
+
+/// The voters in the checkpoint at offset 0. Empty if there is none. Apache Kafka's `--standalone` writes a single voter there.
+pub fn initial_controllers(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VoterNode>, Error> {
+    let dir = log_dir.join(LOG_NAME);
+    if exists(disk, &dir)?
+        && let Some(first) = Checkpoint::list(disk, &dir)?.first()
+        && first.end_offset == 0
+    {
+        return first.voters(disk);
+    }
+    Ok(Vec::new())
+}
+
+/// Records that the node of `log_dir` is not alone any more, whatever it was formatted for.
+pub(crate) fn note_other_voters(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
+    let path = log_dir.join(SEVERAL);
+    storage::checkpoint::replace(disk, &path, &[]).map_err(|err| Error::io("write", &path, err))
+}
+
+/// Has a voter been added to the quorum of this directory's node? It must never begin a cluster again.
+pub fn has_had_other_voters(disk: &dyn Disk, log_dir: &Path) -> Result<bool, Error> {
+    exists(disk, &log_dir.join(SEVERAL))
+}
+
+fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
+    match disk.size(path) {
+        Ok(_) => Ok(true),
+        Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(false),
+        Err(source) => Err(Error::io("stat", path, source)),
+    }
+}

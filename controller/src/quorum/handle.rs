@@ -1,0 +1,129 @@
+//! A node's place in Raft: from what its directory holds to a running Raft.
+
+use std::sync::Arc;
+
+use super::{
+    log::{Closed, Failure, Opened, RaftLog, Start, owner},
+    migration::{quorum_state, takeover},
+    opening::{Entrance, Setup},
+    raft,
+    state_machine::State,
+    types::{Raft, Vote},
+};
+use crate::{
+    blocking::blocking,
+    error::Error,
+    metadata::{Images, batches::check_age, log::MetadataLog},
+};
+
+/// A running Raft.
+pub(crate) struct Seat {
+    pub(crate) raft: Raft,
+    pub(crate) failure: Failure,
+    pub(crate) journal_closed: Closed,
+}
+
+/// Starts Raft, which publishes to `images`. A node without a journal first waits for a take-over, or until it is added.
+pub(crate) async fn take(
+    setup: &Setup,
+    entrance: Entrance,
+    log: Arc<MetadataLog>,
+    images: Arc<Images>,
+) -> Result<Seat, Error> {
+    let voters = &setup.voters;
+    let (journal, journal_closed) = journal(setup, entrance, &log, &images).await?;
+    let failure = journal.failure();
+    let state = blocking({
+        let (images, log, journal, are_several) = (
+            images.clone(),
+            log.clone(),
+            journal.clone(),
+            voters.are_several(),
+        );
+        move || {
+            match are_several {
+                true => quorum_state::seal(log.disk(), log.dir())?,
+                false => quorum_state::unseal(log.disk(), log.dir())?,
+            }
+            State::open(images, log, journal, are_several)
+        }
+    })
+    .await?;
+    if let Some((_, newest)) = setup.metadata_versions {
+        check_age(state.image(), newest)?;
+    }
+    check_addresses(setup, &journal, &state)?;
+    let raft = raft::start(voters, journal.clone(), state).await;
+    let raft = raft.map_err(|err| cause(&failure, err))?;
+    voters.enter(raft.clone(), journal, log, images);
+    Ok(Seat {
+        raft,
+        failure,
+        journal_closed,
+    })
+}
+
+/// The failure of the journal, if there is one. Raft only says that it has stopped.
+pub(crate) fn cause(failure: &Failure, err: Error) -> Error {
+    failure.borrow().clone().map_or(err, Error::Setup)
+}
+
+async fn journal(
+    setup: &Setup,
+    entrance: Entrance,
+    log: &Arc<MetadataLog>,
+    images: &Arc<Images>,
+) -> Result<Opened, Error> {
+    match entrance {
+        Entrance::Journal(opened) => Ok(opened),
+        Entrance::Waiting(inherited, directories) => {
+            inherited.committed().follow(images.clone());
+            takeover::run(&setup.voters, inherited, directories).await
+        }
+        Entrance::Observer(inherited) => {
+            let (term, committed) = setup.voters.invited().await;
+            setup.voters.renew_identity_as_learner(term).await?;
+            let (log, node_id) = (log.clone(), setup.node_id);
+            let owner = owner(node_id, &setup.cluster_id);
+            blocking(move || match inherited {
+                Some(inherited) => inherited
+                    .replace_as_learner(committed)?
+                    .ok_or(Error::Stopped),
+                None => {
+                    // It refuses terms that are far from its own.
+                    let vote = Some(Vote::new(committed.leader_id.term, node_id));
+                    RaftLog::join(
+                        log.shared_disk(),
+                        log.dir(),
+                        &owner,
+                        vote,
+                        Start::Learner(committed),
+                    )
+                }
+            })
+            .await
+        }
+    }
+}
+
+/// Only the configuration says where the voters of a static quorum are.
+fn check_addresses(setup: &Setup, journal: &RaftLog, state: &State) -> Result<(), Error> {
+    let voters = &setup.voters;
+    let roster = voters.roster_of(&journal.membership(), state.image().voter_nodes());
+    let mut others = roster
+        .addresses
+        .iter()
+        .filter(|(id, _)| **id != setup.node_id);
+    // A node that is catching up may have the first membership, and no metadata yet.
+    let settings = voters.settings();
+    let can_learn = journal.missing().is_some() && !settings.bootstrap_servers.is_empty();
+    match can_learn || others.all(|(_, address)| !address.is_empty()) {
+        true => Ok(()),
+        false => Err(Error::Setup(format!(
+            "the metadata in {} belongs to a quorum of {:?}, and does not say where they are: name these nodes in \
+             controller.quorum.voters",
+            setup.directory.path().display(),
+            Vec::from_iter(roster.voters())
+        ))),
+    }
+}

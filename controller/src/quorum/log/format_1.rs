@@ -1,0 +1,146 @@
+//! What format version 1 kept Raft's log in: a RocksDB database, in a folder of its own.
+//!
+//! It is read once and becomes the journal, which is on disk before anything of the database is
+//! removed. Each pair of the database is a record of the journal: its key and then its value.
+
+mod database;
+mod table;
+mod write_ahead_log;
+
+use std::{io, path::Path};
+
+use bytes::Buf;
+use storage::disk::Disk;
+
+use self::database::Database;
+use super::record::{ENTRY, OWNER, PURGE};
+use crate::error::Error;
+
+pub(super) const DIR: &str = "raft";
+/// Where a database was made, and where one went, while another node's log was taken over.
+const LEFT_OVER: [&str; 2] = ["raft.new", "raft.old"];
+
+/// The database's content as records of a journal, or `None` if there is no database.
+pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vec<Vec<u8>>>, Error> {
+    let dir = dir.join(DIR);
+    let names = names(disk, &dir)?;
+    // Names the newest manifest, and comes last when a database is made.
+    if names.iter().all(|name| name != "CURRENT") {
+        return Ok(None);
+    }
+    let mut database = Database::default();
+    for name in &names {
+        let path = dir.join(name);
+        let kind = name.rsplit('.').next();
+        let done = match kind {
+            Some("log") => write_ahead_log::read(&load(disk, &path)?, &mut database),
+            Some("sst") => table::read(&load(disk, &path)?, &mut database),
+            _ => continue,
+        };
+        done.ok_or_else(|| {
+            Error::Corrupt(format!(
+                "{} of the controller's database cannot be read",
+                path.display()
+            ))
+        })?;
+    }
+    let pairs = database.pairs();
+    if pairs.iter().all(|(key, _)| key != &[OWNER]) {
+        // Whose it is was written first, with the first entry.
+        return Ok(None);
+    }
+    let purged = pairs
+        .iter()
+        .find(|(key, _)| key == &[PURGE])
+        .and_then(|&(_, mut value)| {
+            value.try_get_u64().ok()?;
+            value.try_get_u64().ok()
+        });
+    // A table may be one whose place another has taken, and hold entries that were purged since.
+    let is_needed = |key: &[u8]| match key {
+        [ENTRY, index @ ..] => {
+            let index = index.try_into().map(u64::from_be_bytes);
+            purged.is_none_or(|purged| index.is_ok_and(|index| purged < index))
+        }
+        _ => true,
+    };
+    let mut records: Vec<Vec<u8>> = pairs
+        .into_iter()
+        .filter(|(key, _)| is_needed(key))
+        .map(|(key, value)| [key, value].concat())
+        .collect();
+    // Entries come in their order, and after the mark that says which was purged last.
+    records.sort_by_key(|record| record.first() == Some(&ENTRY));
+    Ok(Some(records))
+}
+
+/// Removes the database, which the journal has taken the place of.
+pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+    for name in [DIR].iter().chain(&LEFT_OVER) {
+        let dir = dir.join(name);
+        let names = names(disk, &dir)?;
+        // A database without this file is none: what is left after a crash is not taken for one.
+        let (current, others): (Vec<_>, Vec<_>) = names.iter().partition(|name| *name == "CURRENT");
+        for name in current.iter().chain(&others) {
+            let path = dir.join(name);
+            disk.remove_file(&path)
+                .map_err(|err| Error::io("remove", &path, err))?;
+        }
+        match disk.remove_dir(&dir) {
+            Err(err) if err.kind() != io::ErrorKind::NotFound => {
+                return Err(Error::io("remove", &dir, err));
+            }
+            _ => (),
+        }
+    }
+    Ok(())
+}
+
+/// The files of a folder, in their order; none, if there is no folder.
+fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
+    let entries = match disk.list(dir) {
+        Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        listed => listed.map_err(|err| Error::io("list", dir, err))?,
+    };
+    let mut names: Vec<String> = entries.into_iter().map(|entry| entry.name).collect();
+    names.sort();
+    Ok(names)
+}
+
+fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
+    let file = disk
+        .open_to_read(path)
+        .map_err(|err| Error::io("open", path, err))?;
+    let read = || {
+        let size = usize::try_from(file.size()?).map_err(io::Error::other)?;
+        let mut bytes = vec![0; size];
+        let count = file.read_at(&mut bytes, 0)?;
+        bytes.truncate(count);
+        Ok(bytes)
+    };
+    read().map_err(|err| Error::io("read", path, err))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use super::*;
+    use crate::quorum::log::record::Record;
+
+    #[test]
+    fn a_database_of_tables_and_logs_becomes_records_in_their_order() {
+        let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/released");
+        let records = read(&*storage::disk::real(), &dir).unwrap().unwrap();
+        let records: Vec<Record> = records
+            .iter()
+            .map(|bytes| Record::decode(bytes).unwrap())
+            .collect();
+        let entries = records.iter().filter_map(|record| match record {
+            Record::Entry(entry) => Some(entry.log_id.index),
+            _ => None,
+        });
+        assert_eq!(entries.collect::<Vec<_>>(), (10..70).collect::<Vec<_>>());
+        eprintln!("{records:?}");
+    }
+}

@@ -1,0 +1,7 @@
+//! Moves a quorum from Apache Kafka to sordini ([`takeover`]), and back ([`revert`]).
+
+pub(super) mod committed;
+pub(super) mod inherited;
+pub(crate) mod quorum_state;
+pub mod revert;
+pub(super) mod takeover;

@@ -1,0 +1,122 @@
+//! How much of the metadata log a waiting controller has seen committed.
+//!
+//! Its own log stands still, while it follows the active controller by Fetch. A take-over relies on the other voters' logs to have what
+//! was committed meanwhile, and a log that was restored from a backup has not.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, OnceLock},
+};
+
+use network::mutex::lock;
+use storage::disk::Disk;
+
+use super::quorum_state::read_file;
+use crate::{error::Error, metadata::Images, quorum::types::Position};
+
+/// Beside the metadata folder, so that it stays if an operator replaces that. It has one line: `CLUSTER EPOCH END_OFFSET`.
+const NAME: &str = ".sordini_committed";
+
+pub(crate) struct Committed {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    cluster_id: String,
+    saved: Mutex<Position>,
+    images: OnceLock<Arc<Images>>,
+}
+
+impl Committed {
+    pub(crate) fn open(
+        disk: Arc<dyn Disk>,
+        log_dir: &Path,
+        cluster_id: &str,
+    ) -> Result<Committed, Error> {
+        let path = log_dir.join(NAME);
+        let text = String::from_utf8(read_file(&*disk, &path)?.unwrap_or_default());
+        let saved = text.ok().and_then(|text| parse(&text, cluster_id));
+        Ok(Committed {
+            disk,
+            path,
+            cluster_id: cluster_id.to_owned(),
+            saved: Mutex::new(saved.unwrap_or_default()),
+            images: OnceLock::new(),
+        })
+    }
+
+    /// Everything in `images` counts from now on.
+    pub(crate) fn follow(&self, images: Arc<Images>) {
+        let _ = self.images.set(images);
+    }
+
+    /// The end of what this process has fetched.
+    pub(crate) fn fetched(&self) -> Position {
+        let image = self.images.get().map(|images| images.current());
+        image.map_or_else(Position::default, |image| Position {
+            epoch: u64::try_from(image.epoch).unwrap_or(0),
+            end_offset: image.offset + 1,
+        })
+    }
+
+    /// The same, with what earlier processes have seen.
+    pub(crate) fn position(&self) -> Position {
+        let (saved, fetched) = (*lock(&self.saved), self.fetched());
+        Position {
+            epoch: saved.epoch.max(fetched.epoch),
+            end_offset: saved.end_offset.max(fetched.end_offset),
+        }
+    }
+
+    /// Writes the position to disk if it has moved, and returns it. Blocks. Only one task calls it.
+    pub(crate) fn save(&self) -> Result<Position, Error> {
+        let position = self.position();
+        if position != *lock(&self.saved) {
+            let line = format!(
+                "{} {} {}\n",
+                self.cluster_id, position.epoch, position.end_offset
+            );
+            let written = storage::checkpoint::replace(&*self.disk, &self.path, line.as_bytes());
+            written.map_err(|err| Error::io("write", &self.path, err))?;
+            *lock(&self.saved) = position;
+        }
+        Ok(position)
+    }
+}
+
+/// Can a log that ends at `log` have everything up to `committed`? A later epoch does not make up for missing offsets.
+pub(crate) fn covers(log: Position, committed: Position) -> bool {
+    committed.epoch <= log.epoch && committed.end_offset <= log.end_offset
+}
+
+fn parse(text: &str, cluster_id: &str) -> Option<Position> {
+    let numbers = text
+        .trim_end()
+        .strip_prefix(cluster_id)?
+        .strip_prefix(' ')?;
+    let (epoch, end_offset) = numbers.split_once(' ')?;
+    Some(Position {
+        epoch: epoch.parse().ok()?,
+        end_offset: end_offset.parse().ok()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::ClusterImage;
+    use storage::disk;
+
+    use super::*;
+
+    #[test]
+    fn what_was_fetched_is_known_after_a_restart_in_the_same_cluster() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = |cluster_id| Committed::open(disk::real(), dir.path(), cluster_id).unwrap();
+        let mut image = ClusterImage::empty("a");
+        (image.epoch, image.offset) = (3, 59);
+        let committed = open("a");
+        committed.follow(Arc::new(Images::new(Arc::new(image))));
+        let seen = committed.save().unwrap();
+        assert_eq!((seen.epoch, seen.end_offset), (3, 60));
+        assert_eq!(open("a").position(), seen);
+        assert_eq!(open("b").position(), Position::default());
+    }
+}

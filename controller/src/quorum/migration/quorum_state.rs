@@ -1,0 +1,149 @@
+//! `quorum-state`, the file in which a controller of Apache Kafka keeps its epoch and its vote.
+//!
+//! This program writes it whenever Apache Kafka may get the directory next. Both then keep the same promises.
+//!
+//! While one of several voters has a journal, its promises are in there, and its metadata log may lag. The file is then sealed: it has a
+//! version that Apache Kafka refuses, and is otherwise unchanged.
+
+use std::{io, path::Path};
+
+use serde_json::{Map, Value, json};
+use storage::disk::Disk;
+
+use crate::{error::Error, quorum::types::NodeId};
+
+const NAME: &str = "quorum-state";
+
+const VERSION: &str = "data_version";
+/// No release of Apache Kafka reads it.
+const SEALED_VERSION: i64 = -1;
+/// In a sealed file: its real version, or null if there was no file.
+const REAL_VERSION: &str = "sordini_data_version";
+const NOTICE: &str = "sordini_notice";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct QuorumState {
+    pub(crate) epoch: u64,
+    /// Those of a static quorum. Empty at `kraft.version` 1.
+    pub(crate) voters: Vec<NodeId>,
+}
+
+impl QuorumState {
+    /// `None` if `dir` has no such file.
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<QuorumState>, Error> {
+        let state = read(disk, dir)?.filter(|it| it.get(REAL_VERSION) != Some(&Value::Null));
+        let Some(state) = state.map(Value::Object) else {
+            return Ok(None);
+        };
+        let voters = state["currentVoters"].as_array().into_iter().flatten();
+        let mut voters: Vec<NodeId> = voters
+            .filter_map(|it| it["voterId"].as_i64()?.try_into().ok())
+            .collect();
+        voters.sort_unstable();
+        let epoch = state["leaderEpoch"]
+            .as_i64()
+            .and_then(|it| i32::try_from(it).ok());
+        Ok(Some(QuorumState {
+            epoch: epoch.map_or(0, |it| u64::try_from(it).unwrap_or(0)),
+            voters,
+        }))
+    }
+
+    /// Replaces the file of node `own`, which has voted for `candidate` in this epoch. Every release reads this version of it.
+    pub(crate) fn write(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+        own: NodeId,
+        candidate: NodeId,
+    ) -> Result<(), Error> {
+        // Apache Kafka would take a vote for itself as a candidacy, and could lead a second time in that epoch.
+        let (epoch, voted) = match candidate == own {
+            true => (self.epoch + 1, -1),
+            false => (self.epoch, candidate),
+        };
+        let state = json!({
+            "clusterId": "",
+            "leaderId": -1,
+            "leaderEpoch": epoch,
+            "votedId": voted,
+            "appliedOffset": 0,
+            "currentVoters": Vec::from_iter(self.voters.iter().map(|id| json!({ "voterId": id }))),
+            "data_version": 0,
+        });
+        write(disk, dir, &state)
+    }
+}
+
+/// Keeps Apache Kafka from starting on the metadata folder `dir`.
+pub(crate) fn seal(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+    let mut state = read_unless_damaged(disk, dir)?.unwrap_or_default();
+    if state.contains_key(REAL_VERSION) {
+        return Ok(());
+    }
+    let real = state.insert(VERSION.to_owned(), SEALED_VERSION.into());
+    state.insert(REAL_VERSION.to_owned(), real.unwrap_or_default());
+    let notice = "sordini has this directory. Run `sordini migrate revert` before you start Apache Kafka. Do not edit or remove this file";
+    state.insert(NOTICE.to_owned(), notice.into());
+    write(disk, dir, &state.into())
+}
+
+/// Undoes [`seal`], if the file is sealed.
+pub(crate) fn unseal(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+    let mut state = read_unless_damaged(disk, dir)?.unwrap_or_default();
+    state.remove(NOTICE);
+    match state.remove(REAL_VERSION) {
+        None => Ok(()),
+        Some(Value::Null) => {
+            let path = dir.join(NAME);
+            let removed = disk.remove_file(&path).and_then(|()| disk.sync_dir(dir));
+            removed.map_err(|err| Error::io("remove", &path, err))
+        }
+        Some(real) => {
+            state.insert(VERSION.to_owned(), real);
+            write(disk, dir, &state.into())
+        }
+    }
+}
+
+pub(crate) fn is_sealed(disk: &dyn Disk, dir: &Path) -> Result<bool, Error> {
+    Ok(read_unless_damaged(disk, dir)?.is_some_and(|it| it.contains_key(REAL_VERSION)))
+}
+
+/// A node with a journal does not depend on the file.
+fn read_unless_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Map<String, Value>>, Error> {
+    match read(disk, dir) {
+        Err(Error::Setup(_)) => Ok(None),
+        read => read,
+    }
+}
+
+fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Map<String, Value>>, Error> {
+    let path = dir.join(NAME);
+    let parse = |bytes: Vec<u8>| {
+        serde_json::from_slice(&bytes)
+            .map_err(|err| Error::Setup(format!("{}: {err}", path.display())))
+    };
+    read_file(disk, &path)?.map(parse).transpose()
+}
+
+/// All of a small file. `None` if there is none.
+pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Error> {
+    let read = || -> io::Result<Vec<u8>> {
+        let file = disk.open_to_read(path)?;
+        let mut bytes = vec![0; usize::try_from(file.size()?).unwrap_or(0)];
+        let read = file.read_at(&mut bytes, 0)?;
+        bytes.truncate(read);
+        Ok(bytes)
+    };
+    match read() {
+        Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(|err| Error::io("read", path, err)),
+    }
+}
+
+fn write(disk: &dyn Disk, dir: &Path, state: &Value) -> Result<(), Error> {
+    let path = dir.join(NAME);
+    let written = storage::checkpoint::replace(disk, &path, state.to_string().as_bytes());
+    written.map_err(|err| Error::io("write", &path, err))
+}

@@ -1,0 +1,241 @@
+//! The way back: a stopped controller's directory becomes Apache Kafka's.
+//!
+//! The journal has this node's promises: its vote, and the entries that may count as committed because they are here. The metadata log
+//! lags behind it, and is not synced. Two nodes with such logs could elect a leader of Apache Kafka that lacks committed records. So all
+//! entries are written into the log, the vote into `quorum-state`, and the journal is removed.
+
+use std::{path::Path, sync::Arc};
+
+use cluster::{ClusterImage, METADATA_VERSION};
+use network::clock::now;
+use openraft::EntryPayload;
+use protocol::batch::Batch;
+use storage::{directory::Directory, disk::Disk, properties::Identity};
+
+use super::quorum_state::{self, QuorumState};
+use crate::{
+    error::Error,
+    metadata::{
+        Images,
+        batches::{fold, leader_change},
+        log::{History, LOG_NAME, MetadataLog},
+    },
+    quorum::{
+        log::{RaftLog, owner},
+        opening::{
+            Opening, REVERTING, check_not_recovering, check_owner, is_foreign, open_log, opening,
+        },
+        state_machine::State,
+        types::NodeId,
+    },
+};
+
+/// For the segments and indexes of one log.
+pub(crate) const FILES_MAX: usize = 16;
+
+/// No checkpoint is removed.
+pub(crate) const HISTORY: History = History {
+    bytes: u64::MAX,
+    ms: -1,
+};
+
+/// What [`revert`] has done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reverted {
+    /// The log was Apache Kafka's already.
+    Unchanged,
+    /// The log ends here now, with a record of this epoch.
+    Written { end_offset: i64, epoch: i32 },
+}
+
+/// Prepares the metadata in `log_dir` for an Apache Kafka that knows `metadata.version` up to `newest_metadata_version`. Blocks. After a
+/// crash it can be called again, and this program does not start until it has been.
+///
+/// # Errors
+///
+/// [`Error::Setup`] says why Apache Kafka could lose metadata with this directory, or could not read it. The journal is kept then.
+/// [`Error::Storage`] if a node runs on the directory.
+pub fn revert(
+    disk: Arc<dyn Disk>,
+    log_dir: &Path,
+    identity: &Identity,
+    newest_metadata_version: i16,
+) -> Result<Reverted, Error> {
+    if storage::directory::is_in_use(&*disk, log_dir) {
+        let dir = log_dir.to_owned();
+        return Err(storage::error::Error::InUse { dir }.into());
+    }
+    check_not_recovering(&*disk, log_dir)?;
+    if opening(&*disk, log_dir)? != Opening::Ours {
+        let dir = log_dir.join(LOG_NAME);
+        if quorum_state::is_sealed(&*disk, &dir)? {
+            return Err(Error::Setup(format!(
+                "{} belongs to one of several voters of sordini, and its journal (raft.journal) is missing: Apache Kafka could lose \
+                 metadata with this log. Keep the folder, and see \"Damaged metadata\" in docs/storage.md. Nothing has been changed",
+                dir.display()
+            )));
+        }
+        return Ok(Reverted::Unchanged);
+    }
+    let directory = Directory::open(disk.clone(), log_dir, identity, FILES_MAX, now())?;
+    let reverted = revert_in(&directory, &disk, identity, newest_metadata_version);
+    // The broker's clean stop stays known.
+    let closed = directory.close(directory.previous_broker_epoch().unwrap_or(-1));
+    let reverted = reverted?;
+    closed?;
+    Ok(reverted)
+}
+
+fn revert_in(
+    directory: &Directory,
+    disk: &Arc<dyn Disk>,
+    identity: &Identity,
+    newest_metadata_version: i16,
+) -> Result<Reverted, Error> {
+    let log = open_log(
+        directory,
+        disk.clone(),
+        &storage::config::Config::default(),
+        HISTORY,
+    )?;
+    let marker = directory.path().join(LOG_NAME).join(REVERTING);
+    let mut reverted = Reverted::Unchanged;
+    if let Some((journal, _)) = RaftLog::open(disk.clone(), log.dir())? {
+        check_owner(
+            &journal,
+            &log,
+            &owner(identity.node_id, &identity.cluster_id),
+        )?;
+        let is_resumed = disk.size(&marker).is_ok();
+        if is_resumed {
+            // The LeaderChange of the last attempt is in no entry.
+            log.truncate(journal.position()?.end_offset.min(log.end_offset()))?;
+        }
+        if is_resumed || !is_foreign(&log, &journal)? {
+            let (image, batches) = whole_log(&log, &journal, identity)?;
+            check(&journal, &image, identity.node_id, newest_metadata_version)?;
+            let marked = storage::checkpoint::replace(&**disk, &marker, &[]);
+            marked.map_err(|err| Error::io("write", &marker, err))?;
+            write(&log, &journal, &batches, identity.node_id)?;
+            reverted = Reverted::Written {
+                end_offset: image.offset + 1,
+                epoch: image.epoch,
+            };
+        }
+        quorum_state::unseal(log.disk(), log.dir())?;
+        journal.remove()?;
+    }
+    if disk.size(&marker).is_ok() {
+        let removed = disk
+            .remove_file(&marker)
+            .and_then(|()| disk.sync_dir(log.dir()));
+        removed.map_err(|err| Error::io("remove", &marker, err))?;
+    }
+    log.close()?;
+    Ok(reverted)
+}
+
+/// The batches that the log lacks, with their epochs, and the image behind them.
+fn whole_log(
+    log: &Arc<MetadataLog>,
+    journal: &RaftLog,
+    identity: &Identity,
+) -> Result<(ClusterImage, Vec<(Batch, i32)>), Error> {
+    let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(
+        &identity.cluster_id,
+    ))));
+    let state = State::open(images, log.clone(), journal.clone(), true)?;
+    let mut batches = Vec::new();
+    for entry in journal.entries_after(state.applied())? {
+        let term = entry.log_id.leader_id.term;
+        if let EntryPayload::Normal(normal) = &entry.payload {
+            let counting = normal
+                .of_term(term)
+                .map_err(|err| Error::Corrupt(format!("Raft entry {}: {err}", entry.log_id)))?;
+            batches.extend(
+                counting
+                    .into_iter()
+                    .flatten()
+                    .map(|batch| (batch, epoch(term))),
+            );
+        }
+    }
+    let mut image = ClusterImage::clone(state.image());
+    // A leader's first entry has no records, and commits those before it. Apache Kafka must see that this log has come to its epoch.
+    let last_epoch = journal.last().map_or(0, |id| epoch(id.leader_id.term));
+    let written_epoch = batches.last().map_or(image.epoch, |(_, epoch)| *epoch);
+    if (0..last_epoch).contains(&written_epoch) {
+        let voters: Vec<NodeId> = journal.membership().voter_ids().collect();
+        let vote = journal
+            .vote()
+            .filter(|it| epoch(it.leader_id.term) == last_epoch);
+        let leader = vote.and_then(|it| it.leader_id.voted_for).unwrap_or(-1);
+        batches.push((leader_change(leader, &voters, now()), last_epoch));
+    }
+    for (batch, epoch) in &batches {
+        let base_offset = image.offset + 1;
+        fold(&mut image, batch, base_offset, *epoch)?;
+    }
+    Ok((image, batches))
+}
+
+fn check(
+    journal: &RaftLog,
+    image: &ClusterImage,
+    node_id: NodeId,
+    newest_metadata_version: i16,
+) -> Result<(), Error> {
+    let refuse = |why: &str| Err(Error::Setup(format!("{why}. Nothing has been changed")));
+    let catch_up = "Start sordini on this node again, wait until `sordini metadata-quorum describe --replication` shows no lag, and stop it";
+    if journal.missing().is_some() {
+        return refuse(&format!(
+            "this controller has not got all metadata from the others yet, and Apache Kafka could vote for a node that lacks it. {catch_up}"
+        ));
+    }
+    let membership = journal.membership();
+    let mut recorded: Vec<NodeId> = image.voter_nodes().iter().map(|it| it.voter_id).collect();
+    recorded.sort_unstable();
+    let is_voter = membership.voter_ids().any(|id| id == node_id);
+    let is_changing = 1 < membership.get_joint_config().len()
+        || !membership.voter_ids().eq(recorded.iter().copied());
+    if is_voter && !recorded.is_empty() && is_changing {
+        return refuse(&format!(
+            "this controller has stopped during a change of the voters. {catch_up}"
+        ));
+    }
+    let level = image.feature(METADATA_VERSION);
+    if newest_metadata_version < level {
+        return refuse(&format!(
+            "the cluster has metadata.version {level}, and that release of Apache Kafka knows {newest_metadata_version} and older: go \
+             back to a newer release"
+        ));
+    }
+    Ok(())
+}
+
+fn write(
+    log: &MetadataLog,
+    journal: &RaftLog,
+    batches: &[(Batch, i32)],
+    node_id: NodeId,
+) -> Result<(), Error> {
+    for (batch, epoch) in batches {
+        log.append(batch, *epoch)?;
+    }
+    log.flush()?;
+    let vote = journal.vote().unwrap_or_default().leader_id;
+    let state = QuorumState {
+        epoch: vote.term,
+        voters: journal.membership().voter_ids().collect(),
+    };
+    state.write(
+        log.disk(),
+        log.dir(),
+        node_id,
+        vote.voted_for.unwrap_or(node_id),
+    )
+}
+
+fn epoch(term: u64) -> i32 {
+    i32::try_from(term).unwrap_or(i32::MAX)
+}

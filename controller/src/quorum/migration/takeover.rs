@@ -1,0 +1,427 @@
+//! The take-over of a quorum of several voters from Apache Kafka.
+//!
+//! A committed record is in the directories of a majority of the voters. Once this program runs a majority of them, the newest of their
+//! logs has every such record, and Apache Kafka's voters can commit nothing more. Until then a node waits, and changes none of Apache Kafka's files.
+//!
+//! 1. The node with the newest log requests the votes of the others that wait. They are kept in `quorum-state`.
+//! 2. It begins its epoch in its log, and sends the log as a checkpoint. The others put that in the place of theirs.
+//! 3. When a majority has it, it is committed. Only then does the node make a journal, since Raft never takes back a checkpoint.
+//! 4. The others see that journal, make their own, and Raft elects a leader.
+//!
+//! Steps 1 and 2 are an election and a replication by the rules of Apache Kafka's own Raft, in its files. No committed record is lost,
+//! whichever program runs a directory next, and another majority can repeat them. With five voters, a node may be left with a checkpoint that
+//! no majority has had. This program replaces it, but Apache Kafka would take it for committed, and fail on that node.
+//!
+//! A node that comes later gives up its log as soon as it sees a journal that has all of it.
+//!
+//! A directory that was restored from a backup breaks the first premise. So no node takes part with a log below what it has
+//! [seen committed](super::committed).
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use openraft::{Snapshot, SnapshotMeta};
+use tokio::{sync::watch, task::JoinSet, time::Instant};
+use tracing::{info, warn};
+use uuid::Uuid;
+
+use super::{
+    committed::covers,
+    inherited::{Inherited, Offer, position_of},
+};
+use crate::{
+    blocking::blocking,
+    error::Error,
+    quorum::{
+        log::{Base, Opened},
+        types::{LogId, NodeId, Position, Vote},
+        voters::{Roster, State, Voters},
+    },
+};
+
+const LOG: &str = "sordini_replication::quorum::takeover";
+
+/// How far the first epoch is above Apache Kafka's. A voter of Apache Kafka that is alone may raise its epoch every second, and ignores
+/// leaders below it.
+const EPOCH_GAP: u64 = 1000;
+
+/// Between two requests to another voter.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// After a take-over that has not found its majority, and after a step of another candidate.
+const BACKOFF: Duration = Duration::from_millis(500);
+
+/// How long there may be no active controller before the log says why, and how often it does.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Debug, PartialEq, Eq)]
+enum Step {
+    Wait,
+    /// Take over. No node that waits is in a later term than this.
+    Claim(u64),
+    /// Another voter's journal begins where this log ends.
+    GoOnBehind(Base),
+    /// Another voter's journal has all of this log, and ends here.
+    Replace(LogId, Position),
+}
+
+/// Returns this node's journal, once it has one. `directories` are the voters' ids where the log has them.
+pub(crate) async fn run(
+    voters: &Voters,
+    inherited: Arc<Inherited>,
+    directories: BTreeMap<NodeId, Uuid>,
+) -> Result<Opened, Error> {
+    let (sender, mut states) = watch::channel(BTreeMap::new());
+    let poll = |id| {
+        poll(
+            voters.clone(),
+            id,
+            directories.get(&id).copied(),
+            sender.clone(),
+        )
+    };
+    let _polls: JoinSet<()> = voters.others().into_iter().map(poll).collect();
+    let (mut gap, mut next_warning) = (EPOCH_GAP, Instant::now() + WARNING_INTERVAL);
+    // This node's own vote state, and when another candidate has last changed it.
+    let (mut known, mut followed_at) = (None, None::<Instant>);
+    loop {
+        let (term, position) = step(&inherited, |it| it.vote_state().ok_or(Error::Stopped)).await?;
+        if known
+            .replace((term, position))
+            .is_some_and(|it| it != (term, position))
+        {
+            followed_at = Some(Instant::now());
+        }
+        let others = states.borrow_and_update().clone();
+        let committed = step(&inherited, |it| it.committed().save()).await?;
+        // A leader of this program that serves all of it has proven its log. The states that were polled may lag behind the Fetch.
+        let is_proven = voters
+            .watch_observed()
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| !it.is_kafka)
+            && covers(inherited.committed().fetched(), committed);
+        let least = match is_proven {
+            true => Position::default(),
+            false => committed,
+        };
+        let own = (voters.node_id(), term, position);
+        let next = next_step(own, least, &voters.roster(), &others);
+        // A node that waits writes nothing of ours into Apache Kafka's folder.
+        if next != Step::Wait {
+            let voters = voters.clone();
+            blocking(move || voters.prepare_identity_after(term)).await?;
+        }
+        let journal = match next {
+            Step::Wait => None,
+            // It has the same log as that candidate now, which is about to finish.
+            Step::Claim(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => None,
+            Step::Claim(highest) => {
+                known = None;
+                let journal = claim(
+                    voters,
+                    &inherited,
+                    highest + std::mem::replace(&mut gap, 1),
+                    position,
+                )
+                .await?;
+                if journal.is_none() {
+                    tokio::time::sleep(BACKOFF).await;
+                }
+                journal
+            }
+            Step::GoOnBehind(base) => {
+                step(&inherited, move |it| it.go_on_behind(&base, None)).await?
+            }
+            Step::Replace(last, position) => {
+                step(&inherited, move |it| it.replace(last, position)).await?
+            }
+        };
+        if let Some(journal) = journal {
+            voters.renew_identity_after(term).await?;
+            info!(target: LOG, "sordini has taken over the quorum, and this controller is one of its voters");
+            return Ok(journal);
+        }
+        if voters.watch_observed().borrow().is_some() {
+            next_warning = Instant::now() + WARNING_INTERVAL;
+        } else if next_warning <= Instant::now() {
+            next_warning += WARNING_INTERVAL;
+            warn_of_standstill(voters, &others, position, committed);
+        }
+        // This node's own log changes too, if it accepts an offer.
+        let _ = tokio::time::timeout(POLL_INTERVAL, states.changed()).await;
+    }
+}
+
+/// Keeps the state of voter `id` in `states` for as long as it responds, and from the right directory.
+async fn poll(
+    voters: Voters,
+    id: NodeId,
+    directory: Option<Uuid>,
+    states: watch::Sender<BTreeMap<NodeId, State>>,
+) {
+    loop {
+        let described = voters.describe(id, true).await.ok();
+        let described = described.filter(|it| directory.is_none_or(|known| known == it.directory));
+        let state = described.map(|it| it.state);
+        // A member reads its journal to respond.
+        let is_costly = matches!(state, Some(State::Member { log: Some(_), .. }));
+        states.send_if_modified(|states| {
+            let before = match state {
+                Some(state) => states.insert(id, state),
+                None => states.remove(&id),
+            };
+            before.as_ref() != states.get(&id)
+        });
+        tokio::time::sleep(if is_costly { BACKOFF } else { POLL_INTERVAL }).await;
+    }
+}
+
+/// What the node `own`, in its term and with the end of its log, does about the states of the `others`. No log counts that lacks
+/// anything up to `committed`.
+fn next_step(
+    own: (NodeId, u64, Position),
+    committed: Position,
+    roster: &Roster,
+    others: &BTreeMap<NodeId, State>,
+) -> Step {
+    let (own_id, mut highest, own_position) = own;
+    let mut is_newest = covers(own_position, committed);
+    for (id, state) in others {
+        match state {
+            State::Member { log: Some(log), .. } if !covers(log.position, committed) => (),
+            State::Member { log: Some(log), .. }
+                if position_of(&log.base) == Some(own_position) =>
+            {
+                return Step::GoOnBehind(log.base.clone());
+            }
+            State::Member { log: Some(log), .. } if own_position <= log.position => {
+                return Step::Replace(log.last, log.position);
+            }
+            State::Waiting { term, position } => {
+                highest = highest.max(*term);
+                is_newest &= (*position, own_id) < (own_position, *id);
+            }
+            _ => (),
+        }
+    }
+    let waits = |id| id == own_id || matches!(others.get(&id), Some(State::Waiting { .. }));
+    match is_newest && roster.is_majority(waits) {
+        true => Step::Claim(highest),
+        false => Step::Wait,
+    }
+}
+
+/// Steps 1 to 3. `None` if a majority has not taken part to the end.
+async fn claim(
+    voters: &Voters,
+    inherited: &Arc<Inherited>,
+    term: u64,
+    position: Position,
+) -> Result<Option<Opened>, Error> {
+    let own = voters.node_id();
+    if !step(inherited, move |it| it.vote(term, own, position)).await? {
+        return Ok(None);
+    }
+    info!(
+        target: LOG,
+        epoch = term,
+        end_offset = position.end_offset,
+        "sordini runs a majority of the voters, and this one has the newest log: taking over"
+    );
+    let vote = |voters: Voters, id| async move { voters.claim(id, term, position).await.is_ok() };
+    if !has_majority(voters, vote).await {
+        return Ok(None);
+    }
+    let Some(Offer { checkpoint, base }) = step(inherited, move |it| it.lead(term)).await? else {
+        return Ok(None);
+    };
+    info!(
+        target: LOG,
+        epoch = term,
+        "this controller is elected, and sends its metadata to the others"
+    );
+    let snapshot = Snapshot {
+        meta: SnapshotMeta {
+            last_log_id: base.applied,
+            last_membership: base.membership.clone(),
+            snapshot_id: checkpoint.name(),
+        },
+        snapshot: Box::new(checkpoint.clone()),
+    };
+    let accept = |voters: Voters, id| {
+        let snapshot = snapshot.clone();
+        async move {
+            voters
+                .send_checkpoint(id, Vote::new(term, own), &snapshot)
+                .await
+                .is_ok()
+        }
+    };
+    let is_committed = has_majority(voters, accept).await;
+    let finish = move |it: &Inherited| match is_committed {
+        true => it.go_on_behind(&base, Some(&checkpoint)),
+        false => it.withdraw(&checkpoint).map(|()| None),
+    };
+    step(inherited, finish).await
+}
+
+/// Sends a request to all other voters at once. Returns as soon as those that agree are a majority with this node.
+async fn has_majority<F>(voters: &Voters, agrees: impl Fn(Voters, NodeId) -> F) -> bool
+where
+    F: Future<Output = bool> + Send + 'static,
+{
+    let request = |id| {
+        let agrees = agrees(voters.clone(), id);
+        async move { agrees.await.then_some(id) }
+    };
+    let mut requests: JoinSet<Option<NodeId>> = voters.others().into_iter().map(request).collect();
+    let mut agreed = vec![voters.node_id()];
+    while !voters.roster().is_majority(|id| agreed.contains(&id)) {
+        match requests.join_next().await {
+            Some(id) => agreed.extend(id.ok().flatten()),
+            None => return false,
+        }
+    }
+    true
+}
+
+async fn step<T: Send + 'static>(
+    inherited: &Arc<Inherited>,
+    work: impl FnOnce(&Inherited) -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    let inherited = inherited.clone();
+    blocking(move || work(&inherited)).await
+}
+
+fn warn_of_standstill(
+    voters: &Voters,
+    others: &BTreeMap<NodeId, State>,
+    own: Position,
+    committed: Position,
+) {
+    let end_of = |id: &NodeId| match others.get(id) {
+        Some(State::Waiting { position, .. }) => Some(*position),
+        Some(State::Member { log: Some(log), .. }) => Some(log.position),
+        _ => None,
+    };
+    let (present, absent): (Vec<NodeId>, Vec<NodeId>) = voters
+        .others()
+        .into_iter()
+        .partition(|id| end_of(id).is_some());
+    let ends: Vec<Position> = present.iter().filter_map(end_of).chain([own]).collect();
+    let is_majority = voters.roster().is_majority(|id| !absent.contains(&id));
+    if is_majority && !ends.iter().any(|end| covers(*end, committed)) {
+        let newest = ends.into_iter().max().unwrap_or(own);
+        let advice = match absent.is_empty() {
+            true => "Put back the metadata folder that was replaced".to_owned(),
+            false => format!("Start sordini on the voters {absent:?}, which may have them"),
+        };
+        warn!(
+            target: LOG,
+            "there is no active controller, and no take-over: this node has seen the metadata committed up to offset {} in epoch {}, \
+             and the newest log of the voters that run sordini ends at offset {} in epoch {}. The records between are missing, as after \
+             a restore from a backup. {advice}. If no disk has them any more, see `sordini metadata recover` in docs/recovery.md",
+            committed.end_offset, committed.epoch, newest.end_offset, newest.epoch
+        );
+        return;
+    }
+    let describe = |id: NodeId| match others.get(&id) {
+        Some(State::Waiting { .. }) => format!("node {id} waits too"),
+        Some(State::Member { log: Some(_), .. }) => {
+            format!(
+                "node {id} has a journal that lacks records of this log (stop it, run `sordini migrate revert` there, and start it)"
+            )
+        }
+        Some(_) => format!("node {id} runs sordini and cannot take part (its log says why)"),
+        None if voters.is_kafka(id) => format!("node {id} runs Apache Kafka"),
+        None => format!("node {id} does not respond"),
+    };
+    let others: Vec<String> = voters.others().into_iter().map(describe).collect();
+    warn!(
+        target: LOG,
+        "there is no active controller, and one program must run a majority of the voters {:?} to elect one: {}. Start the missing voters",
+        voters.roster().voters(),
+        others.join(", ")
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::quorum::{types::log_id, voters::MemberLog};
+
+    const OWN: Position = at(7, 100);
+
+    #[test]
+    fn the_newest_log_of_a_majority_takes_over() {
+        let waiting = |term, position| State::Waiting { term, position };
+        assert_eq!(
+            step_of(2, [(1, State::Unavailable), (3, State::Observer)]),
+            Step::Wait
+        );
+        assert_eq!(step_of(2, [(1, waiting(9, at(7, 99)))]), Step::Claim(9));
+        assert_eq!(step_of(2, [(1, waiting(6, at(6, 500)))]), Step::Claim(7));
+        assert_eq!(step_of(2, [(1, waiting(8, at(8, 90)))]), Step::Wait);
+        // Of equal logs, that of the lowest id.
+        assert_eq!(step_of(2, [(1, waiting(7, OWN))]), Step::Wait);
+        assert_eq!(step_of(2, [(3, waiting(7, OWN))]), Step::Claim(7));
+    }
+
+    #[test]
+    fn a_log_is_given_up_only_for_a_journal_that_has_all_of_it() {
+        let base = |it: Position| Base {
+            applied: Some(log_id(it.epoch, 50)),
+            membership: Default::default(),
+            end_offset: it.end_offset,
+        };
+        let last = log_id(7, 60);
+        let member = |begins, position| State::Member {
+            voters: None,
+            log: Some(Box::new(MemberLog {
+                last,
+                position,
+                base: base(begins),
+            })),
+        };
+        assert_eq!(
+            step_of(2, [(1, member(OWN, at(8, 120)))]),
+            Step::GoOnBehind(base(OWN))
+        );
+        assert_eq!(
+            step_of(2, [(1, member(at(7, 90), OWN))]),
+            Step::Replace(last, OWN)
+        );
+        assert_eq!(step_of(2, [(1, member(at(7, 90), at(7, 99)))]), Step::Wait);
+    }
+
+    #[test]
+    fn no_node_claims_with_a_log_below_what_it_has_seen_committed() {
+        let (term, position) = (7, at(7, 50));
+        let step = |committed| step_after(committed, 2, [(1, State::Waiting { term, position })]);
+        assert_eq!(step(OWN), Step::Claim(7));
+        for committed in [at(7, 101), at(6, 101), at(8, 90)] {
+            assert_eq!(step(committed), Step::Wait);
+        }
+    }
+
+    fn step_of<const N: usize>(id: NodeId, others: [(NodeId, State); N]) -> Step {
+        step_after(Position::default(), id, others)
+    }
+
+    fn step_after<const N: usize>(
+        committed: Position,
+        id: NodeId,
+        others: [(NodeId, State); N],
+    ) -> Step {
+        let roster = Roster {
+            sets: vec![[1, 2, 3].into()],
+            addresses: BTreeMap::new(),
+            is_dynamic: false,
+        };
+        next_step((id, OWN.epoch, OWN), committed, &roster, &others.into())
+    }
+
+    const fn at(epoch: u64, end_offset: i64) -> Position {
+        Position { epoch, end_offset }
+    }
+}

@@ -1,0 +1,352 @@
+//! The way out of a lost quorum: makes a new one from what is left of the metadata, on stopped nodes.
+//!
+//! Each chosen voter computes the same [`Plan`] from the same [`Source`], and installs it as a checkpoint with a journal behind it. The
+//! source may be old, so every number that must never repeat jumps far ahead, and no replica counts as in sync.
+
+mod source;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use cluster::{ClusterImage, NO_LEADER, Resource, ResourceKind};
+use network::clock::now;
+use protocol::records::{
+    control::{ControlRecord, VoterNode, VotersRecord},
+    metadata::{ConfigRecord, MetadataRecord, ProducerIdsRecord},
+};
+use storage::{
+    directory::{Directory, State},
+    disk::Disk,
+    properties::Identity,
+};
+
+pub use self::source::Source;
+use super::{
+    formatted::note_other_voters,
+    identity::{self, Identities, TABLE_MAX},
+    log::{Base, RaftLog, owner},
+    migration::{
+        quorum_state::{read_file, seal},
+        revert::{FILES_MAX, HISTORY},
+    },
+    opening::{RECOVERING, open_log},
+    types::{
+        Membership, NodeId, StoredMembership, Vote, dynamic_membership, log_id, membership_of,
+    },
+};
+use crate::{
+    decisions::recovery,
+    error::Error,
+    metadata::{
+        checkpoint::{Checkpoint, encode},
+        host_and_port,
+        log::LOG_NAME,
+    },
+};
+
+/// More elections than the lost quorum can have held since the source. Voters refuse epochs that are 2^20 ahead.
+const EPOCH_JUMP: i32 = 100_000;
+/// More records than it can have written. A broker's epoch is an offset.
+const OFFSET_JUMP: i64 = 1 << 30;
+/// For the leader epoch and the partition epoch of each partition.
+const PARTITION_JUMP: i32 = 1_000_000;
+const PRODUCER_ID_JUMP: i64 = 1 << 40;
+
+/// A dynamic setting of all brokers. While it is `true`, they delete no remote segments of topics that are deleted or not tiered.
+pub const KEEP_REMOTE_SEGMENTS: &str = "sordini.remote.log.keep.abandoned";
+const REMOTE_METADATA_TOPIC: &str = "__remote_log_metadata";
+
+/// Is [`KEEP_REMOTE_SEGMENTS`] set?
+pub fn keeps_remote_segments(image: &ClusterImage) -> bool {
+    let configs = image.configs_of(&Resource::all_brokers());
+    configs
+        .and_then(|it| it.get(KEEP_REMOTE_SEGMENTS))
+        .is_some_and(|it| it == "true")
+}
+
+/// What every chosen voter begins with.
+#[derive(Debug)]
+pub struct Plan {
+    image: ClusterImage,
+    membership: Membership,
+    /// The nodes that may have voted before.
+    former: Vec<NodeId>,
+    token: String,
+}
+
+impl Plan {
+    /// A static quorum finds its `voters` by the configuration, and a dynamic one at their first endpoints.
+    /// `round` counts the recoveries from this source, from 1: each must jump further than the one before.
+    ///
+    /// # Errors
+    ///
+    /// An epoch or an offset of the source is too high to jump ahead.
+    pub fn new(
+        source: &Source,
+        voters: &[VoterNode],
+        is_static: bool,
+        round: u8,
+    ) -> Result<Plan, Error> {
+        let mut image = jumped(&source.image, round)?;
+        if let Some(quorum) = &source.image.quorum {
+            image.replay_control(&ControlRecord::KRaftVersion(quorum.version.clone()));
+            image.replay_control(&ControlRecord::Voters(VotersRecord {
+                version: 0,
+                voters: voters.to_vec(),
+            }));
+        }
+        let address = |voter: &VoterNode| {
+            let endpoint = voter.endpoints.first();
+            let address = endpoint.map(|it| host_and_port(&it.host, it.port.into()));
+            (voter.voter_id, address.unwrap_or_default())
+        };
+        let addresses: BTreeMap<NodeId, String> = voters.iter().map(address).collect();
+        let membership = match is_static {
+            true => membership_of(addresses.into_keys()),
+            false => dynamic_membership(addresses),
+        };
+        // FNV-1a. It tells mistakes apart, such as another backup or other voters.
+        let ids = membership.voter_ids().flat_map(i32::to_be_bytes);
+        let bytes = encode(&image)?
+            .into_iter()
+            .chain(ids)
+            .chain([u8::from(is_static)]);
+        let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| {
+            (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+        });
+        let (epoch, end_offset) = source.position();
+        Ok(Plan {
+            image,
+            membership,
+            former: source
+                .image
+                .voter_nodes()
+                .iter()
+                .map(|it| it.voter_id)
+                .chain(source.image.controllers.keys().copied())
+                .collect(),
+            token: format!("{epoch}-{end_offset}-{hash:08x}"),
+        })
+    }
+
+    /// Is the new quorum ahead of `source`? It is not if that comes from an earlier recovery of the same round.
+    pub fn is_ahead_of(&self, source: &Source) -> bool {
+        source.image.epoch < self.image.epoch && source.image.offset < self.image.offset
+    }
+
+    /// `EPOCH-END_OFFSET-CHECKSUM`: the source's position, and a checksum of the result. Equal tokens mean equal plans.
+    pub fn token(&self) -> &str {
+        &self.token
+    }
+
+    /// Replaces the metadata folder in `log_dir`, and returns where the old one is kept. Blocks. After a crash it can be called again, and
+    /// the node does not start until it has been.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Storage`] if a node runs on the directory.
+    pub fn install(
+        &self,
+        disk: &Arc<dyn Disk>,
+        log_dir: &Path,
+        identity: &Identity,
+    ) -> Result<PathBuf, Error> {
+        let directory = Directory::open(disk.clone(), log_dir, identity, FILES_MAX, now())?;
+        let installed = self.install_in(&directory, disk, identity);
+        // The broker's clean stop stays known.
+        let closed = directory.close(directory.previous_broker_epoch().unwrap_or(-1));
+        let kept = installed?;
+        closed?;
+        Ok(kept)
+    }
+
+    fn install_in(
+        &self,
+        directory: &Directory,
+        disk: &Arc<dyn Disk>,
+        identity: &Identity,
+    ) -> Result<PathBuf, Error> {
+        let home = directory.path();
+        let (dir, marker) = (home.join(LOG_NAME), home.join(RECOVERING));
+        let kept = match kept_folder(&**disk, home)? {
+            Some(kept) => kept,
+            None => {
+                let name = State::Stray.name_of(LOG_NAME);
+                storage::directory::create(&**disk, &dir)?;
+                let marked = storage::checkpoint::replace(&**disk, &marker, name.as_bytes());
+                let kept = home.join(name);
+                let moved = marked.and_then(|()| disk.rename(&dir, &kept));
+                moved.map_err(|err| Error::io("rename", &dir, err))?;
+                kept
+            }
+        };
+        let sync = || {
+            disk.sync_dir(home)
+                .map_err(|err| Error::io("fsync", home, err))
+        };
+        sync()?;
+        storage::directory::create(&**disk, &dir)?;
+        // What an attempt has left that broke off.
+        for entry in disk
+            .list(&dir)
+            .map_err(|err| Error::io("list", &dir, err))?
+        {
+            let path = dir.join(entry.name);
+            disk.remove_file(&path)
+                .map_err(|err| Error::io("remove", &path, err))?;
+        }
+        directory.forget(&[LOG_NAME.to_owned()])?;
+        if 1 < self.membership.voter_ids().count() {
+            seal(&**disk, &dir)?;
+            note_other_voters(&**disk, home)?;
+        }
+        let log = open_log(
+            directory,
+            disk.clone(),
+            &storage::config::Config::default(),
+            HISTORY,
+        )?;
+        let checkpoint = Checkpoint::write(&**disk, &dir, &self.image)?;
+        log.go_on_behind(checkpoint.id())?;
+        log.flush()?;
+        let term = u64::from(self.image.epoch.unsigned_abs());
+        // Above every index of an earlier journal, as in a take-over.
+        let applied = Some(log_id(
+            term,
+            (term << 32) + self.image.offset.unsigned_abs(),
+        ));
+        let base = Base {
+            applied,
+            membership: StoredMembership::new(applied, self.membership.clone()),
+            end_offset: checkpoint.end_offset,
+        };
+        // Every earlier journal counts as replaced. A chosen voter's own entry is one generation higher, and wins at its first message.
+        let generation = identity::generation_in(term);
+        let unknown = identity::Identity {
+            generation: generation - 1,
+            directory: uuid::Uuid::nil(),
+        };
+        let own = identity::Identity {
+            generation,
+            directory: directory.id(),
+        };
+        let ids = self
+            .membership
+            .voter_ids()
+            .chain(self.former.iter().copied());
+        let mut table: identity::Table = ids.take(TABLE_MAX - 1).map(|id| (id, unknown)).collect();
+        table.insert(identity.node_id, own);
+        Identities {
+            own: Some(own),
+            table,
+        }
+        .write(&**disk, &dir)?;
+        let owner = owner(identity.node_id, &identity.cluster_id);
+        RaftLog::seed(
+            disk.clone(),
+            &dir,
+            &owner,
+            &base,
+            &Vote::new(term, identity.node_id),
+        )?;
+        log.close()?;
+        sync()?;
+        disk.remove_file(&marker)
+            .map_err(|err| Error::io("remove", &marker, err))?;
+        sync()?;
+        Ok(kept)
+    }
+}
+
+/// The node's own metadata folder. After a recovery that broke off, it is the one that was set aside.
+///
+/// # Errors
+///
+/// `log_dir` cannot be read.
+pub fn own_folder(disk: &dyn Disk, log_dir: &Path) -> Result<PathBuf, Error> {
+    Ok(kept_folder(disk, log_dir)?.unwrap_or_else(|| log_dir.join(LOG_NAME)))
+}
+
+/// The voters that `source` names. There are none at `kraft.version` 0.
+pub fn recorded_voters(source: &Source) -> &[VoterNode] {
+    source.image.voter_nodes()
+}
+
+/// The registered brokers of `source` that cannot report their logs: those of Apache Kafka, and of earlier releases.
+pub fn brokers_without_reports(source: &Source) -> Vec<i32> {
+    let brokers = source.image.brokers.values();
+    let without = brokers.filter(|it| !it.features.contains_key(recovery::FEATURE));
+    without.map(|it| it.id).collect()
+}
+
+fn kept_folder(disk: &dyn Disk, log_dir: &Path) -> Result<Option<PathBuf>, Error> {
+    let name = read_file(disk, &log_dir.join(RECOVERING))?;
+    let name = name.and_then(|it| String::from_utf8(it).ok());
+    let kept = name
+        .filter(|it| it.starts_with(LOG_NAME))
+        .map(|it| log_dir.join(it));
+    Ok(kept.filter(|it| disk.list(it).is_ok()))
+}
+
+/// The image that is safe to go on with, however old `source` is. An open metadata transaction is left out.
+fn jumped(source: &ClusterImage, round: u8) -> Result<ClusterImage, Error> {
+    let too_high = || {
+        Error::Setup("an epoch or an offset of this source is too high for a recovery".to_owned())
+    };
+    let mut records = source.records();
+    for record in &mut records {
+        match record {
+            MetadataRecord::RegisterBroker(broker) => broker.fenced = true,
+            MetadataRecord::Partition(partition) => {
+                for epoch in [&mut partition.leader_epoch, &mut partition.partition_epoch] {
+                    *epoch = epoch
+                        .checked_add(PARTITION_JUMP * i32::from(round))
+                        .ok_or_else(too_high)?;
+                }
+                // Without an ISR, the controller elects the replica with the best log.
+                partition.isr = match partition.replicas[..] {
+                    [only] => vec![only],
+                    _ => Vec::new(),
+                };
+                partition.leader = NO_LEADER;
+                partition.leader_recovery_state = 0;
+                partition.eligible_leader_replicas = None;
+                partition.last_known_elr = None;
+            }
+            _ => (),
+        }
+    }
+    records.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
+        next_producer_id: source
+            .next_producer_id()
+            .checked_add(PRODUCER_ID_JUMP * i64::from(round))
+            .ok_or_else(too_high)?,
+        ..source.producer_ids.clone().unwrap_or_default()
+    }));
+    if source.topic(REMOTE_METADATA_TOPIC).is_some() {
+        records.push(MetadataRecord::Config(ConfigRecord {
+            resource_type: ResourceKind::Broker.id(),
+            resource_name: String::new(),
+            name: KEEP_REMOTE_SEGMENTS.to_owned(),
+            value: Some("true".to_owned()),
+        }));
+    }
+    let mut image = ClusterImage::empty(&source.cluster_id);
+    for record in &records {
+        image.replay(0, record)?;
+    }
+    image.epoch = source
+        .epoch
+        .max(0)
+        .checked_add(EPOCH_JUMP * i32::from(round))
+        .ok_or_else(too_high)?;
+    let offset = source.offset.checked_add(OFFSET_JUMP * i64::from(round));
+    image.offset = offset
+        .filter(|it| *it < i64::MAX / 2)
+        .ok_or_else(too_high)?;
+    image.timestamp = source.timestamp;
+    Ok(image)
+}

@@ -1,0 +1,294 @@
+//! The fields of voters' messages, as bytes and back (pure).
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use openraft::EntryPayload;
+use uuid::Uuid;
+
+use super::{DYNAMIC, Description, IDENTIFIED, Malformed, MemberLog, State, VOTERS_MAX, malformed};
+use crate::quorum::{
+    identity::Identities,
+    log::Base,
+    types::{
+        Batches, Entry, LogId, Membership, NodeId, Position, StoredMembership, Vote, log_id,
+        nodes_at,
+    },
+};
+
+const BLANK: u8 = 0;
+const NORMAL: u8 = 1;
+const MEMBERSHIP: u8 = 2;
+
+pub(super) fn put_entry(out: &mut BytesMut, entry: &Entry, version: i16) {
+    put_log_id(out, Some(entry.log_id));
+    match &entry.payload {
+        EntryPayload::Blank => out.put_u8(BLANK),
+        EntryPayload::Normal(batches) => {
+            out.put_u8(NORMAL);
+            put_bytes(out, &batches.0);
+        }
+        EntryPayload::Membership(membership) => {
+            out.put_u8(MEMBERSHIP);
+            if DYNAMIC <= version {
+                put_membership(out, membership);
+            }
+        }
+    }
+}
+
+pub(super) fn entry(body: &mut Bytes, only: Option<&Membership>) -> Result<Entry, Malformed> {
+    let log_id = optional_log_id(body)?.ok_or_else(|| malformed("an entry without its place"))?;
+    let payload = match body.try_get_u8()? {
+        BLANK => EntryPayload::Blank,
+        NORMAL => EntryPayload::Normal(Batches(bytes(body)?)),
+        MEMBERSHIP => EntryPayload::Membership(match only {
+            Some(only) => only.clone(),
+            None => membership(body)?,
+        }),
+        _ => return Err(malformed("an unknown kind of entry")),
+    };
+    Ok(Entry { log_id, payload })
+}
+
+pub(super) fn put_description(out: &mut BytesMut, description: &Description) {
+    out.put_u128(description.directory.as_u128());
+    match &description.state {
+        State::Unavailable => out.put_u8(0),
+        State::Observer => out.put_u8(1),
+        State::Waiting { term, position } => {
+            out.put_u8(2);
+            out.put_u64(*term);
+            put_position(out, *position);
+        }
+        State::Member { voters, log } => {
+            out.put_slice(&[3, voters.is_some().into()]);
+            voters.iter().for_each(|voters| put_ids(out, voters));
+            put_log_id(out, log.as_ref().map(|log| log.last));
+            if let Some(log) = log {
+                put_position(out, log.position);
+                put_log_id(out, log.base.applied);
+                put_stored_membership(out, &log.base.membership);
+                out.put_i64(log.base.end_offset);
+            }
+        }
+    }
+}
+
+pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
+    let directory = Uuid::from_u128(body.try_get_u128()?);
+    let state = match body.try_get_u8()? {
+        0 => State::Unavailable,
+        1 => State::Observer,
+        2 => State::Waiting {
+            term: body.try_get_u64()?,
+            position: position(body)?,
+        },
+        3 => State::Member {
+            voters: flag(body)?.then(|| ids(body)).transpose()?,
+            log: match optional_log_id(body)? {
+                None => None,
+                Some(last) => Some(Box::new(MemberLog {
+                    last,
+                    position: position(body)?,
+                    base: Base {
+                        applied: optional_log_id(body)?,
+                        membership: stored_membership(body)?,
+                        end_offset: body.try_get_i64()?,
+                    },
+                })),
+            },
+        },
+        _ => return Err(malformed("an unknown state")),
+    };
+    Ok(Description { directory, state })
+}
+
+pub(super) fn put_identities(out: &mut BytesMut, identities: Option<&Identities>, version: i16) {
+    if IDENTIFIED <= version {
+        identities.unwrap_or(&Identities::default()).encode(out);
+    }
+}
+
+pub(super) fn identities(
+    body: &mut Bytes,
+    version: i16,
+) -> Result<Option<Arc<Identities>>, Malformed> {
+    let read = || Identities::decode(body).ok_or_else(|| malformed("identities that are none"));
+    (IDENTIFIED <= version)
+        .then(read)
+        .map(|it| it.map(Arc::new))
+        .transpose()
+}
+
+pub(super) fn put_position(out: &mut BytesMut, position: Position) {
+    out.put_u64(position.epoch);
+    out.put_i64(position.end_offset);
+}
+
+pub(super) fn position(body: &mut Bytes) -> Result<Position, Malformed> {
+    Ok(Position {
+        epoch: body.try_get_u64()?,
+        end_offset: body.try_get_i64()?,
+    })
+}
+
+pub(super) fn put_stored_membership(out: &mut BytesMut, stored: &StoredMembership) {
+    put_log_id(out, *stored.log_id());
+    put_membership(out, stored.membership());
+}
+
+pub(super) fn stored_membership(body: &mut Bytes) -> Result<StoredMembership, Malformed> {
+    let log_id = optional_log_id(body)?;
+    Ok(StoredMembership::new(log_id, membership(body)?))
+}
+
+pub(super) fn put_membership(out: &mut BytesMut, membership: &Membership) {
+    let configs = membership.get_joint_config();
+    put_count(out, configs.len());
+    for config in configs {
+        put_ids(out, &Vec::from_iter(config.iter().copied()));
+    }
+    put_count(out, membership.nodes().count());
+    for (id, node) in membership.nodes() {
+        out.put_i32(*id);
+        put_text(out, &node.addr);
+    }
+}
+
+pub(super) fn membership(body: &mut Bytes) -> Result<Membership, Malformed> {
+    let configs = list(body, 2, "sets of voters", |body| match ids(body)? {
+        ids if ids.is_empty() => Err(malformed("a quorum without voters")),
+        ids => Ok(BTreeSet::from_iter(ids)),
+    })?;
+    let node = |body: &mut Bytes| Ok((body.try_get_i32()?, text(body)?));
+    let nodes = list(body, VOTERS_MAX + 1, "nodes", node)?;
+    Ok(Membership::new(
+        configs,
+        nodes_at(nodes.into_iter().collect()),
+    ))
+}
+
+pub(super) fn put_ids(out: &mut BytesMut, ids: &[NodeId]) {
+    put_count(out, ids.len());
+    ids.iter().for_each(|id| out.put_i32(*id));
+}
+
+pub(super) fn ids(body: &mut Bytes) -> Result<Vec<NodeId>, Malformed> {
+    list(body, VOTERS_MAX, "voters", |body| Ok(body.try_get_i32()?))
+}
+
+pub(super) fn put_vote(out: &mut BytesMut, vote: &Vote) {
+    out.put_u64(vote.leader_id.term);
+    put_node(out, vote.leader_id.voted_for);
+    out.put_u8(vote.committed.into());
+}
+
+pub(super) fn vote(body: &mut Bytes) -> Result<Vote, Malformed> {
+    let mut vote = Vote::default();
+    vote.leader_id.term = body.try_get_u64()?;
+    vote.leader_id.voted_for = node(body)?;
+    vote.committed = flag(body)?;
+    Ok(vote)
+}
+
+pub(super) fn put_log_id(out: &mut BytesMut, id: Option<LogId>) {
+    out.put_u8(id.is_some().into());
+    if let Some(id) = id {
+        out.put_u64(id.leader_id.term);
+        out.put_u64(id.index);
+    }
+}
+
+pub(super) fn optional_log_id(body: &mut Bytes) -> Result<Option<LogId>, Malformed> {
+    if !flag(body)? {
+        return Ok(None);
+    }
+    let (term, index) = (body.try_get_u64()?, body.try_get_u64()?);
+    Ok(Some(log_id(term, index)))
+}
+
+/// Nodes have no negative ids.
+pub(super) fn put_node(out: &mut BytesMut, id: Option<NodeId>) {
+    out.put_i32(id.unwrap_or(-1));
+}
+
+pub(super) fn node(body: &mut Bytes) -> Result<Option<NodeId>, Malformed> {
+    let id = body.try_get_i32()?;
+    Ok((0 <= id).then_some(id))
+}
+
+pub(super) fn flag(body: &mut Bytes) -> Result<bool, Malformed> {
+    match body.try_get_u8()? {
+        0 => Ok(false),
+        1 => Ok(true),
+        _ => Err(malformed("neither yes nor no")),
+    }
+}
+
+/// What is too long for its field is cut.
+pub(super) fn put_text(out: &mut BytesMut, text: &str) {
+    let mut size = text.len().min(usize::from(i16::MAX.unsigned_abs()));
+    while !text.is_char_boundary(size) {
+        size -= 1;
+    }
+    out.put_u16(u16::try_from(size).unwrap_or(0));
+    out.put_slice(&text.as_bytes()[..size]);
+}
+
+pub(super) fn text(body: &mut Bytes) -> Result<String, Malformed> {
+    let size = usize::from(body.try_get_u16()?);
+    let text = take(body, size)?;
+    let text = str::from_utf8(&text).map_err(|_| malformed("a text that is none"))?;
+    Ok(text.to_owned())
+}
+
+pub(super) fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
+    put_count(out, bytes.len());
+    out.put_slice(bytes);
+}
+
+pub(super) fn bytes(body: &mut Bytes) -> Result<Bytes, Malformed> {
+    let size = count(body)?;
+    take(body, size)
+}
+
+pub(super) fn put_count(out: &mut BytesMut, count: usize) {
+    // A frame has no more than 2 GiB.
+    out.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
+}
+
+pub(super) fn count(body: &mut Bytes) -> Result<usize, Malformed> {
+    usize::try_from(body.try_get_u32()?).map_err(|_| malformed("an impossible size"))
+}
+
+pub(super) fn list<T>(
+    body: &mut Bytes,
+    max: usize,
+    what: &str,
+    mut item: impl FnMut(&mut Bytes) -> Result<T, Malformed>,
+) -> Result<Vec<T>, Malformed> {
+    let count = count(body)?;
+    if max < count {
+        return Err(malformed(&format!("more {what} than there can be")));
+    }
+    let mut items = Vec::new();
+    for _ in 0..count {
+        items.push(item(body)?);
+    }
+    Ok(items)
+}
+
+pub(super) fn take(body: &mut Bytes, size: usize) -> Result<Bytes, Malformed> {
+    if body.len() < size {
+        return Err(malformed("it ends too early"));
+    }
+    Ok(body.split_to(size))
+}
+
+pub(super) fn end(body: &Bytes) -> Result<(), Malformed> {
+    match body.is_empty() {
+        true => Ok(()),
+        false => Err(malformed("there is something behind its end")),
+    }
+}

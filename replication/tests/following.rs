@@ -1,0 +1,608 @@
+//! A broker follows a leader that is a log and a socket: what it asks, and where its own log ends up.
+
+use std::{
+    path::Path,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, AtomicI16, AtomicI64, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use cluster::NO_LEADER;
+use kafka_protocol::{
+    messages::{
+        ApiVersionsRequest, ApiVersionsResponse, FetchRequest, FetchResponse, ListOffsetsRequest,
+        ListOffsetsResponse, RequestHeader,
+        api_versions_response::ApiVersion,
+        fetch_request::FetchPartition,
+        fetch_response::{EpochEndOffset, FetchableTopicResponse, PartitionData},
+        list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
+    },
+    protocol::{Decodable, Encodable, HeaderVersion, Request},
+};
+use network::stream::Security;
+use protocol::{
+    ApiKey,
+    batch::{Batch, Builder, TimestampType},
+    error::ErrorCode,
+};
+use sordini_replication::{
+    admission::Rules,
+    partition::{Home, Isolation, Leadership, Name, Partition},
+    replica::fetchers::{Fetchers, Limits, Settings},
+    watermark::Waiter,
+};
+use storage::{
+    config::Config as LogConfig, directory::Directory, disk, log::Log, properties::Identity,
+};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::{TcpListener, TcpStream},
+    sync::Notify,
+};
+use uuid::Uuid;
+
+const FOLLOWER: i32 = 1;
+const LEADER: i32 = 2;
+const TOPIC: Uuid = Uuid::from_u128(7);
+
+/// Longer than any step takes, for a test that would otherwise never end.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_watermark_and_log_start_are_taken_over() {
+    let cluster = Cluster::new("1@0 3@4 6", "").await;
+    cluster.follow(3, 6).await;
+    assert_eq!(cluster.follower.log().epochs(), [(1, 0), (3, 4)]);
+    assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
+
+    cluster.leader.append(3, 2);
+    cluster.leader.commit(7);
+    cluster.reaches(7).await;
+    assert_eq!(cluster.follower.log().end_offset(), 8);
+
+    cluster.leader.log.delete_records(5).expect("it is there");
+    cluster.leader.append(3, 1);
+    cluster.leader.commit(9);
+    cluster.reaches(9).await;
+    // The start follows the high watermark.
+    until(|| cluster.follower.log().start_offset() == 5).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_new_leader_does_not_have_is_cut_off() {
+    // (the leader's log, the follower's)
+    for (leader, follower) in [
+        ("1@0 3@10 20", "1@0 15"),
+        ("1@0 4@10 6@12 20", "1@0 2@8 3@11 5@13 16"),
+        ("1@0 9@3 12", "1@0 8@3 20"),
+        ("5@0 3", ""),
+    ] {
+        let cluster = Cluster::new(leader, follower).await;
+        let (log, followed) = (&cluster.leader.log, cluster.follower.log());
+        cluster.follow(9, log.end_offset()).await;
+        assert_eq!(bytes(&followed), bytes(log), "{follower}");
+        assert_eq!(followed.epochs(), log.epochs(), "{follower}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_high_watermark_outlives_a_restart_but_not_the_records_below_it() {
+    let cluster = Cluster::new("1@0 3@4 20", "1@0 9").await;
+    let home = cluster.follower.home();
+    home.directory
+        .write_committed(|| [("t-0".to_owned(), 7)].into())
+        .expect("it is written");
+    cluster.follower.restore_high_watermark();
+    assert_eq!(cluster.follower.high_watermark(), 7);
+    // After an unclean election the new leader does not have them all, and is the only member of the ISR.
+    let unclean = Leadership {
+        isr: vec![LEADER],
+        ..leadership(LEADER, 3)
+    };
+    cluster.leader.epoch.store(3, SeqCst);
+    cluster.follower.lead(unclean, 0);
+    cluster.fetchers.follow([&cluster.follower]);
+    cluster.reaches(20).await;
+    assert_eq!(bytes(&home.log), bytes(&cluster.leader.log));
+    assert_eq!(home.directory.committed_offset("t-0"), Some(4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_ended_before_the_leaders_begins_is_begun_anew() {
+    let cluster = Cluster::new("1@0 20", "1@0 5").await;
+    cluster.leader.log.delete_records(12).expect("it is there");
+    cluster.follow(1, 20).await;
+    let followed = cluster.follower.log();
+    assert_eq!((followed.start_offset(), followed.end_offset()), (12, 20));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_answers_and_passing_errors_are_asked_again() {
+    let cluster = Cluster::new("1@0 6", "").await;
+    cluster.leader.damage.store(3, SeqCst);
+    cluster.follow(1, 6).await;
+    assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
+    for passing in [
+        ErrorCode::NotLeaderOrFollower,
+        ErrorCode::UnknownLeaderEpoch,
+        ErrorCode::UnknownTopicId,
+        ErrorCode::KafkaStorageError,
+    ] {
+        cluster.leader.refusal.store(passing.code(), SeqCst);
+        cluster.leader.append(1, 1);
+        let end = cluster.leader.log.end_offset();
+        cluster.leader.commit(end);
+        cluster.reaches(end).await;
+        assert_eq!(cluster.leader.refusal.load(SeqCst), 0, "{passing:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_leads_now_takes_nothing_from_the_leader_before() {
+    let cluster = Cluster::new("1@0 6", "").await;
+    cluster.follow(1, 6).await;
+    cluster.lead(FOLLOWER, 2);
+    let end = cluster.follower.log().end_offset();
+    cluster.leader.append(1, 3);
+    cluster.leader.commit(9);
+    // It comes back to the same broker, which has seen another epoch.
+    cluster.leader.log.assign_epoch(3).expect("it is noted");
+    cluster.leader.epoch.store(3, SeqCst);
+    assert_eq!(cluster.follower.log().end_offset(), end);
+    cluster.lead(LEADER, 3);
+    cluster.reaches(9).await;
+    assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broker_that_leads_everything_has_no_fetchers() {
+    let cluster = Cluster::new("1@0 6", "").await;
+    cluster.lead(FOLLOWER, 1);
+    cluster.lead(NO_LEADER, 2);
+    assert_eq!(format!("{:?}", cluster.fetchers), "Fetchers(never needed)");
+    cluster.follow(3, 6).await;
+    assert_eq!(format!("{:?}", cluster.fetchers), "Fetchers(1)");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_fetcher_goes_on_where_the_one_before_was() {
+    let cluster = Cluster::new("1@0 6", "").await;
+    cluster.follow(1, 6).await;
+    // With another number of fetchers another one has the partition, sooner or later.
+    for per_broker in 2..20 {
+        cluster.fetchers.limit(limits(per_broker, None));
+        cluster.leader.append(1, 1);
+        let end = cluster.leader.log.end_offset();
+        cluster.leader.commit(end);
+        cluster.reaches(end).await;
+    }
+    let followed = cluster.fetchers.followed();
+    assert_eq!(followed.len(), 1);
+    assert_eq!((followed[0].leader, followed[0].lag), (LEADER, 0));
+    assert!(!followed[0].has_failed);
+    assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_is_behind_has_another_connection_until_it_is_in_sync() {
+    let cluster = Cluster::new("1@0 40", "").await;
+    let fetched_by = |id: &str| *cluster.leader.last_client.lock().unwrap() == id;
+    let outside = Leadership {
+        isr: vec![LEADER],
+        partition_epoch: 0,
+        ..leadership(LEADER, 1)
+    };
+    cluster.follower.lead(outside, 0);
+    cluster.fetchers.follow([&cluster.follower]);
+    cluster.reaches(40).await;
+    assert!(fetched_by(&format!("broker-{FOLLOWER}-fetcher-0-backlog")));
+
+    cluster.lead(LEADER, 1);
+    cluster.leader.append(1, 1);
+    until(|| fetched_by(&format!("broker-{FOLLOWER}-fetcher-0"))).await;
+    cluster.leader.append(1, 1);
+    cluster.leader.commit(42);
+    cluster.reaches(42).await;
+    assert_eq!(bytes(&cluster.follower.log()), bytes(&cluster.leader.log));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_throttled_partition_comes_slowly() {
+    let cluster = Cluster::new("1@0 40", "").await;
+    let size = cluster.leader.log.size();
+    // All of it would take a tenth of a second.
+    cluster.fetchers.limit(limits(1, Some(10 * size)));
+    let began = tokio::time::Instant::now();
+    cluster.follow(1, 40).await;
+    let (took, least) = (began.elapsed(), Duration::from_millis(50));
+    assert!(least < took, "{took:?}");
+    assert!(size <= cluster.fetchers.received_bytes());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fenced_partition_waits_for_the_next_epoch() {
+    let cluster = Cluster::new("1@0 6", "").await;
+    cluster.follow(1, 6).await;
+    cluster.leader.epoch.store(2, SeqCst);
+    cluster.leader.append(1, 1);
+    until(|| cluster.fetchers.followed()[0].has_failed).await;
+    cluster.leader.commit(7);
+    cluster.lead(LEADER, 2);
+    cluster.reaches(7).await;
+    assert!(!cluster.fetchers.followed()[0].has_failed);
+}
+
+/// The leader's machine has vanished. Its connection must not be waited for when it leads again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_fetch_is_given_up_when_its_broker_leads_nothing_any_more() {
+    let cluster = Cluster::new("1@0 6", "").await;
+    cluster.leader.is_silent.store(true, SeqCst);
+    cluster.lead(LEADER, 1);
+    until(|| cluster.leader.unanswered.load(SeqCst) == 1).await;
+    cluster.lead(NO_LEADER, 2);
+    until(|| cluster.leader.unanswered.load(SeqCst) == 0).await;
+    cluster.leader.is_silent.store(false, SeqCst);
+    cluster.follow(3, 6).await;
+}
+
+struct Cluster {
+    leader: Arc<Leader>,
+    follower: Arc<Partition>,
+    fetchers: Fetchers,
+    _dirs: (tempfile::TempDir, tempfile::TempDir),
+}
+
+impl Cluster {
+    /// Logs are written as `epoch@first offset ... end`.
+    async fn new(leader: &str, follower: &str) -> Cluster {
+        let dirs = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let home = open(dirs.0.path(), LEADER);
+        fill(&home.log, leader, LEADER);
+        let leader = Arc::new(Leader {
+            committed: AtomicI64::new(home.log.end_offset()),
+            epoch: AtomicI64::new(-1),
+            log: home.log,
+            damage: AtomicI64::new(0),
+            refusal: AtomicI16::new(0),
+            is_silent: AtomicBool::new(false),
+            unanswered: AtomicI64::new(0),
+            last_client: Mutex::default(),
+            news: Notify::new(),
+            _directory: home.directory,
+        });
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("its address").to_string();
+        tokio::spawn(Arc::clone(&leader).listen(listener));
+
+        let home = open(dirs.1.path(), FOLLOWER);
+        fill(&home.log, follower, FOLLOWER);
+        let name = Name {
+            topic: Arc::from("t"),
+            topic_id: TOPIC,
+            index: 0,
+        };
+        let follower = Partition::new(name, FOLLOWER, home, rules(), leadership(-1, 0), 0);
+        let settings = Settings {
+            node_id: FOLLOWER,
+            broker_epoch: Arc::new(AtomicI64::new(5)),
+            address_of: Box::new(move |_| Some(address.clone())),
+            security: Security::default(),
+            is_throttled: Box::new(|_| true),
+            now: || 0,
+            wait_max: Duration::from_millis(500),
+            min_bytes: 1,
+            response_max_bytes: 1 << 20,
+            partition_max_bytes: 300,
+            backoff_max: Duration::from_millis(50),
+            patience: 2 * PATIENCE,
+            quota_window: (Duration::from_millis(10), 11),
+            cached_bytes: None,
+        };
+        let fetchers = Fetchers::new(settings, limits(1, None));
+        Cluster {
+            leader,
+            follower: Arc::new(follower),
+            fetchers,
+            _dirs: dirs,
+        }
+    }
+
+    fn lead(&self, leader: i32, epoch: i32) {
+        self.follower.lead(leadership(leader, epoch), 0);
+        self.fetchers.follow([&self.follower]);
+    }
+
+    async fn follow(&self, epoch: i32, until: i64) {
+        self.leader.epoch.store(i64::from(epoch), SeqCst);
+        self.lead(LEADER, epoch);
+        self.reaches(until).await;
+    }
+
+    /// Returns when the follower's high watermark is there.
+    async fn reaches(&self, offset: i64) {
+        let waiter = Arc::new(Waiter::default());
+        let _listening = self.follower.listen(Isolation::ReadUncommitted, &waiter);
+        let reached = async {
+            while self.follower.high_watermark() != offset {
+                waiter.woken().await;
+            }
+        };
+        let reached = tokio::time::timeout(PATIENCE, reached).await;
+        let log = self.follower.log();
+        reached.unwrap_or_else(|_| panic!("{} of {offset}: {:?}", log.end_offset(), log.epochs()));
+    }
+}
+
+async fn until(is_so: impl Fn() -> bool) {
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    while !is_so() {
+        assert!(tokio::time::Instant::now() < deadline, "it does not happen");
+        tokio::task::yield_now().await;
+    }
+}
+
+fn leadership(leader: i32, leader_epoch: i32) -> Leadership {
+    Leadership {
+        leader,
+        leader_epoch,
+        partition_epoch: leader_epoch,
+        replicas: vec![LEADER, FOLLOWER],
+        isr: vec![LEADER, FOLLOWER],
+        min_insync_replicas: 1,
+    }
+}
+
+fn limits(per_broker: usize, throttled_rate: Option<u64>) -> Limits {
+    Limits {
+        per_broker,
+        throttled_rate,
+    }
+}
+
+fn rules() -> Rules {
+    Rules {
+        max_message_bytes: 1 << 20,
+        max_decompressed_bytes: 1 << 20,
+        timestamp_type: TimestampType::CreateTime,
+        timestamp_before_max_ms: i64::MAX,
+        timestamp_after_max_ms: i64::MAX,
+        compression: None,
+        keys_required: false,
+        schema_validation: Default::default(),
+    }
+}
+
+fn open(dir: &Path, node_id: i32) -> Home {
+    let identity = Identity {
+        cluster_id: "cluster".to_owned(),
+        node_id,
+    };
+    let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
+    Home {
+        log: directory.open_log("t-0", LogConfig::default(), 0).unwrap(),
+        directory: Arc::new(directory),
+    }
+}
+
+/// A record an offset, which says whose it is from the second epoch on.
+fn fill(log: &Log, text: &str, node: i32) {
+    let Some((epochs, end)) = text.rsplit_once(' ') else {
+        return;
+    };
+    let entry = |word: &str| -> (i32, i64) {
+        let (epoch, start) = word.split_once('@').expect("epoch@offset");
+        (epoch.parse().unwrap(), start.parse().unwrap())
+    };
+    let epochs: Vec<(i32, i64)> = epochs.split(' ').map(entry).collect();
+    let end: i64 = end.parse().expect("an offset");
+    for (at, (epoch, start)) in epochs.iter().enumerate() {
+        let until = epochs.get(at + 1).map_or(end, |next| next.1);
+        let author = if at == 0 { 0 } else { node };
+        (*start..until).for_each(|_| append(log, *epoch, author));
+    }
+}
+
+fn append(log: &Log, epoch: i32, author: i32) {
+    let mut batch = Builder::new();
+    batch.push(0, None, Some(format!("{author}").as_bytes()), &[]);
+    let batch = batch.build().expect("a small batch");
+    log.append(&batch, epoch, 0).expect("it is written");
+}
+
+fn bytes(log: &Log) -> Bytes {
+    let read = log.read(log.start_offset(), 1 << 20, true, log.end_offset());
+    read.and_then(|slice| slice.read()).expect("it is there")
+}
+
+struct Leader {
+    log: Arc<Log>,
+    /// -1: any is right.
+    epoch: AtomicI64,
+    committed: AtomicI64,
+    /// How many answers are still to be damaged.
+    damage: AtomicI64,
+    /// What a partition is answered with the next time, if not 0.
+    refusal: AtomicI16,
+    is_silent: AtomicBool,
+    /// Open connections with a request that came while it was silent.
+    unanswered: AtomicI64,
+    /// The client id of the latest request.
+    last_client: Mutex<String>,
+    news: Notify,
+    _directory: Arc<Directory>,
+}
+
+impl Leader {
+    fn append(&self, epoch: i32, count: usize) {
+        (0..count).for_each(|_| append(&self.log, epoch, LEADER));
+        self.news.notify_waiters();
+    }
+
+    fn commit(&self, offset: i64) {
+        self.committed.store(offset, SeqCst);
+        self.news.notify_waiters();
+    }
+
+    async fn listen(self: Arc<Self>, listener: TcpListener) {
+        while let Ok((socket, _)) = listener.accept().await {
+            tokio::spawn(Arc::clone(&self).serve(socket));
+        }
+    }
+
+    async fn serve(self: Arc<Self>, mut socket: TcpStream) {
+        let told = Mutex::new(-1);
+        while let Ok(size) = socket.read_u32().await {
+            let mut frame = vec![0; size as usize];
+            socket.read_exact(&mut frame).await.expect("a request");
+            let mut frame = Bytes::from(frame);
+            let (key, version) = (frame.slice(0..2).get_i16(), frame.slice(2..4).get_i16());
+            if key == FetchRequest::KEY && self.is_silent.load(SeqCst) {
+                self.unanswered.fetch_add(1, SeqCst);
+                socket.read_u8().await.expect_err("one request at a time");
+                self.unanswered.fetch_sub(1, SeqCst);
+                return;
+            }
+            let mut body = BytesMut::new();
+            let correlation_id = frame.slice(4..8).get_i32();
+            body.put_i32(correlation_id);
+            if key == ApiVersionsRequest::KEY {
+                versions().encode(&mut body, version).expect("it encodes");
+            } else {
+                let header = match key {
+                    FetchRequest::KEY => FetchRequest::header_version(version),
+                    _ => ListOffsetsRequest::header_version(version),
+                };
+                let header = RequestHeader::decode(&mut frame, header).expect("a header");
+                *self.last_client.lock().unwrap() = header.client_id.unwrap().to_string();
+                // No tagged fields in the answer's header.
+                body.put_u8(0);
+                if key == FetchRequest::KEY {
+                    let request = FetchRequest::decode(&mut frame, version).expect("a Fetch");
+                    assert_eq!(request.replica_state.replica_id.0, FOLLOWER);
+                    assert_eq!(request.replica_state.replica_epoch, 5);
+                    let answer = self.fetch(&request, &told).await;
+                    answer.encode(&mut body, version).expect("it encodes");
+                } else {
+                    let request = ListOffsetsRequest::decode(&mut frame, version);
+                    let answer = self.list_offsets(&request.expect("a ListOffsets"));
+                    answer.encode(&mut body, version).expect("it encodes");
+                }
+            }
+            let size = u32::try_from(body.len()).expect("a small answer");
+            let mut frame = size.to_be_bytes().to_vec();
+            frame.extend_from_slice(&body);
+            if socket.write_all(&frame).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Keeps no session, and answers when there is something that this connection was not told.
+    async fn fetch(&self, request: &FetchRequest, told: &Mutex<i64>) -> FetchResponse {
+        let Some(topic) = request.topics.first() else {
+            return FetchResponse::default();
+        };
+        assert_eq!(topic.topic_id, TOPIC);
+        let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap());
+        let deadline = tokio::time::Instant::now() + wait;
+        loop {
+            let news = self.news.notified();
+            let data = self.partition(&topic.partitions[0]);
+            let is_news = data.error_code != 0
+                || 0 <= data.diverging_epoch.epoch
+                || data
+                    .records
+                    .as_ref()
+                    .is_some_and(|records| !records.is_empty())
+                || *told.lock().unwrap() != data.high_watermark;
+            if is_news || tokio::time::timeout_at(deadline, news).await.is_err() {
+                *told.lock().unwrap() = data.high_watermark;
+                let topic = FetchableTopicResponse::default()
+                    .with_topic_id(TOPIC)
+                    .with_partitions(vec![data]);
+                return FetchResponse::default().with_responses(vec![topic]);
+            }
+        }
+    }
+
+    /// The rules of Apache Kafka's leader.
+    fn partition(&self, asked: &FetchPartition) -> PartitionData {
+        let refused = |code: ErrorCode| PartitionData::default().with_error_code(code.code());
+        let refusal = self.refusal.swap(0, SeqCst);
+        if refusal != 0 {
+            return PartitionData::default().with_error_code(refusal);
+        }
+        let epoch = self.epoch.load(SeqCst);
+        if 0 <= epoch && i64::from(asked.current_leader_epoch) != epoch {
+            return refused(match i64::from(asked.current_leader_epoch) < epoch {
+                true => ErrorCode::FencedLeaderEpoch,
+                false => ErrorCode::UnknownLeaderEpoch,
+            });
+        }
+        let (offset, start) = (asked.fetch_offset, self.log.start_offset());
+        let data = PartitionData::default()
+            .with_high_watermark(self.committed.load(SeqCst))
+            .with_log_start_offset(start);
+        if 0 <= asked.last_fetched_epoch {
+            let (epoch, end_offset) = self.log.end_offset_for_epoch(asked.last_fetched_epoch);
+            if epoch < 0 || offset < start {
+                return refused(ErrorCode::OffsetOutOfRange);
+            }
+            if epoch < asked.last_fetched_epoch || end_offset < offset {
+                let parted = EpochEndOffset::default()
+                    .with_epoch(epoch)
+                    .with_end_offset(end_offset);
+                return data.with_diverging_epoch(parted);
+            }
+        }
+        let max_bytes = usize::try_from(asked.partition_max_bytes).unwrap();
+        let read = self
+            .log
+            .read(offset, max_bytes, true, self.log.end_offset());
+        let Ok(slice) = read else {
+            return refused(ErrorCode::OffsetOutOfRange);
+        };
+        let mut records = slice.read().expect("it is there").to_vec();
+        if !records.is_empty() && 0 < self.damage.fetch_sub(1, SeqCst) {
+            // In the first record.
+            let last = Batch::whole(records.clone().into()).expect("batches")[0]
+                .header()
+                .size
+                - 1;
+            records[last] ^= 1;
+        }
+        data.with_records(Some(records.into()))
+    }
+
+    fn list_offsets(&self, request: &ListOffsetsRequest) -> ListOffsetsResponse {
+        assert_eq!(request.replica_id.0, FOLLOWER);
+        let topic = &request.topics[0];
+        let offset = match topic.partitions[0].timestamp {
+            -1 => self.log.end_offset(),
+            -2 => self.log.start_offset(),
+            time => panic!("{time} was asked for"),
+        };
+        let partition = ListOffsetsPartitionResponse::default().with_offset(offset);
+        let topic = ListOffsetsTopicResponse::default()
+            .with_name(topic.name.clone())
+            .with_partitions(vec![partition]);
+        ListOffsetsResponse::default().with_topics(vec![topic])
+    }
+}
+
+fn versions() -> ApiVersionsResponse {
+    let row = |(key, max): (ApiKey, i16)| {
+        ApiVersion::default()
+            .with_api_key(key as i16)
+            .with_max_version(max)
+    };
+    let served = [
+        (ApiKey::ApiVersions, 4),
+        (ApiKey::Fetch, 18),
+        (ApiKey::ListOffsets, 10),
+    ];
+    ApiVersionsResponse::default().with_api_keys(served.into_iter().map(row).collect())
+}
