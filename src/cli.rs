@@ -15,7 +15,6 @@ use clap::{
 use clap_complete::Shell;
 use config::{Config, Error, Sources};
 use security::escape::Escaped;
-use tools::Tool;
 
 /// How the process ends, for scripts and supervisors. The help text lists the same.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,15 +77,7 @@ enum Command {
     /// Print the script that completes this program's commands in a shell
     Completions { shell: Shell },
     #[command(flatten)]
-    Tool(Box<Tool>),
-    /// Subscribe to the metrics of clients (kafka-client-metrics.sh)
-    ClientMetrics(Box<tools::ClientMetricsOptions>),
-    /// Show and even out the load of the brokers
-    Balance(tools::BalanceOptions),
-    /// Recover a quorum of controllers that has lost its majority
-    Metadata(tools::MetadataOptions),
-    /// Verify tiered storage, rebuild its metadata, restore a topic from the bucket, and delete unknown objects
-    Tiered(Box<tools::TieredOptions>),
+    Tool(Box<tools::Command>),
 }
 
 /// Which node: what its configuration is read from.
@@ -110,11 +101,7 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
         None => (arguments.node, true),
         Some(Command::Config(node)) => (node, false),
         Some(Command::Completions { shell }) => return completions(shell),
-        Some(Command::Tool(tool)) => return tools::run(*tool),
-        Some(Command::ClientMetrics(options)) => return tools::run_client_metrics(*options),
-        Some(Command::Balance(options)) => return tools::run_balance(options),
-        Some(Command::Metadata(options)) => return tools::run_metadata(options),
-        Some(Command::Tiered(options)) => return tools::run_tiered(*options),
+        Some(Command::Tool(tool)) => return tool.run(&first_word()),
     };
     if node.has_override_for_file() {
         return tell(&Arguments::command().error(ErrorKind::InvalidValue, MALFORMED_OVERRIDE));
@@ -180,11 +167,8 @@ fn kafka_name(tool: &clap::Command) -> Option<String> {
 
 /// Says what is wrong with the command line, or what was asked of it. Kafka's tools end with 1 where others end with 2.
 fn tell(err: &clap::Error) -> ExitCode {
-    let first = std::env::args_os().nth(1).unwrap_or_default();
-    let is_tool = ["balance", "client-metrics", "metadata", "tiered"]
-        .iter()
-        .any(|it| first == *it)
-        || Tool::has_subcommand(&first.to_string_lossy());
+    let first = first_word();
+    let is_tool = tools::Command::has_subcommand(&first);
     // Nothing is left to tell if the stream is closed.
     let _ = match !is_tool && may_quote_override(err) {
         true => Arguments::command()
@@ -201,10 +185,16 @@ fn tell(err: &clap::Error) -> ExitCode {
     }
     let code = match err.exit_code() {
         0 => 0,
-        _ if is_tool => tools::failure_code(&first.to_string_lossy()),
+        _ if is_tool => tools::failure_code(&first),
         _ => Exit::Usage as u8,
     };
     ExitCode::from(code)
+}
+
+/// The subcommand, if there is one.
+fn first_word() -> String {
+    let word = std::env::args_os().nth(1).unwrap_or_default();
+    word.to_string_lossy().into_owned()
 }
 
 /// clap quotes the word that it refuses. That may be an override, or the part of one that follows a blank.

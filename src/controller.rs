@@ -149,7 +149,7 @@ impl ActiveController {
         let replaced = known.map(|it| it.epoch);
         let epoch = self
             .controller
-            .readmit_broker(replaced, registration, intact)
+            .admit_broker(replaced, registration, intact)
             .await??;
         let image = self.image();
         if let Some(broker) = image.brokers.get(&id) {
@@ -224,7 +224,7 @@ impl ActiveController {
         let broker = broker.ok_or_else(stale)?;
         let step = {
             let mut sessions = self.sessions()?;
-            sessions.hear(&heartbeat, clock::steady_now());
+            sessions.note_heartbeat(&heartbeat, clock::steady_now());
             sessions.step(&image, broker, &heartbeat)
         };
         match step {
@@ -309,13 +309,13 @@ impl ActiveController {
         let Some(broker) = known.filter(|it| it.epoch == epoch) else {
             return;
         };
-        if broker.fenced && self.is_unheard(&broker) {
+        if broker.fenced && self.is_disconnected(&broker) {
             // It may have died during its start. Leaving the ISRs does no harm if it has not, and its session covers a failure here.
             let _ = self.controller.fence_broker(id, epoch).await;
         }
         // A process that exits closes its sockets one after the other, so its listener may still accept.
         let deadline = Instant::now() + probe::TIMEOUT;
-        while self.is_unheard(&broker) && Instant::now() < deadline {
+        while self.is_disconnected(&broker) && Instant::now() < deadline {
             match self.has_ended(&broker).await {
                 true => return self.bury(&broker).await,
                 false => tokio::time::sleep(PROBE_PAUSE).await,
@@ -327,7 +327,7 @@ impl ActiveController {
     async fn bury(&self, broker: &Broker) {
         let (id, epoch) = (broker.id, broker.epoch);
         match self.sessions() {
-            Ok(mut sessions) if sessions.is_unheard(id, epoch, clock::steady_now()) => {
+            Ok(mut sessions) if sessions.is_disconnected(id, epoch, clock::steady_now()) => {
                 sessions.end(id, epoch);
             }
             _ => return,
@@ -414,7 +414,7 @@ impl ActiveController {
     async fn look_after_unheard(&self) {
         loop {
             let image = self.image();
-            let unheard = image.brokers.values().filter(|it| self.is_unheard(it));
+            let unheard = image.brokers.values().filter(|it| self.is_disconnected(it));
             let probe = |broker: &Arc<Broker>| {
                 let (has_ended, broker) = (self.has_ended(broker), Arc::clone(broker));
                 async move { has_ended.await.then_some(broker) }
@@ -432,9 +432,9 @@ impl ActiveController {
         }
     }
 
-    fn is_unheard(&self, broker: &Broker) -> bool {
+    fn is_disconnected(&self, broker: &Broker) -> bool {
         self.sessions()
-            .is_ok_and(|it| it.is_unheard(broker.id, broker.epoch, clock::steady_now()))
+            .is_ok_and(|it| it.is_disconnected(broker.id, broker.epoch, clock::steady_now()))
     }
 
     /// Does an address refuse connections that the broker is known to have accepted them on?

@@ -2,6 +2,8 @@
 
 #[path = "tidy/direction.rs"]
 mod direction;
+#[path = "tidy/words.rs"]
+mod words;
 
 use std::{
     fs,

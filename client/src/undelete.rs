@@ -65,14 +65,13 @@ pub struct Undeleted {
 /// An error is a Kafka error code with its message.
 type Outcome<T> = Result<T, (i16, Option<String>)>;
 
+#[doc(hidden)]
 impl Client {
     /// The deleted topics that the user may describe, by name and then by age.
-    #[doc(hidden)]
     pub async fn deleted_topics(&mut self) -> Result<Vec<DeletedTopic>, Error> {
         self.call_extension(&Call::List).await
     }
 
-    #[doc(hidden)]
     pub async fn undelete_topic(
         &mut self,
         topic: &str,

@@ -24,7 +24,6 @@ const REMEMBERED_MIN: usize = 1000;
 const REMEMBERED_MS: i64 = 10 * 60 * 1000;
 
 /// A topic as its deletion has found it.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Removal {
     pub topic: Arc<Topic>,
@@ -36,7 +35,6 @@ pub struct Removal {
 }
 
 /// The last undelete of a topic.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Undeleted {
     /// The offset of the deletion that it has undone.
@@ -46,7 +44,6 @@ pub struct Undeleted {
 }
 
 /// A transaction that has ended while its topic was deleted, and so has got no marker.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EndedTransaction {
     pub producer_id: i64,
@@ -61,15 +58,14 @@ pub(crate) struct Removals {
     left_count: usize,
 }
 
+#[doc(hidden)]
 impl ClusterImage {
     /// The deletion of a topic that does not exist, if this image remembers it.
-    #[doc(hidden)]
     pub fn removal(&self, topic_id: Uuid) -> Option<&Arc<Removal>> {
         self.removals.by_id.get(&topic_id)
     }
 
     /// The remembered deletions that an earlier image does not have.
-    #[doc(hidden)]
     pub fn removals_since<'a>(
         &'a self,
         before: &'a Self,
@@ -78,7 +74,6 @@ impl ClusterImage {
         changes.filter_map(|(_, _, removal)| removal)
     }
 
-    #[doc(hidden)]
     pub fn undeleted(&self, topic_id: Uuid) -> Option<Undeleted> {
         let marks = self.config(ResourceKind::Topic, MARKS)?;
         let (offset, count) = marks.get(&topic_id.to_string())?.split_once(',')?;
@@ -89,7 +84,6 @@ impl ClusterImage {
     }
 
     /// Of the partition's last undelete.
-    #[doc(hidden)]
     pub fn ended_transactions(&self, topic_id: Uuid, index: i32) -> Vec<EndedTransaction> {
         let parse = |(name, value): (&str, &str)| {
             let (producer_id, first_offset) = name.split_once(':')?;
@@ -105,14 +99,12 @@ impl ClusterImage {
     }
 
     /// Whether the operator has accepted that the partition's last undelete lacks records.
-    #[doc(hidden)]
     pub fn is_partly_undeleted(&self, topic_id: Uuid, index: i32) -> bool {
         self.marks(format!("{topic_id}:{index}:"))
             .any(|(name, _)| name == PARTIAL)
     }
 
     /// The records that remove the marks of a topic's partitions.
-    #[doc(hidden)]
     pub fn partition_mark_removals(&self, topic_id: Uuid) -> impl Iterator<Item = ConfigRecord> {
         self.marks(format!("{topic_id}:"))
             .map(move |(name, _)| mark(format!("{topic_id}:{name}"), None))
@@ -130,7 +122,6 @@ impl ClusterImage {
     }
 
     /// Whether a topic may have been undeleted since an earlier image.
-    #[doc(hidden)]
     pub fn has_undeleted_since(&self, before: &Self) -> bool {
         let marks = |of: &Self| of.config(ResourceKind::Topic, MARKS).map(Arc::as_ptr);
         marks(self) != marks(before)

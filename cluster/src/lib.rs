@@ -37,25 +37,25 @@ use protocol::records::{
 use security::acl::list::Acls;
 use uuid::Uuid;
 
-#[doc(hidden)]
-pub use self::deletions::{EndedTransaction, Removal, Undeleted};
-#[doc(hidden)]
-pub use self::tiering::TieringEnd;
-#[doc(hidden)]
-pub use self::topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING};
 pub use self::{
     broker::{Broker, Endpoint},
     map::{Difference, Map},
     replay::ReplayError,
     resource::{Resource, ResourceKind},
     tables::PlainTables,
-    tiering::{enables_tiering, is_tiered},
+    tiering::is_tiered,
     topic::{
         LOST_DIRECTORY, NO_LEADER, NewTopic, PartitionInfo, Topic, UNASSIGNED_DIRECTORY,
         is_assigned, may_be_online,
     },
 };
 use self::{deletions::Removals, replay::Transaction, tables::Tables};
+#[doc(hidden)]
+pub use self::{
+    deletions::{EndedTransaction, Removal, Undeleted},
+    tiering::{TieringEnd, enables_tiering},
+    topic::{LEADER_UNCHANGED, RECOVERED, RECOVERING},
+};
 
 /// The feature that says which metadata records may be written.
 pub const METADATA_VERSION: &str = "metadata.version";

@@ -16,7 +16,6 @@ pub(crate) const ENABLE: &str = "remote.storage.enable";
 const REMEMBERED_MAX: usize = 10_000;
 
 /// Why a topic is no longer tiered.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TieringEnd {
     Deleted,
@@ -30,28 +29,25 @@ pub fn is_tiered(image: &ClusterImage, topic: &Topic) -> bool {
 }
 
 /// Whether a topic's overrides have `remote.storage.enable=true`.
-#[doc(hidden)]
 pub fn enables_tiering(overrides: &Configs) -> bool {
     let value = overrides.get(ENABLE);
     value.is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
+#[doc(hidden)]
 impl ClusterImage {
     /// The last record that has ended the tiering of this topic, among those that this image has replayed.
-    #[doc(hidden)]
     pub fn tiering_end(&self, topic_id: Uuid) -> Option<TieringEnd> {
         let found = self.tiering_ends.iter().rfind(|(id, _)| *id == topic_id);
         found.map(|(_, end)| *end)
     }
 
     /// Whether a record has ended the tiering of a topic since an earlier image.
-    #[doc(hidden)]
     pub fn has_tiering_ended_since(&self, before: &ClusterImage) -> bool {
         self.tiering_ends.back() != before.tiering_ends.back()
     }
 
     /// The topic's `remote.storage.enable`, if it is set.
-    #[doc(hidden)]
     pub fn enables_tiering(&self, topic: &str) -> Option<bool> {
         let value = self.config(ResourceKind::Topic, topic)?.get(ENABLE)?;
         Some(value.trim().eq_ignore_ascii_case("true"))

@@ -18,13 +18,10 @@ pub const LOST_DIRECTORY: Uuid = Uuid::from_u128(2);
 const MIGRATING_DIRECTORY: Uuid = Uuid::from_u128(0);
 
 /// In a change record: the leader does not change.
-#[doc(hidden)]
 pub const LEADER_UNCHANGED: i32 = -2;
 
 /// The leader recovery states: after an unclean election, and once the leader has recovered.
-#[doc(hidden)]
 pub const RECOVERING: i8 = 1;
-#[doc(hidden)]
 pub const RECOVERED: i8 = 0;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

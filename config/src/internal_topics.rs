@@ -48,17 +48,8 @@ pub enum TopicChange {
     WriteDeadLetters,
 }
 
-/// The internal topics that are not a coordinator's.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum StateTopic {
-    /// `__remote_log_metadata`
-    RemoteLogMetadata,
-    /// `_schemas`, while this node has the schema registry on.
-    Schemas,
-}
-
+#[doc(hidden)]
 impl Config {
-    #[doc(hidden)]
     pub fn internal_topic(&self, name: &str) -> Option<InternalTopic> {
         match name {
             _ if self.registry.is_on && name == self.registry.topic => Some(InternalTopic::Schemas),
@@ -71,26 +62,15 @@ impl Config {
     }
 
     /// Whether the topic `name` allows `change`. An ordinary topic allows all.
-    #[doc(hidden)]
     pub fn topic_allows(&self, name: &str, change: TopicChange) -> bool {
         self.internal_topic(name)
             .is_none_or(|topic| topic.allows(change))
     }
 
     /// The message for a request, if the topic `name` refuses `change`.
-    #[doc(hidden)]
     pub fn topic_refuses(&self, name: &str, change: TopicChange) -> Option<&'static str> {
         let topic = self.internal_topic(name)?;
         (!topic.allows(change)).then(|| topic.why_not(change))
-    }
-
-    /// The role of the topic `name`, if it has one.
-    pub fn state_topic(&self, name: &str) -> Option<StateTopic> {
-        match self.internal_topic(name)? {
-            InternalTopic::RemoteLogMetadata => Some(StateTopic::RemoteLogMetadata),
-            InternalTopic::Schemas => Some(StateTopic::Schemas),
-            _ => None,
-        }
     }
 }
 
@@ -198,16 +178,5 @@ impl InternalTopic {
         Err(Refused::InvalidConfig(format!(
             "{name} must have {key}={safe}: {why}."
         )))
-    }
-}
-
-impl StateTopic {
-    /// The message for a request that adds partitions.
-    pub fn why_partitions_are_fixed(self) -> &'static str {
-        let topic = match self {
-            Self::RemoteLogMetadata => InternalTopic::RemoteLogMetadata,
-            Self::Schemas => InternalTopic::Schemas,
-        };
-        topic.why_not(TopicChange::AddPartitions)
     }
 }

@@ -52,15 +52,14 @@ const VALUE: Names = Names {
     contract: "sordini.value.schema.contract",
 };
 
+#[doc(hidden)]
 impl Config {
     /// The `schema_validation` of [`Config::topic`], without the other settings.
-    #[doc(hidden)]
     pub fn schema_validation(&self, overrides: &BTreeMap<String, String>) -> Validation {
         resolve(&self.resolve(table::TOPIC, overrides))
     }
 
     /// Whether the schemas of a topic's keys, and those of its values, are a contract.
-    #[doc(hidden)]
     pub fn schema_contracts(&self, overrides: &BTreeMap<String, String>) -> [bool; 2] {
         let topic = self.resolve(table::TOPIC, overrides);
         // The produce path asks for each batch, and a default would be parsed each time.

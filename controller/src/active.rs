@@ -35,12 +35,12 @@ pub use self::{
 };
 use crate::{
     decisions::{
-        Decision, Scene, configs::ConfigRules, disks, features::Supported, recovery,
+        Context, Decision, configs::ConfigRules, disks, features::Supported, recovery,
         topics::Defaults,
     },
     error::Error,
     metadata::{
-        Active, Images, Way,
+        ActiveController, Images, Location,
         checkpoint::SnapshotId,
         log::{History, MetadataLog},
     },
@@ -238,23 +238,25 @@ impl Controller {
     }
 
     /// The way to the active controller.
-    pub fn way_to_active(&self) -> Active {
+    pub fn active_controller(&self) -> ActiveController {
         let (mut leader, mut active) = (self.leader(), self.active());
         let voters = self.shared.voters.clone();
         let (mut observed, mut rosters) = (voters.watch_observed(), voters.watch_roster());
-        let (ways, known) = watch::channel(None);
+        let (locations, known) = watch::channel(None);
         task::spawn(async move {
             loop {
                 let is_active = active.borrow_and_update().is_some();
                 let leader_id = leader.borrow_and_update().id;
                 let fetched_from = observed.borrow_and_update().clone().map(|it| it.address);
-                let way = match leader_id {
-                    Some(id) if id == voters.node_id() => is_active.then_some(Way::Here),
-                    id => fetched_from.or_else(|| voters.address_of(id?)).map(Way::To),
+                let location = match leader_id {
+                    Some(id) if id == voters.node_id() => is_active.then_some(Location::Here),
+                    id => fetched_from
+                        .or_else(|| voters.address_of(id?))
+                        .map(Location::To),
                 };
-                ways.send_if_modified(|known| {
-                    let is_news = *known != way;
-                    *known = way;
+                locations.send_if_modified(|known| {
+                    let is_news = *known != location;
+                    *known = location;
                     is_news
                 });
                 let changed = tokio::select! {
@@ -262,14 +264,14 @@ impl Controller {
                     changed = active.changed() => changed,
                     changed = observed.changed() => changed,
                     changed = rosters.changed() => changed,
-                    () = ways.closed() => return,
+                    () = locations.closed() => return,
                 };
                 if changed.is_err() {
                     return;
                 }
             }
         });
-        Active::new(known)
+        ActiveController::new(known)
     }
 
     /// The epoch in which this node is the active controller: everything that was agreed on before is in its image. `None`
@@ -318,12 +320,12 @@ impl Controller {
     }
 
     /// The answer to a decision, once everything it saw and wrote is agreed on.
-    async fn propose<T: Send + 'static>(
+    pub(crate) async fn propose<T: Send + 'static>(
         &self,
-        decide: impl FnOnce(&mut Scene<'_>) -> Decision<T> + Send + 'static,
+        decide: impl FnOnce(&mut Context<'_>) -> Decision<T> + Send + 'static,
     ) -> Result<T, Error> {
-        let (answer, answered) = oneshot::channel();
-        let proposal = Proposal::new(decide, answer);
+        let (responder, response) = oneshot::channel();
+        let proposal = Proposal::new(decide, responder);
         if self
             .shared
             .proposals
@@ -333,6 +335,6 @@ impl Controller {
         {
             return Err(Error::Stopped);
         }
-        answered.await.unwrap_or(Err(Error::Stopped))
+        response.await.unwrap_or(Err(Error::Stopped))
     }
 }

@@ -34,15 +34,15 @@ pub mod witnesses;
 use cluster::ClusterImage;
 use protocol::records::metadata::MetadataRecord;
 
-use self::{configs::ConfigRules, rng::Dice};
+use self::{configs::ConfigRules, rng::Rng};
 use crate::error::{Reason, Refusal};
 
 /// What a decision is made on.
-pub struct Scene<'a> {
+pub struct Context<'a> {
     pub image: &'a ClusterImage,
     pub rules: &'a dyn ConfigRules,
     pub node_id: i32,
-    pub dice: &'a mut Dice,
+    pub dice: &'a mut Rng,
 }
 
 /// What was decided: records that carry it out (none, if it changes nothing), and the answer once
@@ -54,9 +54,8 @@ pub struct Decision<T> {
 }
 
 impl<T> Decision<Result<T, Refusal>> {
-    pub(crate) fn accepted(records: Vec<MetadataRecord>, answer: T) -> Self {
-        let answer = Ok(answer);
-        Decision { records, answer }
+    pub(crate) fn accepted(records: Vec<MetadataRecord>, response: T) -> Self {
+        Self::new(records, Ok(response))
     }
 
     pub(crate) fn refused_for(reason: Reason, message: impl Into<String>) -> Self {
@@ -65,15 +64,27 @@ impl<T> Decision<Result<T, Refusal>> {
 }
 
 impl<T> Decision<T> {
-    pub(crate) fn refused(answer: T) -> Decision<T> {
-        Decision {
-            records: Vec::new(),
-            answer,
-        }
+    pub fn new(records: Vec<MetadataRecord>, response: T) -> Self {
+        let answer = response;
+        Self { records, answer }
+    }
+
+    /// The records and the response.
+    pub fn into_parts(self) -> (Vec<MetadataRecord>, T) {
+        (self.records, self.answer)
+    }
+
+    #[cfg(test)]
+    fn response(&self) -> &T {
+        &self.answer
+    }
+
+    pub(crate) fn refused(response: T) -> Self {
+        Self::new(Vec::new(), response)
     }
 }
 
-impl Scene<'_> {
+impl Context<'_> {
     /// Where the first record of this decision will be.
     pub(crate) fn next_offset(&self) -> i64 {
         self.image.offset + 1

@@ -21,4 +21,5 @@ pub mod error;
 pub mod metadata;
 #[doc(hidden)]
 pub mod quorum;
+mod released;
 mod wait;

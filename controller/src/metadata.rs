@@ -14,7 +14,7 @@ mod images;
 pub mod log;
 mod status;
 
-pub use active::{Active, Way};
+pub use active::{ActiveController, Location};
 pub use controllers::Address;
 pub(crate) use controllers::{host_and_port, split_address};
 pub use follower::{Followed, Setup, Task, cluster_at, cluster_id, follow};

@@ -130,7 +130,7 @@ fn checked(bytes: Bytes) {
         record_max: limit,
         decompressed_max: limit,
     };
-    let walked = validate::client_batch(&batch, &rules);
+    let walked = validate::inspected_batch(&batch, &rules, None);
     let inspected = validate::inspected_batch(&batch, &rules, Some(&mut |_| ()));
     assert_eq!(walked.as_ref().ok(), inspected.as_ref().ok());
     match walked {

@@ -23,6 +23,7 @@ pub mod principal;
 pub mod program;
 pub mod record;
 pub mod records;
+mod released;
 pub mod request;
 pub mod response;
 pub mod schema;

@@ -359,7 +359,7 @@ mod tests {
         };
         let encoded = |version| {
             let header = header(ApiKey::TxnOffsetCommit, version);
-            response::encode_txn_offset_commit(&header, &answer).expect("an answer")
+            answer.encode(&header).expect("a response").head
         };
         let partition = b"\x02\0\0\0\x01\0\x71\0\0\0";
         let expected = [&b"\0\0\0\0\x02"[..], &[9; 16], partition].concat();
@@ -437,7 +437,7 @@ mod tests {
                 correlation_id: 7,
                 client_id: None,
             };
-            let encoded = response::encode_log_dirs(&header, &ours).expect("an answer");
+            let encoded = ours.encode(&header).expect("a response").head;
             let body = encoded.slice(if version >= 2 { 9.. } else { 8.. });
             let theirs = match version {
                 4.. => theirs.clone().with_total_bytes(5).with_usable_bytes(4),

@@ -8,11 +8,12 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ResponseKind;
 
+pub use crate::released::response::*;
 use crate::{
     ApiKey,
     fetch::{FetchResponse, Records},
     frame,
-    messages::{DeleteGroupsResponse, DescribeLogDirsResponse, TxnOffsetCommitResponse},
+    messages::DeleteGroupsResponse,
     request::Header,
     schema::{EncodeError, Field, Form, Hole, Output},
     versions,
@@ -55,22 +56,6 @@ pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError
         })?;
     set_size(&mut bytes, &[])?;
     Ok(bytes.freeze())
-}
-
-/// As [`encode`], for a response to TxnOffsetCommit.
-pub fn encode_txn_offset_commit(
-    header: &Header,
-    body: &TxnOffsetCommitResponse,
-) -> Result<Bytes, EncodeError> {
-    body.encode(header).map(|encoded| encoded.head)
-}
-
-/// As [`encode`], for a response to DescribeLogDirs.
-pub fn encode_log_dirs(
-    header: &Header,
-    body: &DescribeLogDirsResponse,
-) -> Result<Bytes, EncodeError> {
-    body.encode(header).map(|encoded| encoded.head)
 }
 
 /// As [`encode`], for a response to Fetch whose records are in files.

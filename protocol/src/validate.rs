@@ -9,6 +9,7 @@
 
 use std::{fmt, ops::RangeInclusive};
 
+pub use crate::released::validate::*;
 use crate::{
     batch::{Batch, BatchError, TimestampType},
     compression::Compression,
@@ -177,12 +178,8 @@ impl From<BatchError> for Refusal {
     }
 }
 
-/// Checks a batch as a client sent it against the format and the topic's rules.
-pub fn client_batch(batch: &Batch, rules: &Rules) -> Result<Summary, Refusal> {
-    inspected_batch(batch, rules, None)
-}
-
-/// As [`client_batch`], and the same walk shows each record to `inspect`, even if the batch is refused afterwards.
+/// Checks a client's batch against the format and the topic's rules. The same walk shows each record to `inspect`, even if the batch
+/// is refused afterwards.
 ///
 /// Inspecting a compressed batch holds one record in memory at a time: up to [`Rules::record_max`] bytes.
 pub fn inspected_batch(
@@ -323,7 +320,7 @@ mod tests {
     fn a_batch_as_producers_send_it_passes_whatever_its_codec() {
         for codec in Compression::ALL {
             let batch = batch(codec, 1000);
-            let summary = client_batch(&batch, &RULES).unwrap();
+            let summary = inspected_batch(&batch, &RULES, None).unwrap();
             assert_eq!(summary.max_timestamp, 1999);
             let plain = batch.records(1 << 20).unwrap();
             assert_eq!(plain.map(Result::unwrap).count(), 1000);
@@ -339,7 +336,7 @@ mod tests {
             let mut expected = records.views();
             let mut inspect = |view: &View<'_>| assert_eq!(Some(Ok(*view)), expected.next());
             let summary = inspected_batch(&batch, &RULES, Some(&mut inspect));
-            assert_eq!(summary, client_batch(&batch, &RULES), "{codec}");
+            assert_eq!(summary, inspected_batch(&batch, &RULES, None), "{codec}");
             assert_eq!(expected.next(), None, "{codec}");
         }
     }
@@ -355,7 +352,7 @@ mod tests {
             ..RULES
         };
         assert_eq!(
-            client_batch(&builder.build().unwrap(), &rules),
+            inspected_batch(&builder.build().unwrap(), &rules, None),
             Err(Refusal::Records(RecordErrors {
                 total: 1,
                 first: vec![RecordError {
@@ -378,7 +375,7 @@ mod tests {
             timestamps: Some(100..=200),
             ..RULES
         };
-        let Err(Refusal::Records(errors)) = client_batch(&batch, &rules) else {
+        let Err(Refusal::Records(errors)) = inspected_batch(&batch, &rules, None) else {
             panic!("accepted");
         };
         let reasons: Vec<_> = errors
@@ -394,7 +391,10 @@ mod tests {
             ]
         );
         assert!(errors.any_timestamp);
-        assert_eq!(client_batch(&batch, &RULES).unwrap().max_timestamp, 201);
+        assert_eq!(
+            inspected_batch(&batch, &RULES, None).unwrap().max_timestamp,
+            201
+        );
     }
 
     #[test]
@@ -402,7 +402,7 @@ mod tests {
         let record = |builder: Builder| {
             let mut builder = builder;
             builder.push(1, None, None, &[]);
-            client_batch(&builder.build().unwrap(), &RULES).unwrap_err()
+            inspected_batch(&builder.build().unwrap(), &RULES, None).unwrap_err()
         };
         assert_eq!(record(Builder::new().control()), Refusal::Control);
         assert_eq!(
@@ -435,7 +435,7 @@ mod tests {
                 timestamps,
                 ..RULES
             };
-            match client_batch(&builder.build().unwrap(), &rules) {
+            match inspected_batch(&builder.build().unwrap(), &rules, None) {
                 Ok(summary) => Ok(summary.max_timestamp),
                 Err(Refusal::Records(errors)) => Err(errors.first[0].reason),
                 Err(refusal) => panic!("{refusal}"),
@@ -452,7 +452,9 @@ mod tests {
         let mut builder = Builder::new().spanning(1);
         builder.push_at(0, 1, None, None, &[]);
         builder.push_at(2, 1, None, None, &[]);
-        let Err(Refusal::Records(errors)) = client_batch(&builder.build().unwrap(), &RULES) else {
+        let Err(Refusal::Records(errors)) =
+            inspected_batch(&builder.build().unwrap(), &RULES, None)
+        else {
             panic!("accepted");
         };
         assert_eq!(errors.first[0].reason, RecordReason::OffsetDelta(2));
@@ -472,7 +474,7 @@ mod tests {
                 for _ in 0..count {
                     builder.push(0, None, Some(&vec![b'v'; value_size]), &[]);
                 }
-                client_batch(&builder.build().unwrap(), &rules)
+                inspected_batch(&builder.build().unwrap(), &rules, None)
             };
             assert!(outcome(50, 10_000).is_ok(), "{codec}");
             // Attributes, both deltas, no key, the value's size and no headers take 8 bytes.
@@ -496,7 +498,7 @@ mod tests {
             let mut builder = Builder::new().compression(codec, None);
             builder.push(1, None, Some(&value), &[]);
             assert_eq!(
-                client_batch(&builder.build().unwrap(), &RULES),
+                inspected_batch(&builder.build().unwrap(), &RULES, None),
                 Err(Refusal::Malformed(BatchError::DecompressedTooLarge {
                     limit: 1 << 20
                 }))

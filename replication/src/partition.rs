@@ -411,17 +411,6 @@ impl Partition {
         Ok(log.verification_guard(producer_id, epoch, bumps, now)?)
     }
 
-    /// The released name of [`Self::verification_guard`].
-    pub fn standing(
-        &self,
-        producer_id: i64,
-        epoch: i16,
-        bumps: bool,
-        now: i64,
-    ) -> Result<VerificationGuard, Error> {
-        self.verification_guard(producer_id, epoch, bumps, now)
-    }
-
     /// As [`Self::verification_guard`], and keeps the producer's later batches from overtaking this one. See [`Log::announce`].
     pub fn announce(
         &self,

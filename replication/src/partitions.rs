@@ -27,7 +27,7 @@ use std::{
 use arc_swap::ArcSwap;
 use cluster::ClusterImage;
 pub use cluster::is_tiered;
-use controller::decisions::directories::{Place, knows_directories};
+use controller::decisions::directories::{Assignment, knows_directories};
 use network::mutex::lock;
 use storage::{
     checkpoint::Offsets,
@@ -38,7 +38,7 @@ use tracing::{error, warn};
 use uuid::Uuid;
 
 use self::{
-    deleted::{Deleted, Doomed},
+    deleted::{Deleted, PendingRemoval},
     index::{Index, Slot},
     recovery::Noted,
     relocation::Relocations,
@@ -271,7 +271,7 @@ impl Partitions {
 
     /// Replicas here of which the image says that they are somewhere else, or does not know yet. Each is returned
     /// until an image agrees.
-    pub fn misplaced(&self, image: &ClusterImage) -> Vec<Place> {
+    pub fn misplaced(&self, image: &ClusterImage) -> Vec<Assignment> {
         if !knows_directories(image) {
             return Vec::new();
         }
@@ -286,7 +286,7 @@ impl Partitions {
             let before = places.len();
             for (at, info) in &topic.partitions {
                 let directory = self.unknown_place(here.get(*at), info);
-                places.extend(directory.map(|directory| Place {
+                places.extend(directory.map(|directory| Assignment {
                     topic_id: topic.id,
                     index: *at,
                     directory,
@@ -633,15 +633,15 @@ mod tests {
         let (partitions, deleted) = with_deleted_topic(dir.path());
         let now = network::clock::now();
         let undeleted = undelete(&partitions, &deleted, now);
-        partitions.remove_doomed(now + 1);
+        partitions.remove_expired_in(&partitions.directories()[0], now + 1);
         assert!(!partitions.remove_oldest_deleted(&partitions.directories()[0]));
         drop(partitions);
 
         let partitions = self::partitions(dir.path());
-        partitions.remove_doomed(i64::MAX);
+        partitions.remove_expired_in(&partitions.directories()[0], i64::MAX);
         assert!(!partitions.remove_oldest_deleted(&partitions.directories()[0]));
         partitions.apply(&undeleted, now + 2 * HOLD_MS);
-        partitions.remove_doomed(i64::MAX);
+        partitions.remove_expired_in(&partitions.directories()[0], i64::MAX);
         assert_eq!(partitions.partition("t", 0).unwrap().log().end_offset(), 1);
     }
 
@@ -699,7 +699,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (partitions, deleted) = with_deleted_topic(dir.path());
         let plan = plan(&partitions, 0);
-        let is_refused = |image: &ClusterImage, now| decide(image, &plan, now).answer.is_err();
+        let is_refused =
+            |image: &ClusterImage, now| decide(image, &plan, now).into_parts().1.is_err();
         assert!(is_refused(&deleted, 1), "it is too late");
         assert!(
             is_refused(&replayed(&deleted, [registration(6)]), 0),

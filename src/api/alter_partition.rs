@@ -6,7 +6,7 @@
 //! what it was (KIP-903).
 
 use controller::decisions::{
-    isr::{Granted, Member, Wish},
+    isr::{IsrProposal, LeaderAndIsr, Member},
     leader_epochs::{self, Raise},
 };
 use kafka_protocol::messages::{
@@ -32,11 +32,15 @@ pub(crate) async fn handle(
         };
     }
     let topics = req.topics.iter();
-    let wishes =
-        topics.flat_map(|topic| topic.partitions.iter().map(|it| wish(topic.topic_id, it)));
-    let wishes = wishes.collect();
+    let proposals = topics.flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|it| proposal(topic.topic_id, it))
+    });
+    let proposals = proposals.collect();
     let decisions = controller.decisions();
-    let altered = decisions.alter_partitions(req.broker_id.0, req.broker_epoch, wishes);
+    let altered = decisions.alter_partitions(req.broker_id.0, req.broker_epoch, proposals);
     let granted = match altered.await {
         Ok(Ok(granted)) => granted,
         Ok(Err(refusal)) => return refused(&refusal.into()),
@@ -76,7 +80,7 @@ fn refused(err: &Error) -> AlterPartitionResponse {
     AlterPartitionResponse::default().with_error_code(err.code().code())
 }
 
-fn wish(topic_id: Uuid, asked: &asked::PartitionData) -> Wish {
+fn proposal(topic_id: Uuid, asked: &asked::PartitionData) -> IsrProposal {
     let with_epochs = asked.new_isr_with_epochs.iter().map(|member| Member {
         broker_id: member.broker_id.0,
         broker_epoch: member.broker_epoch,
@@ -85,7 +89,7 @@ fn wish(topic_id: Uuid, asked: &asked::PartitionData) -> Wish {
         broker_id: id.0,
         broker_epoch: -1,
     });
-    Wish {
+    IsrProposal {
         topic_id,
         index: asked.partition_index,
         leader_epoch: asked.leader_epoch,
@@ -95,7 +99,7 @@ fn wish(topic_id: Uuid, asked: &asked::PartitionData) -> Wish {
     }
 }
 
-fn stands(answer: PartitionData, granted: Granted) -> PartitionData {
+fn stands(answer: PartitionData, granted: LeaderAndIsr) -> PartitionData {
     answer
         .with_leader_id(BrokerId(granted.leader))
         .with_leader_epoch(granted.leader_epoch)

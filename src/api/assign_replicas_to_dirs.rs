@@ -4,7 +4,7 @@
 
 use balancer::load::{self, Report};
 use cluster::ClusterImage;
-use controller::decisions::directories::Place;
+use controller::decisions::directories::Assignment;
 use kafka_protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
     assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
@@ -40,7 +40,7 @@ pub(crate) async fn handle(
                 let (topic_id, index) = (topic.topic_id, partition.partition_index);
                 let code = check(&image, id, topic_id, index);
                 if code.is_none() {
-                    places.push(Place {
+                    places.push(Assignment {
                         topic_id,
                         index,
                         directory: directory.id,

@@ -110,7 +110,7 @@ async fn elect(
     let elected = async {
         broker
             .controller()?
-            .elect_replica(election, targets, replica)
+            .run_elections(election, targets, replica)
             .await
     };
     let elected = ctx.within(req.timeout_ms, elected).await??;

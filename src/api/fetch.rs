@@ -54,7 +54,7 @@ use replication::{
     partitions::TopicPartitions,
     watermark::Waiter,
 };
-use storage::log::Slice;
+use storage::{error::Kind, log::Slice};
 use tracing::error;
 use uuid::Uuid;
 
@@ -579,7 +579,7 @@ fn log_failure(
     if !broker.is_new_fault(&format!("{name}: {err}")) {
         return;
     }
-    let damaged = partition.filter(|_| err.is_damage());
+    let damaged = partition.filter(|_| err.kind() == Kind::Corrupt);
     match damaged.map(|partition| partition.log().next_batch(offset)) {
         Some(Ok(next_offset)) => error!(
             partition = name,

@@ -25,7 +25,7 @@ use replication::partition::{Home, Partition};
 use storage::{
     compaction::{Compacted, Dirty, Flow, Settings},
     directory::{Directory, space::Purpose},
-    error::Error,
+    error::{Error, Kind},
 };
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
@@ -318,7 +318,7 @@ impl Cleaner {
         let done = panic::catch_unwind(AssertUnwindSafe(&mut compact));
         let turn = match done {
             Ok(Ok(done)) => self.finished(job, &done, started.elapsed()),
-            Ok(Err(err)) if err.is_no_room() => {
+            Ok(Err(err)) if err.kind() == Kind::NoRoom => {
                 has_run_out = true;
                 Turn::InVain
             }

@@ -160,9 +160,7 @@ impl Broker {
                     ready,
                     ..registration
                 };
-                controller
-                    .readmit_broker(known, registration, intact)
-                    .await?
+                controller.admit_broker(known, registration, intact).await?
             }
             false => {
                 self.call_to_register(&request(&registration, intact.as_ref()))

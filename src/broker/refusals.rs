@@ -65,7 +65,7 @@ impl Broker {
         (topic, index): (&str, i32),
         err: &Error,
     ) {
-        if err.is_ordinary() || err.is_no_room() {
+        if err.is_ordinary() || err.kind() == storage::error::Kind::NoRoom {
             return;
         }
         let client_id = cut(client_id.unwrap_or_default());

@@ -41,7 +41,7 @@ impl ActiveController {
             // The probe has a timeout.
             task::spawn(async move {
                 if responds.await {
-                    lock(&evidence).hear(id, clock::steady_now());
+                    lock(&evidence).note_heartbeat(id, clock::steady_now());
                 }
             });
         }

@@ -14,13 +14,13 @@ use bytes::{BufMut, Bytes, BytesMut};
 use controller::{
     active::Controller,
     decisions::{
-        directories::Place,
+        directories::Assignment,
         leader_epochs::{self, Raise},
         producer_ids::Block,
         topics::NewTopic,
     },
     error::{Error, Reason, Refusal},
-    metadata::Way,
+    metadata::Location,
     quorum::voters::Voters,
 };
 use kafka_protocol::messages::{
@@ -109,11 +109,11 @@ impl Link {
                 continue;
             }
             let response = match (self.locate(deadline).await?, &self.own) {
-                (Way::Here, Some(own)) => {
+                (Location::Here, Some(own)) => {
                     let response = request.clone().hand_over(own).await;
                     (!is_not_controller::<R>(&response)).then_some(response)
                 }
-                (way, _) => self.call_remote(&way, &request).await,
+                (location, _) => self.call_remote(&location, &request).await,
             };
             match response {
                 Some(response) => return Ok(response),
@@ -144,9 +144,9 @@ impl Link {
     }
 
     /// Where the active controller is. Waits for one until `deadline`.
-    pub(crate) async fn locate(&self, deadline: Instant) -> Result<Way, Error> {
+    pub(crate) async fn locate(&self, deadline: Instant) -> Result<Location, Error> {
         if self.is_alone() {
-            return Ok(Way::Here);
+            return Ok(Location::Here);
         }
         before(deadline, self.router.active_controller()).await
     }
@@ -154,10 +154,10 @@ impl Link {
     /// `None` if that controller is no longer active, or does not respond.
     async fn call_remote<R: ControllerRequest>(
         &self,
-        way: &Way,
+        location: &Location,
         request: &R,
     ) -> Option<R::Response> {
-        match self.router.call(Route::Controller(way), request).await {
+        match self.router.call(Route::Controller(location), request).await {
             Ok(response) if is_not_controller::<R>(&response) => {
                 debug!(target: LOG, "another controller is active")
             }
@@ -215,7 +215,7 @@ impl Link {
         &self,
         id: i32,
         epoch: i64,
-        places: Vec<Place>,
+        places: Vec<Assignment>,
     ) -> Result<Result<(), Refusal>, Error> {
         // What Apache Kafka's brokers send at most. Its controllers limit the records of one decision.
         const PLACES_MAX: usize = 2250;
@@ -231,7 +231,7 @@ impl Link {
         &self,
         id: i32,
         epoch: i64,
-        places: &[Place],
+        places: &[Assignment],
     ) -> Result<Result<(), Refusal>, Error> {
         let directories = places.iter().map(|place| {
             let partition = PartitionData::default().with_partition_index(place.index);
@@ -288,7 +288,7 @@ impl Link {
     /// controller is no longer active, or does not respond.
     pub(crate) async fn forward(
         &self,
-        way: &Way,
+        location: &Location,
         request: Bytes,
         ctx: &Context,
     ) -> Option<Result<Bytes, String>> {
@@ -301,7 +301,7 @@ impl Link {
             .with_request_data(request)
             .with_request_principal(Some(principal))
             .with_client_host_address(address);
-        let response = self.call_remote(way, &envelope).await?;
+        let response = self.call_remote(location, &envelope).await?;
         Some(unwrapped(response))
     }
 }

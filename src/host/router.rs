@@ -19,7 +19,7 @@ use std::{
 use bytes::Bytes;
 use cluster::ClusterImage;
 use config::Config;
-use controller::metadata::{Active, Images, Way};
+use controller::metadata::{ActiveController, Images, Location};
 use network::{
     peer::{self, Peer},
     stream::{Caller, Security},
@@ -40,7 +40,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 pub(crate) struct Router {
     images: Arc<Images>,
-    active: Active,
+    active: ActiveController,
     /// `inter.broker.listener.name`
     listener: String,
     brokers: Pool,
@@ -56,7 +56,7 @@ pub(crate) enum Route<'a> {
     /// Lost when the broker is fenced or registers again.
     Broker(i32),
     /// Lost when another controller is active, or none is.
-    Controller(&'a Way),
+    Controller(&'a Location),
     /// A controller at this `host:port`, active or not. Never lost.
     Voter(&'a str),
 }
@@ -88,7 +88,7 @@ impl Router {
     pub(crate) fn new(
         config: &Config,
         images: Arc<Images>,
-        active: Active,
+        active: ActiveController,
         [brokers, controllers]: [&Security; 2],
         stopping: watch::Receiver<bool>,
     ) -> Self {
@@ -126,8 +126,8 @@ impl Router {
     }
 
     /// Waits until a controller is active.
-    pub(super) async fn active_controller(&self) -> Way {
-        self.active.way().await
+    pub(super) async fn active_controller(&self) -> Location {
+        self.active.location().await
     }
 
     /// Sends a request once, in the newest version that both sides know.
@@ -175,9 +175,9 @@ impl Router {
         let (pool, address) = match route {
             Route::Leader(leader) => (&self.brokers, self.address_of(leader.id)),
             Route::Broker(id) => (&self.brokers, self.address_of(id)),
-            Route::Controller(Way::To(address)) => (&self.controllers, Some(address.clone())),
+            Route::Controller(Location::To(address)) => (&self.controllers, Some(address.clone())),
             Route::Voter(address) => (&self.controllers, Some(address.to_owned())),
-            Route::Controller(Way::Here) => (&self.controllers, None),
+            Route::Controller(Location::Here) => (&self.controllers, None),
         };
         let mut was_sent = false;
         let exchange = async {
@@ -252,7 +252,7 @@ impl Router {
                     .await
                     .map(drop)
             }
-            Route::Controller(way) => return self.active.left(way).await,
+            Route::Controller(location) => return self.active.moved_from(location).await,
             Route::Voter(_) => std::future::pending().await,
         };
     }

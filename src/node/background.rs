@@ -243,7 +243,7 @@ fn finish_pending(broker: &Broker) {
     }
     let now = clock::now();
     for directory in broker.partitions().responsive() {
-        broker.partitions().remove_doomed_in(directory, now);
+        broker.partitions().remove_expired_in(directory, now);
     }
     for log in pending {
         if let Err(err) = log.remove_deleted(now)

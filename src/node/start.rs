@@ -211,7 +211,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
             .map_err(|err| failed_directory(&directories).unwrap_or(err.into()))?;
         let controller = ActiveController::new(&config, controller, outgoing.brokers.clone());
         let decisions = controller.decisions();
-        let (images, active) = (decisions.images(), decisions.way_to_active());
+        let (images, active) = (decisions.images(), decisions.active_controller());
         (Some(controller), images, active)
     } else {
         let setup = following(&config, cluster_id, &directories, &outgoing.controllers);

@@ -14,6 +14,7 @@ use protocol::{
 use registry::validation::Fault;
 use replication::{admission::Refusal as Inadmissible, partition, partitions::Missing};
 use security::acl::access::Forbidden;
+use storage::error::Kind;
 
 /// How many record errors a message spells out, as Apache Kafka does.
 const RECORD_ERRORS_SHOWN: usize = 3;
@@ -251,34 +252,24 @@ impl Error {
 
     /// Our own fault, which the operator should see in the log.
     pub(crate) fn is_ours(&self) -> bool {
-        // The cause has been logged once.
-        match self {
-            Self::RemoteUnavailable => return false,
-            Self::Partition(err) if err.is_hang() => return false,
-            _ => (),
-        }
-        if self.is_no_room() {
-            return false;
-        }
-        self.is_damage()
-            || matches!(
+        match self.kind() {
+            // The broker logs these once, when they begin.
+            Kind::NoRoom | Kind::Hung => false,
+            _ if matches!(self, Self::RemoteUnavailable) => false,
+            Kind::Corrupt => true,
+            _ => matches!(
                 self.code(),
                 ErrorCode::KafkaStorageError | ErrorCode::UnknownServerError
-            )
+            ),
+        }
     }
 
-    /// Records in the log are damaged. The code is the one that a client gets for a damaged batch of its own.
-    pub(crate) fn is_damage(&self) -> bool {
-        use partition::Error::Storage;
-        matches!(
-            self,
-            Self::Partition(Storage(storage::error::Error::Corrupt { .. }))
-        )
-    }
-
-    /// The disk is full. The broker logs that once, when it begins.
-    pub(crate) fn is_no_room(&self) -> bool {
-        matches!(self, Self::Partition(partition::Error::Storage(err)) if err.is_no_room())
+    /// The kind of the storage error, and [`Kind::Other`] for any other.
+    pub(crate) fn kind(&self) -> Kind {
+        match self {
+            Self::Partition(err) => err.kind(),
+            _ => Kind::Other,
+        }
     }
 
     /// The offset is in the log, but only in remote storage.
@@ -327,7 +318,7 @@ impl Error {
                 | Inadmissible::Records(_)
                 | Inadmissible::TooLarge { .. } => None,
             },
-            _ if self.is_no_room() => Some(NO_ROOM.into()),
+            _ if self.kind() == Kind::NoRoom => Some(NO_ROOM.into()),
             Self::Refused(refusal) => refusal.message.clone(),
             Self::Transaction(_, message) => message.clone(),
             Self::SchemaViolations(_) | Self::RegistryUnavailable(_) | Self::ValidationTimedOut => {
@@ -539,7 +530,9 @@ impl fmt::Display for Error {
             Self::ReplicaNotAvailable => f.write_str("this broker has no replica of the partition"),
             Self::CordonedLogDir => f.write_str("the log directory is cordoned"),
             Self::TimedOut => f.write_str("the request timed out before it was done"),
-            Self::Partition(_) if self.is_no_room() => f.write_str("the partition's disk is full"),
+            Self::Partition(_) if self.kind() == Kind::NoRoom => {
+                f.write_str("the partition's disk is full")
+            }
             Self::Partition(err) => write!(f, "{err}"),
             Self::SchemaViolations(faults) => {
                 f.write_str("schema validation has failed")?;

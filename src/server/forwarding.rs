@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use controller::metadata::Way;
+use controller::metadata::Location;
 use kafka_protocol::messages::{EnvelopeRequest, EnvelopeResponse, RequestKind as Req};
 use protocol::{
     ApiKey,
@@ -92,7 +92,7 @@ pub(super) fn forward(
         let deadline = ctx.received_at + timeout(&request).min(CONTROLLER_TIMEOUT);
         loop {
             let reply = match link.locate(deadline).await {
-                Ok(Way::Here) => serve_if_active(&broker, ctx.clone(), request.clone()).await,
+                Ok(Location::Here) => serve_if_active(&broker, ctx.clone(), request.clone()).await,
                 Ok(remote) => {
                     let response = link.forward(&remote, frame.clone(), &ctx);
                     let response = tokio::time::timeout_at((deadline + GRACE).into(), response);

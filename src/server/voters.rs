@@ -116,7 +116,7 @@ async fn answer(
             .next(FRAME_MAX)
             .map_err(|err| invalid(err.to_string()))?
         {
-            let answer = voters.answer(request).await;
+            let answer = voters.handle(request).await;
             let answer = answer.map_err(|err| invalid(err.to_string()))?;
             stream.send(&answer).await?;
         }

@@ -1,6 +1,9 @@
 //! What can go wrong with a log, by what the caller can do about it.
 
-use std::{fmt, io, path::PathBuf};
+use std::{
+    fmt, io,
+    path::{Path, PathBuf},
+};
 
 /// Why a log operation failed.
 ///
@@ -63,7 +66,8 @@ pub enum Error {
     Gone { path: PathBuf },
 
     /// A system call failed, and with it the log directory: after a failed *fsync* the page cache
-    /// can no longer be trusted, and Kafka draws the same line at any other IO error.
+    /// can no longer be trusted, and Kafka draws the same line at any other IO error. The exceptions are
+    /// [`Kind::NoRoom`] and [`Kind::Hung`].
     Io {
         op: &'static str,
         path: PathBuf,
@@ -87,6 +91,66 @@ pub enum Error {
         found: String,
     },
 }
+
+/// The classes of errors that callers treat apart. Unlike [`Error`], this enum can grow.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Kind {
+    /// A write was refused for lack of space. Nothing of it is in the log, and the directory stays online.
+    NoRoom,
+    /// The log directory hangs. It has not failed.
+    Hung,
+    /// [`Error::Corrupt`]
+    Corrupt,
+    Other,
+}
+
+/// The source of an [`Error::Io`] that no system call has returned.
+#[derive(Debug)]
+struct Cause(Kind, &'static str);
+
+impl Error {
+    pub fn kind(&self) -> Kind {
+        match self {
+            Self::Io { source, .. } => {
+                let cause = source.get_ref().and_then(|it| it.downcast_ref::<Cause>());
+                cause.map_or(Kind::Other, |it| it.0)
+            }
+            Self::Corrupt { .. } => Kind::Corrupt,
+            _ => Kind::Other,
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Error {
+    pub fn no_room(dir: &Path) -> Self {
+        let cause = Cause(Kind::NoRoom, "the disk is full");
+        Self::Io {
+            op: "find room in",
+            path: dir.to_owned(),
+            source: io::Error::new(io::ErrorKind::StorageFull, cause),
+        }
+    }
+
+    #[cold]
+    pub fn hung(dir: &Path) -> Self {
+        let cause = Cause(Kind::Hung, "the log directory hangs");
+        Self::Io {
+            op: "use the hung log directory",
+            path: dir.to_owned(),
+            source: io::Error::new(io::ErrorKind::TimedOut, cause),
+        }
+    }
+}
+
+impl fmt::Display for Cause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.1)
+    }
+}
+
+impl std::error::Error for Cause {}
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -27,6 +27,7 @@ pub mod producers;
 pub mod properties;
 mod read;
 mod recovery;
+mod released;
 pub mod retention;
 mod segment;
 mod tail_cache;

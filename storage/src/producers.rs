@@ -20,6 +20,7 @@ use protocol::{
 };
 
 use crate::error::Error;
+pub use crate::released::producers::*;
 
 /// The origin of an append, which decides what is checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,8 +56,6 @@ pub enum VerificationGuard {
     /// the verification.
     Verified { marker_count: u32 },
 }
-
-pub use self::VerificationGuard as Standing;
 
 /// The metadata of an appended batch, by which its retry is recognised.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -249,11 +248,6 @@ impl Producers {
                 marker_count: self.marker_count(producer_id),
             },
         }
-    }
-
-    /// The released name of [`Self::verification_guard`].
-    pub fn standing(&self, producer_id: i64, epoch: i16) -> VerificationGuard {
-        self.verification_guard(producer_id, epoch)
     }
 
     /// Notes a transactional batch before its verification, or any batch that was refused for lack of space.

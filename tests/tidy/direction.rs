@@ -195,7 +195,7 @@ fn imports(text: &str, depth: usize) -> Vec<String> {
 }
 
 /// The first segment of each path in a `use` tree: `{a::{x, y}, b}` has `a` and `b`.
-fn branches(tree: &str) -> Vec<String> {
+pub(super) fn branches(tree: &str) -> Vec<String> {
     let word = |text: &str| -> String {
         let chars = text.trim_start().chars();
         chars.take_while(|c| is_in_word(*c)).collect()

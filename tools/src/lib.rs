@@ -36,6 +36,7 @@ mod producer_perf_test;
 mod quorum;
 mod reassign_partitions;
 mod references;
+mod released;
 mod schemas;
 mod share_consume;
 mod share_groups;
@@ -54,18 +55,14 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 use clap::{Args, Subcommand};
 use client::{Client, Settings, registry::Registry};
 use console::Console;
-#[doc(hidden)]
-pub use metadata::Options as MetadataOptions;
 use tokio::runtime::Builder;
 
-#[doc(hidden)]
-pub use self::{
-    balance::Options as BalanceOptions, client_metrics::Options as ClientMetricsOptions,
-    tiered::Options as TieredOptions,
-};
+pub use self::released::*;
 
+/// The table of the tools.
+#[doc(hidden)]
 #[derive(Debug, Subcommand)]
-pub enum Tool {
+pub enum Command {
     /// Create, list, describe, change and delete topics (kafka-topics.sh)
     Topics(topics::Options),
     /// List, describe, reset and delete consumer groups (kafka-consumer-groups.sh)
@@ -118,6 +115,14 @@ pub enum Tool {
     Storage(storage::Options),
     /// Move a running cluster from Apache Kafka to sordini, and back
     Migrate(migrate::Options),
+    /// Subscribe to the metrics of clients (kafka-client-metrics.sh)
+    ClientMetrics(Box<client_metrics::Options>),
+    /// Show and even out the load of the brokers
+    Balance(balance::Options),
+    /// Recover a quorum of controllers that has lost its majority
+    Metadata(metadata::Options),
+    /// Verify tiered storage, rebuild its metadata, restore a topic from the bucket, and delete unknown objects
+    Tiered(Box<tiered::Options>),
 }
 
 /// Where the cluster is and how to talk to it.
@@ -177,14 +182,6 @@ struct Manner {
     refusal_is_success: bool,
 }
 
-/// The manner of a tool that Kafka does not have.
-const PLAIN: Manner = Manner {
-    prefix: "",
-    stream: Stream::Err,
-    before_own_refusals: false,
-    refusal_is_success: false,
-};
-
 #[derive(Debug, Clone, Copy)]
 enum Stream {
     Out,
@@ -193,7 +190,32 @@ enum Stream {
     Err,
 }
 
-impl Tool {
+impl Command {
+    /// Runs the tool to its end. `name` is its subcommand.
+    pub fn run(self, name: &str) -> ExitCode {
+        let mut runtime = match self {
+            // Downloads and uploads run as tasks of their own.
+            Self::Tiered(_) => Builder::new_multi_thread(),
+            // One thread leaves the other cores to a broker that is being measured.
+            _ => Builder::new_current_thread(),
+        };
+        let (manner, mut console) = (self.manner(), Console::new());
+        let runtime = match signals::exit_on_signal_as_process_1()
+            .and_then(|()| runtime.enable_all().build())
+        {
+            Ok(runtime) => runtime,
+            Err(err) => {
+                console.error(&format!("cannot start: {err}"));
+                return ExitCode::from(failure_code(name));
+            }
+        };
+        let result = runtime.block_on(dispatch(self, &mut console));
+        // A thread that waits for standard input or for a name server must not hold up the end.
+        runtime.shutdown_background();
+        let result = result.and_then(|()| console.flush());
+        conclude(result, &manner, name, &mut console)
+    }
+
     fn manner(&self) -> Manner {
         let (prefix, stream) = match self {
             Self::Topics(_) => ("Error while executing topic command : ", Stream::Out),
@@ -210,6 +232,10 @@ impl Tool {
                 Stream::OutParagraph,
             ),
             Self::Configs(_) => ("Error while executing config command: ", Stream::Err),
+            Self::ClientMetrics(_) => (
+                "Error while executing client metrics command : ",
+                Stream::Out,
+            ),
             Self::Acls(_) => ("Error while executing ACL command: ", Stream::Out),
             Self::GetOffsets(_) => ("Error occurred: ", Stream::Err),
             Self::ReassignPartitions(_) => ("Error: ", Stream::Out),
@@ -218,40 +244,8 @@ impl Tool {
         Manner {
             prefix,
             stream,
-            before_own_refusals: !matches!(self, Self::Configs(_)),
+            before_own_refusals: !matches!(self, Self::Configs(_) | Self::ClientMetrics(_)),
             refusal_is_success: matches!(self, Self::Groups(_) | Self::ShareGroups(_)),
-        }
-    }
-
-    /// The name of the subcommand, for the hint to its help.
-    fn name(&self) -> &'static str {
-        match self {
-            Self::Topics(_) => "topics",
-            Self::Groups(_) => "groups",
-            Self::ShareGroups(_) => "share-groups",
-            Self::StreamsGroups(_) => "streams-groups",
-            Self::Configs(_) => "configs",
-            Self::Acls(_) => "acls",
-            Self::Produce(_) => "produce",
-            Self::Consume(_) => "consume",
-            Self::ShareConsume(_) => "share-consume",
-            Self::Schemas(_) => "schemas",
-            Self::ProducerPerfTest(_) => "producer-perf-test",
-            Self::ConsumerPerfTest(_) => "consumer-perf-test",
-            Self::Cluster(_) => "cluster",
-            Self::ApiVersions(_) => "api-versions",
-            Self::GetOffsets(_) => "get-offsets",
-            Self::DeleteRecords(_) => "delete-records",
-            Self::DelegationTokens(_) => "delegation-tokens",
-            Self::Transactions(_) => "transactions",
-            Self::LogDirs(_) => "log-dirs",
-            Self::LeaderElection(_) => "leader-election",
-            Self::ReassignPartitions(_) => "reassign-partitions",
-            Self::MetadataQuorum(_) => "metadata-quorum",
-            Self::Features(_) => "features",
-            Self::DumpLog(_) => "dump-log",
-            Self::Storage(_) => "storage",
-            Self::Migrate(_) => "migrate",
         }
     }
 }
@@ -264,114 +258,38 @@ pub fn failure_code(name: &str) -> u8 {
     }
 }
 
-/// Runs a tool to its end.
-pub fn run(tool: Tool) -> ExitCode {
-    let (manner, name) = (tool.manner(), tool.name());
-    // One thread leaves the other cores to a broker that is being measured.
-    let runtime = Builder::new_current_thread();
-    run_on(runtime, &manner, name, async |console| {
-        dispatch(tool, console).await
-    })
-}
-
-/// Runs `sordini balance` to its end.
-#[doc(hidden)]
-pub fn run_balance(options: BalanceOptions) -> ExitCode {
-    run_on(
-        Builder::new_current_thread(),
-        &PLAIN,
-        "balance",
-        async |console| balance::run(options, console).await,
-    )
-}
-
-/// Runs `sordini client-metrics` to its end.
-#[doc(hidden)]
-pub fn run_client_metrics(options: ClientMetricsOptions) -> ExitCode {
-    let manner = Manner {
-        prefix: "Error while executing client metrics command : ",
-        stream: Stream::Out,
-        ..PLAIN
-    };
-    run_on(
-        Builder::new_current_thread(),
-        &manner,
-        "client-metrics",
-        async |console| client_metrics::run(options, console).await,
-    )
-}
-
-/// Runs `sordini tiered` to its end.
-#[doc(hidden)]
-pub fn run_tiered(options: TieredOptions) -> ExitCode {
-    // Downloads and uploads run as tasks of their own.
-    let runtime = Builder::new_multi_thread();
-    run_on(runtime, &PLAIN, "tiered", async |console| {
-        tiered::run(options, console).await
-    })
-}
-
-fn run_on(
-    mut runtime: Builder,
-    manner: &Manner,
-    name: &str,
-    tool: impl AsyncFnOnce(&mut Console) -> Result<(), Failure>,
-) -> ExitCode {
-    let mut console = Console::new();
-    let runtime =
-        match signals::exit_on_signal_as_process_1().and_then(|()| runtime.enable_all().build()) {
-            Ok(runtime) => runtime,
-            Err(err) => {
-                console.error(&format!("cannot start: {err}"));
-                return ExitCode::from(failure_code(name));
-            }
-        };
-    let result = runtime.block_on(tool(&mut console));
-    // A thread that waits for standard input or for a name server must not hold up the end.
-    runtime.shutdown_background();
-    let result = result.and_then(|()| console.flush());
-    conclude(result, manner, name, &mut console)
-}
-
-/// Runs `sordini metadata` to its end.
-#[doc(hidden)]
-pub fn run_metadata(options: MetadataOptions) -> ExitCode {
-    run_on(
-        Builder::new_current_thread(),
-        &PLAIN,
-        "metadata",
-        async |console| metadata::run(options, console),
-    )
-}
-
-async fn dispatch(tool: Tool, console: &mut Console) -> Result<(), Failure> {
+async fn dispatch(tool: Command, console: &mut Console) -> Result<(), Failure> {
     match tool {
-        Tool::Topics(options) => topics::run(options, console).await,
-        Tool::Groups(options) => groups::run(options, console).await,
-        Tool::ShareGroups(options) => share_groups::run(options, console).await,
-        Tool::StreamsGroups(options) => streams_groups::run(options, console).await,
-        Tool::Configs(options) => configs::run(options, console).await,
-        Tool::Acls(options) => acls::run(options, console).await,
-        Tool::Produce(options) => produce::run(options, console).await,
-        Tool::Consume(options) => consume::run(options, console).await,
-        Tool::ShareConsume(options) => share_consume::run(options, console).await,
-        Tool::Schemas(options) => schemas::run(options, console).await,
-        Tool::ProducerPerfTest(options) => producer_perf_test::run(options, console).await,
-        Tool::ConsumerPerfTest(options) => consumer_perf_test::run(options, console).await,
-        Tool::Cluster(options) => cluster::run(options, console).await,
-        Tool::ApiVersions(options) => api_versions::run(options, console).await,
-        Tool::GetOffsets(options) => get_offsets::run(options, console).await,
-        Tool::DeleteRecords(options) => delete_records::run(options, console).await,
-        Tool::DelegationTokens(options) => delegation_tokens::run(options, console).await,
-        Tool::Transactions(options) => transactions::run(options, console).await,
-        Tool::LogDirs(options) => log_dirs::run(options, console).await,
-        Tool::LeaderElection(options) => leader_election::run(options, console).await,
-        Tool::ReassignPartitions(options) => reassign_partitions::run(options, console).await,
-        Tool::MetadataQuorum(options) => quorum::run(options, console).await,
-        Tool::Migrate(options) => migrate::run(options, console).await,
-        Tool::Features(options) => features::run(options, console).await,
-        Tool::DumpLog(options) => dump_log::run(&options, console),
-        Tool::Storage(options) => storage::run(options, console),
+        Command::Topics(options) => topics::run(options, console).await,
+        Command::Groups(options) => groups::run(options, console).await,
+        Command::ShareGroups(options) => share_groups::run(options, console).await,
+        Command::StreamsGroups(options) => streams_groups::run(options, console).await,
+        Command::Configs(options) => configs::run(options, console).await,
+        Command::Acls(options) => acls::run(options, console).await,
+        Command::Produce(options) => produce::run(options, console).await,
+        Command::Consume(options) => consume::run(options, console).await,
+        Command::ShareConsume(options) => share_consume::run(options, console).await,
+        Command::Schemas(options) => schemas::run(options, console).await,
+        Command::ProducerPerfTest(options) => producer_perf_test::run(options, console).await,
+        Command::ConsumerPerfTest(options) => consumer_perf_test::run(options, console).await,
+        Command::Cluster(options) => cluster::run(options, console).await,
+        Command::ApiVersions(options) => api_versions::run(options, console).await,
+        Command::GetOffsets(options) => get_offsets::run(options, console).await,
+        Command::DeleteRecords(options) => delete_records::run(options, console).await,
+        Command::DelegationTokens(options) => delegation_tokens::run(options, console).await,
+        Command::Transactions(options) => transactions::run(options, console).await,
+        Command::LogDirs(options) => log_dirs::run(options, console).await,
+        Command::LeaderElection(options) => leader_election::run(options, console).await,
+        Command::ReassignPartitions(options) => reassign_partitions::run(options, console).await,
+        Command::MetadataQuorum(options) => quorum::run(options, console).await,
+        Command::Migrate(options) => migrate::run(options, console).await,
+        Command::Features(options) => features::run(options, console).await,
+        Command::DumpLog(options) => dump_log::run(&options, console),
+        Command::Storage(options) => storage::run(options, console),
+        Command::ClientMetrics(options) => client_metrics::run(*options, console).await,
+        Command::Balance(options) => balance::run(options, console).await,
+        Command::Metadata(options) => metadata::run(options, console),
+        Command::Tiered(options) => tiered::run(*options, console).await,
     }
 }
 

@@ -26,7 +26,7 @@ use uuid::Uuid;
 pub(super) use self::changes::Change;
 use super::{ControllerConfig, activation};
 use crate::{
-    decisions::{Decision, Scene, recovery::unclean_elections, rng::Dice},
+    decisions::{Context, Decision, recovery::unclean_elections, rng::Rng},
     error::Error,
     metadata::{
         Images,
@@ -76,28 +76,28 @@ impl Message {
 pub(super) struct Proposal(Box<dyn FnOnce(Chance<'_, '_>) -> Option<Decided> + Send>);
 
 /// To decide, or why there is none.
-type Chance<'a, 'b> = Result<&'a mut Scene<'b>, Error>;
+type Chance<'a, 'b> = Result<&'a mut Context<'b>, Error>;
 
 struct Decided {
     records: Vec<MetadataRecord>,
-    answer: Answer,
+    response: Responder,
 }
 
 /// Gives the answer that was decided on, or says why there is none.
-type Answer = Box<dyn FnOnce(Result<(), Error>) + Send>;
+type Responder = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 impl Proposal {
     pub(super) fn new<T: Send + 'static>(
-        decide: impl FnOnce(&mut Scene<'_>) -> Decision<T> + Send + 'static,
+        decide: impl FnOnce(&mut Context<'_>) -> Decision<T> + Send + 'static,
         waiting: oneshot::Sender<Result<T, Error>>,
     ) -> Proposal {
         // Who asked may have gone; what was decided stands.
-        Proposal(Box::new(move |scene| match scene {
-            Ok(scene) => {
-                let Decision { records, answer } = decide(scene);
+        Proposal(Box::new(move |ctx| match ctx {
+            Ok(ctx) => {
+                let (records, response) = decide(ctx).into_parts();
                 Some(Decided {
                     records,
-                    answer: Box::new(move |agreed| drop(waiting.send(agreed.map(|()| answer)))),
+                    response: Box::new(move |agreed| drop(waiting.send(agreed.map(|()| response)))),
                 })
             }
             Err(err) => {
@@ -115,7 +115,7 @@ pub(super) struct Proposer {
     log: Arc<MetadataLog>,
     journal_closed: Closed,
     queue: mpsc::Receiver<Message>,
-    dice: Dice,
+    dice: Rng,
     checkpoints: CheckpointPolicy,
     leaders: watch::Receiver<Leader>,
     /// The epoch in which this node decides, while it does.
@@ -152,7 +152,7 @@ impl Proposer {
             log,
             journal_closed,
             queue,
-            dice: Dice::new(seed),
+            dice: Rng::new(seed),
             checkpoints,
             stopping: None,
         }
@@ -275,10 +275,10 @@ impl Proposer {
     async fn propose(&mut self, first: Proposal) -> Option<Message> {
         let image = self.images.current();
         let mut draft = Draft::new(&image, image.epoch, now());
-        let mut answers = Vec::new();
+        let mut responders = Vec::new();
         let (mut next, mut behind) = (Some(first), None);
         while let Some(proposal) = next.take() {
-            answers.extend(self.decide(&mut draft, proposal));
+            responders.extend(self.decide(&mut draft, proposal));
             if draft.bytes.len() < ENTRY_SIZE {
                 match self.queue.try_recv() {
                     Ok(Message::Propose(proposal)) => next = Some(proposal),
@@ -287,8 +287,8 @@ impl Proposer {
             }
         }
         let agreed = self.agree(draft).await;
-        for answer in answers {
-            answer(match &agreed {
+        for response in responders {
+            response(match &agreed {
                 Ok(()) => Ok(()),
                 Err(Error::NotController { leader }) => {
                     Err(Error::NotController { leader: *leader })
@@ -300,19 +300,19 @@ impl Proposer {
     }
 
     /// Adds what is decided to the draft. `None` if it was answered already, with an error.
-    fn decide(&mut self, draft: &mut Draft, proposal: Proposal) -> Option<Answer> {
-        let mut scene = Scene {
+    fn decide(&mut self, draft: &mut Draft, proposal: Proposal) -> Option<Responder> {
+        let mut ctx = Context {
             image: &draft.image,
             rules: &*self.config.rules,
             node_id: self.config.node_id,
             dice: &mut self.dice,
         };
-        let Decided { records, answer } = (proposal.0)(Ok(&mut scene))?;
+        let Decided { records, response } = (proposal.0)(Ok(&mut ctx))?;
         match draft.add_records(&records) {
-            Ok(()) => Some(answer),
+            Ok(()) => Some(response),
             Err(err) => {
                 tracing::error!(target: LOG, error = %err, "cannot carry out a decision of the controller");
-                answer(Err(err));
+                response(Err(err));
                 None
             }
         }

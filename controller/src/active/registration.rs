@@ -27,7 +27,7 @@ use uuid::Uuid;
 use super::{ControllerConfig, activation};
 use crate::{
     decisions::voters,
-    metadata::{Active, Images, Way},
+    metadata::{ActiveController, Images, Location},
     quorum::voters::Voters,
 };
 
@@ -46,7 +46,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Announcer {
     voters: Voters,
     images: Arc<Images>,
-    active: Active,
+    active: ActiveController,
     own: VoterNode,
     registration: RegisterControllerRecord,
 }
@@ -61,7 +61,11 @@ enum Step {
 }
 
 impl Announcer {
-    pub(super) fn new(config: &ControllerConfig, images: Arc<Images>, active: Active) -> Announcer {
+    pub(super) fn new(
+        config: &ControllerConfig,
+        images: Arc<Images>,
+        active: ActiveController,
+    ) -> Announcer {
         Announcer {
             voters: config.voters.clone(),
             images,
@@ -75,15 +79,15 @@ impl Announcer {
         let (mut images, mut rosters) = (self.images.watch(), self.voters.watch_roster());
         let (mut backoff, mut has_warned) = (BACKOFF, false);
         loop {
-            let way = self.active.way().await;
+            let location = self.active.location().await;
             rosters.mark_unchanged();
             let image = images.borrow_and_update().clone();
             has_warned = has_warned || self.warn_of_other_directory(&image);
-            let (Way::To(address), Some(step)) = (&way, self.next_step(&image)) else {
+            let (Location::To(address), Some(step)) = (&location, self.next_step(&image)) else {
                 tokio::select! {
                     Ok(()) = images.changed() => (),
                     Ok(()) = rosters.changed() => (),
-                    () = self.active.left(&way) => (),
+                    () = self.active.moved_from(&location) => (),
                 }
                 continue;
             };
@@ -111,7 +115,7 @@ impl Announcer {
             };
             tokio::select! {
                 () = tokio::time::sleep(backoff) => (),
-                () = self.active.left(&way) => backoff = BACKOFF,
+                () = self.active.moved_from(&location) => backoff = BACKOFF,
             }
         }
     }

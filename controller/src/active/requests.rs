@@ -16,10 +16,10 @@ use crate::{
         brokers::{self, Registration},
         configs::{self, Operation, Replacement},
         controllers,
-        directories::{self, Place},
+        directories::{self, Assignment},
         disks,
         features::{self, Update},
-        isr::{self, Granted, Wish},
+        isr::{self, IsrProposal, LeaderAndIsr},
         leader_epochs,
         leaders::{self, Elected, Election, Targets},
         preferred_leaders,
@@ -48,7 +48,7 @@ impl Controller {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
         let defaults = self.shared.defaults;
-        self.propose(move |scene| topics::create(scene, defaults, &topics, validate_only))
+        self.propose(move |ctx| topics::create(ctx, defaults, &topics, validate_only))
             .await
     }
 
@@ -56,13 +56,13 @@ impl Controller {
         &self,
         topics: Vec<TopicRef>,
     ) -> Result<Vec<Result<Deleted, Refusal>>, Error> {
-        self.propose(move |scene| topics::delete(scene.image, &topics))
+        self.propose(move |ctx| topics::delete(ctx.image, &topics))
             .await
     }
 
     #[doc(hidden)]
     pub async fn undelete_topic(&self, plan: Plan) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| undelete::decide(scene.image, &plan, clock::now()))
+        self.propose(move |ctx| undelete::decide(ctx.image, &plan, clock::now()))
             .await
     }
 
@@ -84,7 +84,7 @@ impl Controller {
             }
             reports.clone()
         };
-        self.propose(move |scene| disks::relieve(scene, id, epoch, &reports))
+        self.propose(move |ctx| disks::relieve(ctx, id, epoch, &reports))
             .await
     }
 
@@ -96,7 +96,7 @@ impl Controller {
         if let Some(refusal) = self.lack_of_room(topics.iter().map(|it| &*it.topic)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
-        self.propose(move |scene| topics::create_partitions(scene, &topics, validate_only))
+        self.propose(move |ctx| topics::create_partitions(ctx, &topics, validate_only))
             .await
     }
 
@@ -112,8 +112,7 @@ impl Controller {
     }
 
     pub async fn create_acls(&self, wanted: Vec<Acl>) -> Result<Vec<Result<(), Refusal>>, Error> {
-        self.propose(move |scene| acls::create(scene, &wanted))
-            .await
+        self.propose(move |ctx| acls::create(ctx, &wanted)).await
     }
 
     /// Removes the entries that each filter finds, and returns them.
@@ -121,8 +120,7 @@ impl Controller {
         &self,
         filters: Vec<Filter>,
     ) -> Result<Result<Vec<Vec<Arc<Acl>>>, Refusal>, Error> {
-        self.propose(move |scene| acls::delete(scene, &filters))
-            .await
+        self.propose(move |ctx| acls::delete(ctx, &filters)).await
     }
 
     /// Changes single configs (IncrementalAlterConfigs).
@@ -131,7 +129,7 @@ impl Controller {
         changes: Vec<(Resource, Vec<Operation>)>,
         validate_only: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        self.propose(move |scene| configs::alter(scene.image, scene.rules, &changes, validate_only))
+        self.propose(move |ctx| configs::alter(ctx.image, ctx.rules, &changes, validate_only))
             .await
     }
 
@@ -141,10 +139,8 @@ impl Controller {
         changes: Vec<(Resource, Replacement)>,
         validate_only: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        self.propose(move |scene| {
-            configs::replace(scene.image, scene.rules, &changes, validate_only)
-        })
-        .await
+        self.propose(move |ctx| configs::replace(ctx.image, ctx.rules, &changes, validate_only))
+            .await
     }
 
     /// Sets and removes the limits of clients.
@@ -153,37 +149,19 @@ impl Controller {
         alterations: Vec<quotas::Alteration>,
         validate_only: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        self.propose(move |scene| quotas::alter(scene.image, &alterations, validate_only))
+        self.propose(move |ctx| quotas::alter(ctx.image, &alterations, validate_only))
             .await
     }
 
-    /// Registers a broker; the answer is its epoch.
-    pub async fn register_broker(
-        &self,
-        registration: Registration,
-    ) -> Result<Result<i64, Refusal>, Error> {
-        self.propose(move |scene| brokers::register(scene, &registration))
-            .await
-    }
-
-    /// The same, unless another process has registered since the caller saw the broker epoch `replaced`, or no registration.
-    pub async fn replace_broker(
-        &self,
-        replaced: Option<i64>,
-        registration: Registration,
-    ) -> Result<Result<i64, Refusal>, Error> {
-        self.readmit_broker(replaced, registration, None).await
-    }
-
-    /// The same for a process that claims that logs are `intact`, although the one before it did not stop cleanly.
+    /// Registers a broker by [`brokers::register`], and returns its broker epoch.
     #[doc(hidden)]
-    pub async fn readmit_broker(
+    pub async fn admit_broker(
         &self,
         replaced: Option<i64>,
         registration: Registration,
         intact: Option<Intact>,
     ) -> Result<Result<i64, Refusal>, Error> {
-        self.propose(move |scene| brokers::readmit(scene, replaced, &registration, intact.as_ref()))
+        self.propose(move |ctx| brokers::register(ctx, replaced, &registration, intact.as_ref()))
             .await
     }
 
@@ -195,7 +173,7 @@ impl Controller {
         if !lock(&reports).are_decisive(&image) {
             return Ok(());
         }
-        let elected = self.propose(move |scene| recovery::elect(scene, &lock(&reports)));
+        let elected = self.propose(move |ctx| recovery::elect(ctx, &lock(&reports)));
         for (partition, outcome) in elected.await? {
             match outcome {
                 Outcome::Claimed(leader) => tracing::info!(
@@ -223,8 +201,7 @@ impl Controller {
     }
 
     pub async fn unregister_broker(&self, id: i32) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| brokers::unregister(scene, id))
-            .await
+        self.propose(move |ctx| brokers::unregister(ctx, id)).await
     }
 
     /// Records a controller's endpoints and features. A registration that is known already writes nothing.
@@ -232,28 +209,28 @@ impl Controller {
         &self,
         registration: RegisterControllerRecord,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| controllers::register(scene.image, registration))
+        self.propose(move |ctx| controllers::register(ctx.image, registration))
             .await
     }
 
     /// Removes the registration of a controller other than the active one. Its vote is not affected.
     pub async fn unregister_controller(&self, id: i32) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| controllers::unregister(scene.image, scene.node_id, id))
+        self.propose(move |ctx| controllers::unregister(ctx.image, ctx.node_id, id))
             .await
     }
 
     pub async fn unfence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| brokers::unfence(scene, id, epoch))
+        self.propose(move |ctx| brokers::unfence(ctx, id, epoch))
             .await
     }
 
     pub async fn fence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| brokers::fence(scene, id, epoch))
+        self.propose(move |ctx| brokers::fence(ctx, id, epoch))
             .await
     }
 
     pub async fn fence_witnessed(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| brokers::fence_witnessed(scene, id, epoch))
+        self.propose(move |ctx| brokers::fence_witnessed(ctx, id, epoch))
             .await
     }
 
@@ -262,9 +239,9 @@ impl Controller {
         &self,
         broker_id: i32,
         broker_epoch: i64,
-        places: Vec<Place>,
+        places: Vec<Assignment>,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| directories::assign(scene, broker_id, broker_epoch, &places))
+        self.propose(move |ctx| directories::assign(ctx, broker_id, broker_epoch, &places))
             .await
     }
 
@@ -275,7 +252,7 @@ impl Controller {
         broker_epoch: i64,
         online: Vec<uuid::Uuid>,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| directories::fail(scene, broker_id, broker_epoch, &online))
+        self.propose(move |ctx| directories::fail(ctx, broker_id, broker_epoch, &online))
             .await
     }
 
@@ -286,7 +263,7 @@ impl Controller {
         broker_epoch: i64,
         cordoned: Vec<uuid::Uuid>,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| directories::cordon(scene, broker_id, broker_epoch, &cordoned))
+        self.propose(move |ctx| directories::cordon(ctx, broker_id, broker_epoch, &cordoned))
             .await
     }
 
@@ -296,7 +273,7 @@ impl Controller {
         id: i32,
         epoch: i64,
     ) -> Result<Result<i64, Refusal>, Error> {
-        self.propose(move |scene| brokers::begin_controlled_shutdown(scene, id, epoch))
+        self.propose(move |ctx| brokers::begin_controlled_shutdown(ctx, id, epoch))
             .await
     }
 
@@ -305,7 +282,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
     ) -> Result<Result<Block, Refusal>, Error> {
-        self.propose(move |scene| producer_ids::allocate(scene.image, broker_id, broker_epoch))
+        self.propose(move |ctx| producer_ids::allocate(ctx.image, broker_id, broker_epoch))
             .await
     }
 
@@ -314,11 +291,11 @@ impl Controller {
         &self,
         broker_id: i32,
         broker_epoch: i64,
-        wishes: Vec<Wish>,
-    ) -> Result<Result<Vec<Result<Granted, Refusal>>, Refusal>, Error> {
+        proposals: Vec<IsrProposal>,
+    ) -> Result<Result<Vec<Result<LeaderAndIsr, Refusal>>, Refusal>, Error> {
         let reports = Arc::clone(&self.shared.disks);
-        self.propose(move |scene| {
-            isr::alter_beside(scene, broker_id, broker_epoch, &wishes, &lock(&reports))
+        self.propose(move |ctx| {
+            isr::alter(ctx, broker_id, broker_epoch, &proposals, &lock(&reports))
         })
         .await
     }
@@ -328,20 +305,20 @@ impl Controller {
         &self,
         raise: leader_epochs::Raise,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |scene| leader_epochs::raise(scene.image, raise))
+        self.propose(move |ctx| leader_epochs::raise(ctx.image, raise))
             .await
     }
 
     /// Gives partitions back to their preferred leaders, as many as one decision takes. Answers whether there may be more.
     pub async fn prefer_leaders(&self) -> Result<bool, Error> {
         let reports = Arc::clone(&self.shared.disks);
-        self.propose(move |scene| preferred_leaders::prefer_beside(scene, &lock(&reports)))
+        self.propose(move |ctx| preferred_leaders::prefer(ctx, &lock(&reports)))
             .await
     }
 
     /// Elects leaders where there is none, in the same way.
     pub async fn find_leaders(&self) -> Result<bool, Error> {
-        self.propose(|scene| preferred_leaders::find_leaders(scene))
+        self.propose(|ctx| preferred_leaders::find_leaders(ctx))
             .await
     }
 
@@ -351,7 +328,7 @@ impl Controller {
         reassignments: Vec<Reassignment>,
         may_change_factor: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        self.propose(move |scene| reassignments::alter(scene, &reassignments, may_change_factor))
+        self.propose(move |ctx| reassignments::alter(ctx, &reassignments, may_change_factor))
             .await
     }
 
@@ -359,7 +336,7 @@ impl Controller {
     #[doc(hidden)]
     pub async fn apply_balancing(&self, actions: Actions) -> Result<Actions, Error> {
         let reports = Arc::clone(&self.shared.disks);
-        self.propose(move |scene| balancer::decide(scene, actions, &lock(&reports)))
+        self.propose(move |ctx| balancer::decide(ctx, actions, &lock(&reports)))
             .await
     }
 
@@ -390,7 +367,7 @@ impl Controller {
         validate_only: bool,
     ) -> Result<Result<(), Refusal>, Error> {
         let supported = self.shared.supported_features.clone();
-        self.propose(move |scene| features::finalize(scene, &supported, &updates, validate_only))
+        self.propose(move |ctx| features::finalize(ctx, &supported, &updates, validate_only))
             .await
     }
 
@@ -399,7 +376,7 @@ impl Controller {
         &self,
         changes: Vec<scram::Change>,
     ) -> Result<scram::Altered, Error> {
-        self.propose(move |scene| scram::alter(scene.image, &changes))
+        self.propose(move |ctx| scram::alter(ctx.image, &changes))
             .await
     }
 
@@ -409,7 +386,7 @@ impl Controller {
         lifetimes: Lifetimes,
         now: i64,
     ) -> Result<Result<DelegationTokenRecord, Refusal>, Error> {
-        self.propose(move |scene| tokens::create(scene.image, &new, lifetimes, now))
+        self.propose(move |ctx| tokens::create(ctx.image, &new, lifetimes, now))
             .await
     }
 
@@ -422,8 +399,8 @@ impl Controller {
         lifetimes: Lifetimes,
         now: i64,
     ) -> Result<Result<i64, Refusal>, Error> {
-        self.propose(move |scene| {
-            tokens::renew(scene.image, &id, &principal, period_ms, lifetimes, now)
+        self.propose(move |ctx| {
+            tokens::renew(ctx.image, &id, &principal, period_ms, lifetimes, now)
         })
         .await
     }
@@ -436,37 +413,26 @@ impl Controller {
         period_ms: i64,
         now: i64,
     ) -> Result<Result<i64, Refusal>, Error> {
-        self.propose(move |scene| tokens::expire(scene.image, &id, &principal, period_ms, now))
+        self.propose(move |ctx| tokens::expire(ctx.image, &id, &principal, period_ms, now))
             .await
     }
 
     /// Removes tokens that have expired, as many as one decision takes.
     pub async fn remove_expired_tokens(&self, now: i64) -> Result<usize, Error> {
-        self.propose(move |scene| tokens::sweep(scene.image, now))
-            .await
+        self.propose(move |ctx| tokens::sweep(ctx.image, now)).await
     }
 
-    pub async fn elect_leaders(
-        &self,
-        election: Election,
-        targets: Targets,
-    ) -> Result<Vec<Elected>, Error> {
-        self.elect_replica(election, targets, None).await
-    }
-
-    /// The same, where an unclean election takes the `replica` that the operator has named.
+    /// Elects leaders. An unclean election takes the `replica` that the operator has named, if there is one.
     #[doc(hidden)]
-    pub async fn elect_replica(
+    pub async fn run_elections(
         &self,
         election: Election,
         targets: Targets,
         replica: Option<i32>,
     ) -> Result<Vec<Elected>, Error> {
         let reports = Arc::clone(&self.shared.reports);
-        self.propose(move |scene| {
-            leaders::elect_by(scene, election, &targets, replica, &lock(&reports))
-        })
-        .await
+        self.propose(move |ctx| leaders::elect(ctx, election, &targets, replica, &lock(&reports)))
+            .await
     }
 
     /// Shows the metadata and the reported logs to `read`. Only the active controller has reports.

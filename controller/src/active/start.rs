@@ -138,7 +138,8 @@ impl Unseated {
             self.images.clone(),
             self.failed.clone(),
         );
-        let announcer = Announcer::new(&self.config, images.clone(), controller.way_to_active());
+        let announcer =
+            Announcer::new(&self.config, images.clone(), controller.active_controller());
         async move {
             let work = async {
                 voters.have_become_several().await;

@@ -9,7 +9,7 @@ use protocol::records::metadata::{MetadataRecord, RemoveAccessControlEntryRecord
 use security::acl::{Acl, CLUSTER_NAME, PatternType, Permission, ResourceType, filter::Filter};
 use uuid::Uuid;
 
-use super::{Decision, Scene};
+use super::{Context, Decision};
 use crate::error::{Reason, Refusal};
 
 /// The most entries that one request may create or remove.
@@ -18,32 +18,32 @@ const CHANGES_MAX: usize = 10_000;
 /// The first metadata version with ranges of addresses, by name 4.4-IV1.
 const RANGES: i16 = 32;
 
-pub fn create(scene: &mut Scene<'_>, wanted: &[Acl]) -> Decision<Vec<Result<(), Refusal>>> {
-    let has_ranges = RANGES <= scene.image.feature(METADATA_VERSION);
-    let mut known = (*scene.image.acls).clone();
+pub fn create(ctx: &mut Context<'_>, wanted: &[Acl]) -> Decision<Vec<Result<(), Refusal>>> {
+    let has_ranges = RANGES <= ctx.image.feature(METADATA_VERSION);
+    let mut known = (*ctx.image.acls).clone();
     let mut records = Vec::new();
-    let mut answer = Vec::with_capacity(wanted.len());
+    let mut response = Vec::with_capacity(wanted.len());
     for acl in wanted {
         let checked = check(acl, has_ranges);
         if checked.is_ok() && !known.contains(acl) {
-            let id = scene.dice.uuid();
+            let id = ctx.dice.uuid();
             let record = acls::record(id, acl);
             known.insert(id.as_u128(), acl.clone());
             records.push(MetadataRecord::AccessControlEntry(record));
         }
-        answer.push(checked);
+        response.push(checked);
     }
     if CHANGES_MAX < records.len() {
         let why = format!("Cannot create more than {CHANGES_MAX} acls in a single operation.");
         let refusal = Refusal::invalid_request(why);
         return Decision::refused(vec![Err(refusal); wanted.len()]);
     }
-    Decision { records, answer }
+    Decision::new(records, response)
 }
 
 /// The entries that each filter has found. They are gone afterwards.
 pub fn delete(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     filters: &[Filter],
 ) -> Decision<Result<Vec<Vec<Arc<Acl>>>, Refusal>> {
     for filter in filters {
@@ -59,10 +59,10 @@ pub fn delete(
         return Decision::refused_for(Reason::InvalidRequest, unknown);
     }
     let mut removed = BTreeSet::new();
-    let mut answer = Vec::with_capacity(filters.len());
+    let mut response = Vec::with_capacity(filters.len());
     let mut found_count = 0;
     for filter in filters {
-        let found: Vec<_> = scene.image.acls.matching(filter).collect();
+        let found: Vec<_> = ctx.image.acls.matching(filter).collect();
         found_count += found.len();
         if CHANGES_MAX < found_count {
             let why =
@@ -70,13 +70,13 @@ pub fn delete(
             return Decision::refused_for(Reason::InvalidRequest, why);
         }
         removed.extend(found.iter().map(|(id, _)| *id));
-        answer.push(found.into_iter().map(|(_, acl)| Arc::clone(acl)).collect());
+        response.push(found.into_iter().map(|(_, acl)| Arc::clone(acl)).collect());
     }
     let record = |id| {
         let id = Uuid::from_u128(id);
         MetadataRecord::RemoveAccessControlEntry(RemoveAccessControlEntryRecord { id })
     };
-    Decision::accepted(removed.into_iter().map(record).collect(), answer)
+    Decision::accepted(removed.into_iter().map(record).collect(), response)
 }
 
 fn check(acl: &Acl, has_ranges: bool) -> Result<(), Refusal> {

@@ -13,7 +13,7 @@ use balancer::{
 use protocol::records::metadata::MetadataRecord;
 
 use super::{
-    Decision, Scene, brokers,
+    Context, Decision, brokers,
     disks::{self, State},
     leaders::Election,
     partition_change::Change,
@@ -21,7 +21,7 @@ use super::{
 
 /// Responds with the actions that were carried out. `reports` are those of the brokers' disks.
 pub fn decide(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     mut actions: Actions,
     reports: &disks::Reports,
 ) -> Decision<Actions> {
@@ -29,23 +29,20 @@ pub fn decide(
     let mut records: Vec<MetadataRecord> = actions.updates.iter().map(written).collect();
     let mut keep =
         |decided: Option<Vec<MetadataRecord>>| decided.map(|it| records.extend(it)).is_some();
-    actions.cancel.retain(|key| keep(cancel(scene, *key)));
+    actions.cancel.retain(|key| keep(cancel(ctx, *key)));
     actions
         .start
-        .retain(|planned| keep(start(scene, planned, reports)));
-    actions.unregister.retain(|id| keep(unregister(scene, *id)));
-    Decision {
-        records,
-        answer: actions,
-    }
+        .retain(|planned| keep(start(ctx, planned, reports)));
+    actions.unregister.retain(|id| keep(unregister(ctx, *id)));
+    Decision::new(records, actions)
 }
 
 fn start(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     planned: &Move,
     reports: &disks::Reports,
 ) -> Option<Vec<MetadataRecord>> {
-    let change = change_of(scene, planned.key())?;
+    let change = change_of(ctx, planned.key())?;
     let partition = change.partition;
     let is_as_planned = partition.partition_epoch == planned.partition_epoch
         && partition.replicas == planned.before;
@@ -55,7 +52,7 @@ fn start(
     let removing: Vec<i32> = planned.removed().collect();
     let may_lead = |id: &i32| disks::state_of(reports, partition, *id) < State::Full;
     let election = match planned.added() {
-        Some(target) => is_target(scene, target).then_some(Election::Online)?,
+        Some(target) => is_target(ctx, target).then_some(Election::Online)?,
         None if !removing.is_empty()
             && !planned
                 .after
@@ -79,9 +76,9 @@ fn start(
 }
 
 /// The target is not in the ISR, or the move would have ended. The replicas return to their old order.
-fn cancel(scene: &Scene<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
-    let own = tasks::own_move(scene.image, key)?;
-    let change = change_of(scene, key).filter(|it| !it.isr.contains(&own.target))?;
+fn cancel(ctx: &Context<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
+    let own = tasks::own_move(ctx.image, key)?;
+    let change = change_of(ctx, key).filter(|it| !it.isr.contains(&own.target))?;
     let change = Change {
         replicas: own.before,
         adding: Vec::new(),
@@ -94,35 +91,32 @@ fn cancel(scene: &Scene<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
     ])
 }
 
-fn unregister(scene: &Scene<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
-    let image = scene.image;
+fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
+    let image = ctx.image;
     let broker = image.brokers.get(&id).filter(|it| it.fenced)?;
     let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
     if !tasks::is_decommissioned(image, id) || partitions.any(|it| it.replicas.contains(&id)) {
         return None;
     }
-    let Decision {
-        mut records,
-        answer,
-    } = brokers::unregister(scene, id);
+    let (mut records, response) = brokers::unregister(ctx, id).into_parts();
     records.push(written(&Update::Decommission(
         id,
         Some(Decommission::Done(broker.log_dirs.clone())),
     )));
-    answer.ok().map(|()| records)
+    response.ok().map(|()| records)
 }
 
 /// `None` if the partition is gone, or has no leader.
-fn change_of<'a>(scene: &'a Scene<'a>, (topic_id, index): Key) -> Option<Change<'a>> {
-    let topic = scene.image.topic_by_id(topic_id)?;
+fn change_of<'a>(ctx: &'a Context<'a>, (topic_id, index): Key) -> Option<Change<'a>> {
+    let topic = ctx.image.topic_by_id(topic_id)?;
     let partition = topic.partitions.get(&index).filter(|it| it.has_leader())?;
-    Some(Change::of(scene, topic, index, partition))
+    Some(Change::of(ctx, topic, index, partition))
 }
 
-fn is_target(scene: &Scene<'_>, id: i32) -> bool {
-    let broker = scene.image.brokers.get(&id);
+fn is_target(ctx: &Context<'_>, id: i32) -> bool {
+    let broker = ctx.image.brokers.get(&id);
     broker.is_some_and(|it| it.is_active() && !it.is_cordoned())
-        && !tasks::is_decommissioned(scene.image, id)
+        && !tasks::is_decommissioned(ctx.image, id)
 }
 
 fn written(update: &Update) -> MetadataRecord {

@@ -13,7 +13,7 @@ use storage::properties::encode_uuid;
 use uuid::Uuid;
 
 use super::{
-    Decision, Scene,
+    Context, Decision,
     leaders::{self, Restart},
     recovery::{self, Intact},
 };
@@ -48,43 +48,26 @@ pub struct Registration {
     pub ready: bool,
 }
 
-/// Registers a broker and answers with its epoch.
+/// Registers a broker, and returns its broker epoch.
+///
+/// `replaced` is the epoch of the registration that the caller knows to be dead, or `None` if the id was free. Of two processes that
+/// register at the same time, the second is refused. `intact` names the logs that an unclean shutdown has left whole.
 pub fn register(
-    scene: &mut Scene<'_>,
-    registration: &Registration,
-) -> Decision<Result<i64, Refusal>> {
-    let known = scene.image.brokers.get(&registration.broker_id);
-    replace(scene, known.map(|it| it.epoch), registration)
-}
-
-/// Registers a broker in the place of the process with the broker epoch `replaced`, which the caller knows to be gone. `None`
-/// means that the id was free. Of two processes that come at the same time, the second is refused.
-pub fn replace(
-    scene: &mut Scene<'_>,
-    replaced: Option<i64>,
-    registration: &Registration,
-) -> Decision<Result<i64, Refusal>> {
-    readmit(scene, replaced, registration, None)
-}
-
-/// The same for a process that claims that logs are `intact`, although the one before it did not stop cleanly.
-#[doc(hidden)]
-pub fn readmit(
-    scene: &mut Scene<'_>,
+    ctx: &mut Context<'_>,
     replaced: Option<i64>,
     registration: &Registration,
     intact: Option<&Intact>,
 ) -> Decision<Result<i64, Refusal>> {
-    let known = scene.image.brokers.get(&registration.broker_id);
+    let known = ctx.image.brokers.get(&registration.broker_id);
     let is_rival = |known: &Broker| {
         Some(known.epoch) != replaced && known.incarnation_id != registration.incarnation_id
     };
     if known.is_some_and(|known| is_rival(known)) {
         return Decision::refused(Err(duplicate()));
     }
-    match check(scene.image, registration) {
+    match check(ctx.image, registration) {
         Err(refusal) => Decision::refused(Err(refusal)),
-        Ok(()) => registered(scene, registration, intact),
+        Ok(()) => registered(ctx, registration, intact),
     }
 }
 
@@ -160,14 +143,14 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
 }
 
 fn registered(
-    scene: &mut Scene<'_>,
+    ctx: &mut Context<'_>,
     registration: &Registration,
     intact: Option<&Intact>,
 ) -> Decision<Result<i64, Refusal>> {
     let id = registration.broker_id;
-    let before = scene.image.brokers.get(&id);
+    let before = ctx.image.brokers.get(&id);
     let amended = before.filter(|broker| broker.incarnation_id == registration.incarnation_id);
-    let epoch = amended.map_or(scene.next_offset(), |broker| broker.epoch);
+    let epoch = amended.map_or(ctx.next_offset(), |broker| broker.epoch);
 
     let mut records = Vec::new();
     if amended.is_none() {
@@ -181,7 +164,7 @@ fn registered(
                 .any(|it| it.name == recovery::FEATURE),
             stays_fenced: !registration.ready,
         };
-        records.extend(leaders::after_restart(scene, restart));
+        records.extend(leaders::after_restart(ctx, restart));
     }
     records.push(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
         broker_id: id,
@@ -204,15 +187,15 @@ fn registered(
         ..RegisterBrokerRecord::default()
     }));
     // Who may lead depends on what the records so far say about who has everything.
-    let mut image = scene.image.clone();
+    let mut image = ctx.image.clone();
     replay(&mut image, &records);
     let lost =
-        leaders::after_directory_failure(&scene_of(&image, scene), id, &registration.log_dirs);
+        leaders::after_directory_failure(&with_image(&image, ctx), id, &registration.log_dirs);
     replay(&mut image, &lost);
     records.extend(lost);
     if registration.ready && amended.is_none_or(|broker| broker.fenced) {
         records.push(fencing(id, epoch, UNFENCE));
-        records.extend(leaders::after_arrival(&scene_of(&image, scene), id));
+        records.extend(leaders::after_arrival(&with_image(&image, ctx), id));
     }
     Decision::accepted(records, epoch)
 }
@@ -225,32 +208,32 @@ fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
 }
 
 /// The same, on another image.
-fn scene_of<'a>(image: &'a ClusterImage, scene: &'a mut Scene<'_>) -> Scene<'a> {
-    Scene {
+fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<'a> {
+    Context {
         image,
-        rules: scene.rules,
-        node_id: scene.node_id,
-        dice: &mut *scene.dice,
+        rules: ctx.rules,
+        node_id: ctx.node_id,
+        dice: &mut *ctx.dice,
     }
 }
 
 /// Lets a registered broker serve, and gives it the partitions that waited for it.
-pub fn unfence(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
-    decide(scene.image, id, epoch, |broker| {
+pub fn unfence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+    decide(ctx.image, id, epoch, |broker| {
         if !broker.fenced {
             return Vec::new();
         }
         let mut records = vec![fencing(id, epoch, UNFENCE)];
-        records.extend(leaders::after_arrival(scene, id));
+        records.extend(leaders::after_arrival(ctx, id));
         records
     })
 }
 
 /// Stops clients from using a broker, and others take over what it led. A broker that is fenced already leaves the ISRs that it
 /// has stayed in since its restart.
-pub fn fence(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
-    decide(scene.image, id, epoch, |broker| {
-        let mut records = leaders::after_departure(scene, id);
+pub fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+    decide(ctx.image, id, epoch, |broker| {
+        let mut records = leaders::after_departure(ctx, id);
         if !broker.fenced {
             records.push(fencing(id, epoch, FENCE));
         }
@@ -262,9 +245,9 @@ pub fn fence(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refu
 ///
 /// Refused with [`Reason::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The broker then stays
 /// unfenced, so no later election passes it over either, whichever controller is active.
-pub fn fence_witnessed(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
-    let Some((topic, index)) = leaders::needed_by(scene, id) else {
-        return fence(scene, id, epoch);
+pub fn fence_witnessed(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
+    let Some((topic, index)) = leaders::needed_by(ctx, id) else {
+        return fence(ctx, id, epoch);
     };
     Decision::refused_for(
         Reason::EligibleLeadersNotAvailable,
@@ -275,11 +258,11 @@ pub fn fence_witnessed(scene: &Scene<'_>, id: i32, epoch: i64) -> Decision<Resul
 /// A broker wants to stop: what it leads moves to others before it does. Whoever has applied the offset in the answer knows
 /// that.
 pub fn begin_controlled_shutdown(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     id: i32,
     epoch: i64,
 ) -> Decision<Result<i64, Refusal>> {
-    let Decision { records, answer } = decide(scene.image, id, epoch, |broker| {
+    let (records, response) = decide(ctx.image, id, epoch, |broker| {
         if broker.in_controlled_shutdown {
             return Vec::new();
         }
@@ -290,19 +273,18 @@ pub fn begin_controlled_shutdown(
             ..BrokerRegistrationChangeRecord::default()
         };
         let mut records = vec![MetadataRecord::BrokerRegistrationChange(change)];
-        records.extend(leaders::after_departure(scene, id));
+        records.extend(leaders::after_departure(ctx, id));
         records
-    });
+    })
+    .into_parts();
     let count = i64::try_from(records.len()).unwrap_or(i64::MAX);
-    Decision {
-        answer: answer.map(|()| scene.image.offset.saturating_add(count)),
-        records,
-    }
+    let response = response.map(|()| ctx.image.offset.saturating_add(count));
+    Decision::new(records, response)
 }
 
 /// Forgets a broker that is not coming back.
-pub fn unregister(scene: &Scene<'_>, id: i32) -> Decision<Result<(), Refusal>> {
-    let Some(broker) = scene.image.brokers.get(&id) else {
+pub fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refusal>> {
+    let Some(broker) = ctx.image.brokers.get(&id) else {
         return Decision::refused_for(
             Reason::BrokerIdNotRegistered,
             format!("Broker ID {id} is not currently registered"),
@@ -310,13 +292,13 @@ pub fn unregister(scene: &Scene<'_>, id: i32) -> Decision<Result<(), Refusal>> {
     };
     // This process is broker and controller: what forgets the broker that runs leaves nobody who could serve, and the
     // broker would not hear of it. A real controller does as it is told; its broker is another process, which says so.
-    if id == scene.node_id && !broker.fenced {
+    if id == ctx.node_id && !broker.fenced {
         return Decision::refused_for(
             Reason::InvalidRequest,
             format!("Broker {id} is running. Only a stopped broker can be unregistered"),
         );
     }
-    let mut records = leaders::after_removal(scene, id);
+    let mut records = leaders::after_removal(ctx, id);
     records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
         broker_id: id,
         broker_epoch: broker.epoch,

@@ -248,7 +248,7 @@ fn decide<T>(
     alter: impl Fn(&Resource, &[T]) -> Result<Vec<ConfigRecord>, Refusal>,
 ) -> Decision<Vec<Result<(), Refusal>>> {
     let mut configs = Vec::new();
-    let answer = changes
+    let response = changes
         .iter()
         .map(|(resource, change)| {
             configs.extend(alter(resource, change)?);
@@ -259,7 +259,7 @@ fn decide<T>(
     if validate_only {
         records.clear();
     }
-    Decision { records, answer }
+    Decision::new(records, response)
 }
 
 fn operated(

@@ -106,7 +106,7 @@ mod tests {
                     Some(_) => (Ok(()), vec![record]),
                     None => (Err(Reason::UnsupportedVersion), Vec::new()),
                 };
-                let outcome = decision.answer.map_err(|it| it.reason);
+                let outcome = decision.response().clone().map_err(|it| it.reason);
                 assert_eq!((outcome, decision.records), expected, "level {level}");
             }
         }

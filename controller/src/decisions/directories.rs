@@ -10,7 +10,7 @@ use cluster::{ClusterImage, METADATA_VERSION, UNASSIGNED_DIRECTORY};
 use protocol::records::metadata::{BrokerRegistrationChangeRecord, MetadataRecord};
 use uuid::Uuid;
 
-use super::{Decision, Scene, brokers, leaders};
+use super::{Context, Decision, brokers, leaders};
 use crate::error::Refusal;
 
 /// From this metadata.version (3.7-IV2) on the cluster knows directories.
@@ -21,7 +21,7 @@ const METADATA_VERSION_FOR_CORDONS: i16 = 30;
 
 /// A broker's replica of a partition is in this directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Place {
+pub struct Assignment {
     pub topic_id: Uuid,
     pub index: i32,
     pub directory: Uuid,
@@ -38,12 +38,12 @@ pub(super) fn default_directory(image: &ClusterImage, broker: i32) -> Uuid {
 /// A broker tells where replicas of it are. What is known already, or of a partition that is gone, changes
 /// nothing.
 pub fn assign(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     broker: i32,
     epoch: i64,
-    places: &[Place],
+    places: &[Assignment],
 ) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(scene.image, broker, epoch) {
+    if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
         return Decision::refused(Err(refusal));
     }
     let mut by_topic: HashMap<Uuid, BTreeMap<i32, Uuid>> = HashMap::new();
@@ -51,8 +51,8 @@ pub fn assign(
         let of_topic = by_topic.entry(place.topic_id).or_default();
         of_topic.insert(place.index, place.directory);
     }
-    let records = match knows_directories(scene.image) {
-        true => leaders::after_placement(scene, broker, &by_topic),
+    let records = match knows_directories(ctx.image) {
+        true => leaders::after_placement(ctx, broker, &by_topic),
         false => Vec::new(),
     };
     Decision::accepted(records, ())
@@ -60,20 +60,20 @@ pub fn assign(
 
 /// Directories of a broker have failed, and `online` are those it has left.
 pub fn fail(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     broker: i32,
     epoch: i64,
     online: &[Uuid],
 ) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(scene.image, broker, epoch) {
+    if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
         return Decision::refused(Err(refusal));
     }
-    let known = scene.image.brokers.get(&broker);
+    let known = ctx.image.brokers.get(&broker);
     let is_news = known.is_some_and(|known| known.log_dirs != online);
-    if !is_news || !knows_directories(scene.image) {
+    if !is_news || !knows_directories(ctx.image) {
         return Decision::accepted(Vec::new(), ());
     }
-    let mut records = leaders::after_directory_failure(scene, broker, online);
+    let mut records = leaders::after_directory_failure(ctx, broker, online);
     records.push(MetadataRecord::BrokerRegistrationChange(
         BrokerRegistrationChangeRecord {
             broker_id: broker,
@@ -87,17 +87,17 @@ pub fn fail(
 
 /// Directories of a broker take no new partitions, all others do (KIP-1066).
 pub fn cordon(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     broker: i32,
     epoch: i64,
     cordoned: &[Uuid],
 ) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(scene.image, broker, epoch) {
+    if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
         return Decision::refused(Err(refusal));
     }
-    let known = scene.image.brokers.get(&broker);
+    let known = ctx.image.brokers.get(&broker);
     let is_news = known.is_some_and(|known| known.cordoned() != cordoned);
-    let has_words = METADATA_VERSION_FOR_CORDONS <= scene.image.feature(METADATA_VERSION);
+    let has_words = METADATA_VERSION_FOR_CORDONS <= ctx.image.feature(METADATA_VERSION);
     let mut records = Vec::new();
     if is_news && has_words {
         let change = BrokerRegistrationChangeRecord {

@@ -15,7 +15,7 @@ use cluster::{PartitionInfo, Topic};
 use protocol::records::metadata::MetadataRecord;
 use uuid::Uuid;
 
-use super::{Decision, Scene, brokers, partition_change::Change};
+use super::{Context, Decision, brokers, partition_change::Change};
 use crate::error::Refusal;
 
 /// The tagged field of a BrokerHeartbeat request with a [`Report`].
@@ -103,17 +103,17 @@ impl Report {
 
 /// Has other replicas take over from those that `broker` has reported. Responds with the number of changed partitions.
 pub fn relieve(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     broker: i32,
     epoch: i64,
     reports: &Reports,
 ) -> Decision<Result<usize, Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(scene.image, broker, epoch) {
+    if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
         return Decision::refused(Err(refusal));
     }
-    let changes = scene.image.topics().flat_map(|topic| {
+    let changes = ctx.image.topics().flat_map(|topic| {
         let partitions = topic.partitions.iter();
-        partitions.filter_map(|(index, it)| change(scene, (topic, *index, it), broker, reports))
+        partitions.filter_map(|(index, it)| change(ctx, (topic, *index, it), broker, reports))
     });
     let records: Vec<MetadataRecord> = changes.collect();
     let count = records.len();
@@ -133,7 +133,7 @@ pub(super) fn holds_up(reports: &Reports, partition: &PartitionInfo, id: i32) ->
 }
 
 fn change(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     (topic, index, partition): (&Topic, i32, &PartitionInfo),
     broker: i32,
     reports: &Reports,
@@ -142,7 +142,7 @@ fn change(
     if !partition.has_leader() || !partition.isr.contains(&broker) {
         return None;
     }
-    let mut change = Change::of(scene, topic, index, partition);
+    let mut change = Change::of(ctx, topic, index, partition);
     let worst_successor = match (state_of(broker), partition.leader == broker) {
         // A full disk still serves reads.
         (State::Hung, _) | (State::CannotLead, true) => State::Full,

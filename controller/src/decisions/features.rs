@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 
-use super::{Decision, Scene, configs};
+use super::{Context, Decision, configs};
 use crate::error::{Reason, Refusal};
 pub use crate::metadata::batches::LATEST_METADATA_VERSION;
 
@@ -37,26 +37,20 @@ pub enum Direction {
 
 /// Carries out all updates or none, together with the changes that the new levels need. The first refusal is the response.
 pub fn finalize(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     supported: &Supported,
     updates: &[Update],
     validate_only: bool,
 ) -> Decision<Result<(), Refusal>> {
-    let mut decision = update(
-        scene.image,
-        supported,
-        scene.node_id,
-        updates,
-        validate_only,
-    );
+    let mut decision = update(ctx.image, supported, ctx.node_id, updates, validate_only);
     let eligible = updates
         .iter()
         .rfind(|it| it.feature == ELIGIBLE_LEADER_REPLICAS);
     if let Some(update) = eligible.filter(|_| !decision.records.is_empty()) {
         let before = match update.level {
             // From now on nothing notices when an eligible replica misses committed records.
-            0 => configs::clear_all_eligible(scene.image),
-            _ => configs::unify_min_isr(scene.image, scene.rules),
+            0 => configs::clear_all_eligible(ctx.image),
+            _ => configs::unify_min_isr(ctx.image, ctx.rules),
         };
         decision.records.splice(..0, before);
     }

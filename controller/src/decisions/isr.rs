@@ -8,7 +8,7 @@ use protocol::records::metadata::MetadataRecord;
 use uuid::Uuid;
 
 use super::{
-    Decision, Scene, brokers,
+    Context, Decision, brokers,
     disks::{Reports, State, holds_up, state_of},
     leaders,
     partition_change::Change,
@@ -17,7 +17,7 @@ use crate::error::{Reason, Refusal};
 
 /// The in-sync set that the leader of a partition wants.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Wish {
+pub struct IsrProposal {
     pub topic_id: Uuid,
     pub index: i32,
     pub leader_epoch: i32,
@@ -36,7 +36,7 @@ pub struct Member {
 
 /// How a partition stands after a wish was granted.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Granted {
+pub struct LeaderAndIsr {
     pub leader: i32,
     pub leader_epoch: i32,
     pub isr: Vec<i32>,
@@ -44,48 +44,45 @@ pub struct Granted {
     pub partition_epoch: i32,
 }
 
-/// Grants or refuses each wish on its own. One that ends a reassignment can cost the leader its lead: it is granted, and the
-/// leader hears that there is a new one. All are refused if the leader's registration is not the one
-/// in force.
+/// Accepts or refuses each proposal on its own. All are refused if `broker_epoch` is stale.
+///
+/// A proposal that completes a reassignment can elect another leader. It is applied, and its response is NEW_LEADER_ELECTED. No replica
+/// joins an ISR that it would leave again by the `reports` of its disk: the last fetch of a hung one may have been waiting at the leader.
 pub fn alter(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     broker_id: i32,
     broker_epoch: i64,
-    wishes: &[Wish],
-) -> Decision<Result<Vec<Result<Granted, Refusal>>, Refusal>> {
-    alter_beside(scene, broker_id, broker_epoch, wishes, &Reports::new())
-}
-
-/// The same, where no replica joins that would have to leave again by the `reports` of its disk. The last fetch of a hung one may have
-/// been waiting at the leader.
-pub(crate) fn alter_beside(
-    scene: &Scene<'_>,
-    broker_id: i32,
-    broker_epoch: i64,
-    wishes: &[Wish],
+    proposals: &[IsrProposal],
     reports: &Reports,
-) -> Decision<Result<Vec<Result<Granted, Refusal>>, Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(scene.image, broker_id, broker_epoch) {
+) -> Decision<Result<Vec<Result<LeaderAndIsr, Refusal>>, Refusal>> {
+    if let Err(refusal) = brokers::check_epoch(ctx.image, broker_id, broker_epoch) {
         return Decision::refused(Err(refusal));
     }
     let mut records = Vec::new();
-    let mut grant = |wish: &Wish| {
-        let (topic, partition) = check(scene.image, broker_id, wish)?;
-        let mut joining = wish
+    let mut grant = |proposal: &IsrProposal| {
+        let (topic, partition) = check(ctx.image, broker_id, proposal)?;
+        let mut joining = proposal
             .isr
             .iter()
             .map(|it| it.broker_id)
             .filter(|id| !partition.isr.contains(id));
         let has_enough =
-            || Change::of(scene, topic, wish.index, partition).min_isr() < wish.isr.len();
+            || Change::of(ctx, topic, proposal.index, partition).min_isr() < proposal.isr.len();
         if joining.any(|id| {
             state_of(reports, partition, id) == State::Hung
                 || holds_up(reports, partition, id) && has_enough()
         }) {
             return Err(Refusal::bare(Reason::IneligibleReplica));
         }
-        let isr = wish.isr.iter().map(|member| member.broker_id).collect();
-        let change = leaders::after_wish(scene, topic, wish.index, partition, isr, wish.recovering);
+        let isr = proposal.isr.iter().map(|member| member.broker_id).collect();
+        let change = leaders::after_proposal(
+            ctx,
+            topic,
+            proposal.index,
+            partition,
+            isr,
+            proposal.recovering,
+        );
         let mut granted = PartitionInfo::clone(partition);
         if let Some(change) = change {
             granted.change(&change);
@@ -94,7 +91,7 @@ pub(crate) fn alter_beside(
         if granted.leader != broker_id {
             return Err(Refusal::bare(Reason::NewLeaderElected));
         }
-        Ok(Granted {
+        Ok(LeaderAndIsr {
             leader: granted.leader,
             leader_epoch: granted.leader_epoch,
             isr: granted.isr,
@@ -102,45 +99,45 @@ pub(crate) fn alter_beside(
             partition_epoch: granted.partition_epoch,
         })
     };
-    let answer = wishes.iter().map(&mut grant).collect();
-    Decision::accepted(records, answer)
+    let response = proposals.iter().map(&mut grant).collect();
+    Decision::accepted(records, response)
 }
 
 fn check<'a>(
     image: &'a ClusterImage,
     broker_id: i32,
-    wish: &Wish,
+    proposal: &IsrProposal,
 ) -> Result<(&'a Topic, &'a PartitionInfo), Refusal> {
     let topic = image
-        .topic_by_id(wish.topic_id)
+        .topic_by_id(proposal.topic_id)
         .ok_or_else(|| Refusal::bare(Reason::UnknownTopicId))?;
     let partition = topic
         .partitions
-        .get(&wish.index)
+        .get(&proposal.index)
         .ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
     let refused = |reason| Err(Refusal::bare(reason));
     // The leader has seen metadata that this controller has not: another one is active.
-    if partition.leader_epoch < wish.leader_epoch
-        || partition.partition_epoch < wish.partition_epoch
+    if partition.leader_epoch < proposal.leader_epoch
+        || partition.partition_epoch < proposal.partition_epoch
     {
         return refused(Reason::NotController);
     }
-    if wish.leader_epoch < partition.leader_epoch {
+    if proposal.leader_epoch < partition.leader_epoch {
         return refused(Reason::FencedLeaderEpoch);
     }
     if partition.leader != broker_id {
         return refused(Reason::InvalidRequest);
     }
-    if wish.partition_epoch < partition.partition_epoch {
+    if proposal.partition_epoch < partition.partition_epoch {
         return refused(Reason::InvalidUpdateVersion);
     }
-    let ids: Vec<i32> = wish.isr.iter().map(|member| member.broker_id).collect();
+    let ids: Vec<i32> = proposal.isr.iter().map(|member| member.broker_id).collect();
     let is_valid =
         |(at, id): (usize, &i32)| partition.replicas.contains(id) && !ids[..at].contains(id);
     if !ids.iter().enumerate().all(is_valid) || !ids.contains(&partition.leader) {
         return refused(Reason::InvalidRequest);
     }
-    if wish.recovering && (1 < ids.len() || !partition.leader_recovering) {
+    if proposal.recovering && (1 < ids.len() || !partition.leader_recovering) {
         return refused(Reason::InvalidRequest);
     }
     let is_eligible = |member: &Member| {
@@ -148,7 +145,7 @@ fn check<'a>(
             broker.is_active() && [-1, broker.epoch].contains(&member.broker_epoch)
         })
     };
-    if !wish.isr.iter().all(is_eligible) {
+    if !proposal.isr.iter().all(is_eligible) {
         return refused(Reason::IneligibleReplica);
     }
     Ok((topic, partition))

@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 pub use super::partition_change::Election;
 use super::{
-    Decision, Scene,
+    Context, Decision,
     partition_change::{Change, allows_unclean, unchanged},
     recovery::{Intact, Loss, Reports, compares_logs},
 };
@@ -32,17 +32,11 @@ pub struct Elected {
     pub partitions: Vec<(i32, Result<(), Refusal>)>,
 }
 
-/// Elects leaders because an administrator said so.
+/// Elects leaders for ElectLeaders. Without `targets`, the response omits the partitions that need no election.
 ///
-/// Asked for every partition, those that need no election are left out of the answer.
-pub fn elect(scene: &Scene<'_>, election: Election, targets: &Targets) -> Decision<Vec<Elected>> {
-    elect_by(scene, election, targets, None, &Reports::default())
-}
-
-/// The same, where an unclean election takes the `replica` that the operator has named, or else the best of the logs in `reports`.
-#[doc(hidden)]
-pub fn elect_by(
-    scene: &Scene<'_>,
+/// An unclean election takes the `replica` that the operator has named, or else the best of the logs in `reports`.
+pub fn elect(
+    ctx: &Context<'_>,
     election: Election,
     targets: &Targets,
     replica: Option<i32>,
@@ -50,11 +44,11 @@ pub fn elect_by(
 ) -> Decision<Vec<Elected>> {
     let mut records = Vec::new();
     let mut elect = |topic: &str, index: i32| {
-        let change = elect_one(scene, election, targets, replica, reports, (topic, index))?;
+        let change = elect_one(ctx, election, targets, replica, reports, (topic, index))?;
         records.push(MetadataRecord::PartitionChange(change));
         Ok(())
     };
-    let answer = match targets {
+    let response = match targets {
         Some(targets) => targets
             .iter()
             .map(|(topic, indexes)| Elected {
@@ -62,7 +56,7 @@ pub fn elect_by(
                 partitions: indexes.iter().map(|i| (*i, elect(topic, *i))).collect(),
             })
             .collect(),
-        None => scene
+        None => ctx
             .image
             .topics()
             .map(|topic| Elected {
@@ -78,11 +72,11 @@ pub fn elect_by(
             })
             .collect(),
     };
-    Decision { records, answer }
+    Decision::new(records, response)
 }
 
 fn elect_one(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     election: Election,
     targets: &Targets,
     replica: Option<i32>,
@@ -90,7 +84,7 @@ fn elect_one(
     (name, index): (&str, i32),
 ) -> Result<PartitionChangeRecord, Refusal> {
     let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
-    let topic = scene
+    let topic = ctx
         .image
         .topic(name)
         .ok_or_else(|| unknown(format!("No such topic as {name}")))?;
@@ -98,7 +92,7 @@ fn elect_one(
         .partitions
         .get(&index)
         .ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
-    let logs = || reports.compare(scene.image, (topic.id, index), partition);
+    let logs = || reports.compare(ctx.image, (topic.id, index), partition);
     let needless = match election {
         Election::Preferred => partition.leader == partition.preferred_leader(),
         Election::Unclean | Election::Online => {
@@ -110,14 +104,14 @@ fn elect_one(
     }
     let change = Change {
         election,
-        ..Change::of(scene, topic, index, partition)
+        ..Change::of(ctx, topic, index, partition)
     };
     if let Some(replica) = replica {
         return elect_named(change, replica);
     }
     let mut chosen = None;
     if election == Election::Unclean {
-        if let Some(why) = why_not_unclean(scene, targets, name, partition) {
+        if let Some(why) = why_not_unclean(ctx, targets, name, partition) {
             return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
         }
         let best = logs().best(|id| change.is_alive(id)).map(|(id, _)| id);
@@ -165,20 +159,20 @@ fn elect_named(change: Change<'_>, replica: i32) -> Result<PartitionChangeRecord
 
 /// The reason why an operator may not force an election of this partition of the topic `name`.
 fn why_not_unclean(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     targets: &Targets,
     name: &str,
     partition: &PartitionInfo,
 ) -> Option<String> {
-    if !scene.rules.forbids_unclean_elections(name) {
+    if !ctx.rules.forbids_unclean_elections(name) {
         return None;
     }
-    if !scene.rules.is_rebuilt_from_bucket(name) {
+    if !ctx.rules.is_rebuilt_from_bucket(name) {
         return Some(format!(
             "{name} must not lose records, so it has no unclean elections. To give records up nevertheless, name a replica: see `sordini leader-election --dry-run`."
         ));
     }
-    let image = scene.image;
+    let image = ctx.image;
     if !image.topics().any(|topic| is_tiered(image, topic)) {
         return None;
     }
@@ -197,14 +191,14 @@ fn why_not_unclean(
 }
 
 /// Leaders for the partitions that have none and may now be led by `broker`, which is coming up.
-pub(super) fn after_arrival(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
-    changes(scene, |topic, index, partition| {
+pub(super) fn after_arrival(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+    changes(ctx, |topic, index, partition| {
         if partition.has_leader() {
             return None;
         }
         Change {
             arriving: Some(broker),
-            ..Change::of(scene, topic, index, partition)
+            ..Change::of(ctx, topic, index, partition)
         }
         .unclean_if_configured()
         .record()
@@ -212,15 +206,15 @@ pub(super) fn after_arrival(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecor
 }
 
 /// Takes `broker`, which is leaving, out of every in-sync set and off every lead.
-pub(super) fn after_departure(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
-    changes(scene, |topic, index, partition| {
+pub(super) fn after_departure(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+    changes(ctx, |topic, index, partition| {
         if !partition.isr.contains(&broker) {
             return None;
         }
         Change {
             leaving: Some(broker),
             isr: without(&partition.isr, broker),
-            ..Change::of(scene, topic, index, partition)
+            ..Change::of(ctx, topic, index, partition)
         }
         .unclean_if_configured()
         .record()
@@ -230,13 +224,13 @@ pub(super) fn after_departure(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRec
 /// The first partition that allows unclean elections and [needs](Change::needs) `broker`.
 ///
 /// A single replica is no exception, because a reassignment can add an empty one.
-pub(super) fn needed_by<'a>(scene: &Scene<'a>, broker: i32) -> Option<(&'a str, i32)> {
-    let topics = scene.image.topics();
-    let mut topics = topics.filter(|topic| allows_unclean(scene, topic));
+pub(super) fn needed_by<'a>(ctx: &Context<'a>, broker: i32) -> Option<(&'a str, i32)> {
+    let topics = ctx.image.topics();
+    let mut topics = topics.filter(|topic| allows_unclean(ctx, topic));
     topics.find_map(|topic| {
         let mut partitions = topic.partitions.iter();
         let (index, _) =
-            partitions.find(|(index, it)| Change::of(scene, topic, **index, it).needs(broker))?;
+            partitions.find(|(index, it)| Change::of(ctx, topic, **index, it).needs(broker))?;
         Some((&*topic.name, *index))
     })
 }
@@ -260,11 +254,11 @@ pub(super) struct Restart<'a> {
 /// leader epoch, by which consumers see what was lost.
 ///
 /// A broker that stays fenced gives up its leaderships. It still has them if no controller saw its previous process end.
-pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
+pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
     let broker = restart.broker;
-    let epoch = scene.image.brokers.get(&broker).map(|it| it.epoch);
-    changes(scene, |topic, index, partition| {
-        let change = || Change::of(scene, topic, index, partition);
+    let epoch = ctx.image.brokers.get(&broker).map(|it| it.epoch);
+    changes(ctx, |topic, index, partition| {
+        let change = || Change::of(ctx, topic, index, partition);
         let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
         let loss = match restart.was_killed {
             true => restart
@@ -273,7 +267,7 @@ pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart<'_>) -> Vec<Meta
             false => Loss::None,
         };
         let compares_logs =
-            restart.reports_logs && compares_logs(scene.image, partition, Some(broker));
+            restart.reports_logs && compares_logs(ctx.image, partition, Some(broker));
         if loss != Loss::None && (compares_logs || !is_last) {
             return distrust(
                 Change {
@@ -317,13 +311,9 @@ pub(super) fn after_restart(scene: &Scene<'_>, restart: Restart<'_>) -> Vec<Meta
 }
 
 /// `broker` is unregistered. The next broker with this id has none of its records.
-pub(super) fn after_removal(scene: &Scene<'_>, broker: i32) -> Vec<MetadataRecord> {
-    changes(scene, |topic, index, partition| {
-        distrust(
-            Change::of(scene, topic, index, partition),
-            broker,
-            Loss::Tail,
-        )
+pub(super) fn after_removal(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+    changes(ctx, |topic, index, partition| {
+        distrust(Change::of(ctx, topic, index, partition), broker, Loss::Tail)
     })
 }
 
@@ -348,11 +338,11 @@ fn distrust(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionChan
 
 /// Takes `broker` off every partition it keeps in a directory that is none of `online`.
 pub(super) fn after_directory_failure(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     broker: i32,
     online: &[Uuid],
 ) -> Vec<MetadataRecord> {
-    changes(scene, |topic, index, partition| {
+    changes(ctx, |topic, index, partition| {
         let lost = |directory| !may_be_online(directory, online);
         if !partition.isr.contains(&broker) || !partition.directory_of(broker).is_some_and(lost) {
             return None;
@@ -360,7 +350,7 @@ pub(super) fn after_directory_failure(
         Change {
             leaving: Some(broker),
             isr: without(&partition.isr, broker),
-            ..Change::of(scene, topic, index, partition)
+            ..Change::of(ctx, topic, index, partition)
         }
         .unclean_if_configured()
         .record()
@@ -368,8 +358,8 @@ pub(super) fn after_directory_failure(
 }
 
 /// The leader of a partition wants another in-sync set, and says whether its log is whole again.
-pub(super) fn after_wish(
-    scene: &Scene<'_>,
+pub(super) fn after_proposal(
+    ctx: &Context<'_>,
     topic: &Topic,
     index: i32,
     partition: &PartitionInfo,
@@ -379,7 +369,7 @@ pub(super) fn after_wish(
     Change {
         isr,
         recovered: !recovering,
-        ..Change::of(scene, topic, index, partition)
+        ..Change::of(ctx, topic, index, partition)
     }
     .unclean_if_configured()
     .record()
@@ -388,13 +378,13 @@ pub(super) fn after_wish(
 /// Notes where replicas of `broker` are, by topic id and index. Who had no leader because of where it was
 /// thought to be may have one now.
 pub(super) fn after_placement(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     broker: i32,
     places: &HashMap<Uuid, BTreeMap<i32, Uuid>>,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for (id, indexes) in places {
-        let Some(topic) = scene.image.topic_by_id(*id) else {
+        let Some(topic) = ctx.image.topic_by_id(*id) else {
             continue;
         };
         for (index, directory) in indexes {
@@ -410,7 +400,7 @@ pub(super) fn after_placement(
             directories[at] = *directory;
             let change = Change {
                 directories: Some(directories),
-                ..Change::of(scene, topic, *index, partition)
+                ..Change::of(ctx, topic, *index, partition)
             };
             records.extend(placed(change, broker, *directory).map(MetadataRecord::PartitionChange));
         }
@@ -420,7 +410,7 @@ pub(super) fn after_placement(
 
 /// What it means for a partition that its replica on `broker` is in `directory` now.
 fn placed(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<PartitionChangeRecord> {
-    let online = &change.scene.image.brokers.get(&broker)?.log_dirs;
+    let online = &change.ctx.image.brokers.get(&broker)?.log_dirs;
     if !may_be_online(directory, online) {
         change.isr = without(&change.isr, broker);
         if directory == LOST_DIRECTORY && 1 < change.replicas.len() {
@@ -441,11 +431,11 @@ fn placed(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<Partit
 }
 
 fn changes(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     change: impl Fn(&Topic, i32, &PartitionInfo) -> Option<PartitionChangeRecord>,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    for topic in scene.image.topics() {
+    for topic in ctx.image.topics() {
         for (index, partition) in &topic.partitions {
             records.extend(change(topic, *index, partition).map(MetadataRecord::PartitionChange));
         }

@@ -20,7 +20,7 @@ use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
 use super::{
-    Scene, configs, directories,
+    Context, configs, directories,
     recovery::{Loss, compares_logs, has_provisional_leader},
 };
 
@@ -36,7 +36,7 @@ pub enum Election {
 
 /// Where one partition shall go; [`Change::record`] finds the record that takes it there.
 pub(super) struct Change<'a> {
-    pub(super) scene: &'a Scene<'a>,
+    pub(super) ctx: &'a Context<'a>,
     pub(super) topic: &'a Topic,
     pub(super) index: i32,
     pub(super) partition: &'a PartitionInfo,
@@ -75,13 +75,13 @@ pub(super) struct Change<'a> {
 
 impl<'a> Change<'a> {
     pub(super) fn of(
-        scene: &'a Scene<'a>,
+        ctx: &'a Context<'a>,
         topic: &'a Topic,
         index: i32,
         partition: &'a PartitionInfo,
     ) -> Change<'a> {
         Change {
-            scene,
+            ctx,
             topic,
             index,
             partition,
@@ -89,7 +89,7 @@ impl<'a> Change<'a> {
             arriving: None,
             leaving: None,
             lost: None,
-            compares_logs: compares_logs(scene.image, partition, None),
+            compares_logs: compares_logs(ctx.image, partition, None),
             chosen: None,
             behind: Vec::new(),
             last_known: difference(
@@ -110,7 +110,7 @@ impl<'a> Change<'a> {
     }
 
     pub(super) fn unclean_if_configured(mut self) -> Change<'a> {
-        if allows_unclean(self.scene, self.topic) {
+        if allows_unclean(self.ctx, self.topic) {
             self.election = Election::Unclean;
         }
         self
@@ -136,7 +136,7 @@ impl<'a> Change<'a> {
                 .collect();
         }
         // An ISR that was empty when the feature was disabled is refilled only from the eligible replicas.
-        let is_enabled = configs::tracks_eligible_leaders(self.scene.image);
+        let is_enabled = configs::tracks_eligible_leaders(self.ctx.image);
         let is_to_recover = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
         let tracks_eligible = is_enabled || partition.isr.is_empty() || is_to_recover;
         self.eligible = match tracks_eligible {
@@ -285,7 +285,7 @@ impl<'a> Change<'a> {
     }
 
     pub(super) fn is_alive(&self, id: i32) -> bool {
-        let image = self.scene.image;
+        let image = self.ctx.image;
         self.leaving != Some(id)
             && (self.arriving == Some(id) || image.is_active(id))
             && self.directory_is_online(image, id)
@@ -318,7 +318,7 @@ impl<'a> Change<'a> {
     }
 
     fn directories_of_replicas(&self) -> Vec<Uuid> {
-        let image = self.scene.image;
+        let image = self.ctx.image;
         let directory = |id: &i32| {
             self.directory_of(*id)
                 .unwrap_or_else(|| directories::default_directory(image, *id))
@@ -405,21 +405,21 @@ impl<'a> Change<'a> {
     }
 
     pub(super) fn min_isr(&self) -> usize {
-        let configured = topic_config(self.scene, self.topic, "min.insync.replicas")
+        let configured = topic_config(self.ctx, self.topic, "min.insync.replicas")
             .and_then(|value| value.trim().parse().ok())
             .unwrap_or(1);
         self.replicas.len().min(configured)
     }
 }
 
-pub(super) fn allows_unclean(scene: &Scene<'_>, topic: &Topic) -> bool {
-    let allowed = topic_config(scene, topic, "unclean.leader.election.enable");
+pub(super) fn allows_unclean(ctx: &Context<'_>, topic: &Topic) -> bool {
+    let allowed = topic_config(ctx, topic, "unclean.leader.election.enable");
     allowed.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
-        && !scene.rules.forbids_unclean_elections(&topic.name)
+        && !ctx.rules.forbids_unclean_elections(&topic.name)
 }
 
-fn topic_config(scene: &Scene<'_>, topic: &Topic, name: &str) -> Option<String> {
-    configs::effective(scene.image, scene.rules, scene.node_id, &topic.name, name)
+fn topic_config(ctx: &Context<'_>, topic: &Topic, name: &str) -> Option<String> {
+    configs::effective(ctx.image, ctx.rules, ctx.node_id, &topic.name, name)
 }
 
 pub(super) fn unchanged(topic_id: Uuid, partition_id: i32) -> PartitionChangeRecord {

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use balancer::tasks::is_decommissioned;
 use cluster::ClusterImage;
 
-use super::rng::Dice;
+use super::rng::Rng;
 
 /// Replicas of each of `count` partitions, or why there can be none.
 pub(super) fn place(
     image: &ClusterImage,
-    dice: &mut Dice,
+    dice: &mut Rng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Vec<i32>>, String> {
@@ -40,13 +40,13 @@ pub fn propose(
     let candidates = candidates.map(|(id, rack)| (*id, rack.as_deref(), false));
     let count = i32::try_from(count).unwrap_or(i32::MAX);
     let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-    place_on(candidates, &mut Dice::new(seed), count, factor)
+    place_on(candidates, &mut Rng::new(seed), count, factor)
 }
 
 /// `candidates` are brokers with their racks, and whether they are fenced.
 fn place_on<'a>(
     candidates: impl Iterator<Item = (i32, Option<&'a str>, bool)>,
-    dice: &mut Dice,
+    dice: &mut Rng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Vec<i32>>, String> {
@@ -99,7 +99,7 @@ struct Ring {
 impl Racks {
     fn new<'a>(
         candidates: impl Iterator<Item = (i32, Option<&'a str>, bool)>,
-        dice: &mut Dice,
+        dice: &mut Rng,
     ) -> Racks {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         let (mut unfenced, mut brokers) = (0, 0);
@@ -129,7 +129,7 @@ impl Racks {
     }
 
     /// The caller has checked that there are `factor` brokers, one of them unfenced.
-    fn place(&mut self, dice: &mut Dice, factor: usize) -> Vec<i32> {
+    fn place(&mut self, dice: &mut Rng, factor: usize) -> Vec<i32> {
         // Once every broker has been first, start over in another order: otherwise the same sets
         // of brokers would share all their partitions.
         if self.placed == self.unfenced && 1 < self.unfenced {

@@ -7,7 +7,7 @@ use cluster::ClusterImage;
 use protocol::records::metadata::MetadataRecord;
 
 use super::{
-    Decision, Scene,
+    Context, Decision,
     disks::{Reports, State, state_of},
     leaders::Election,
     partition_change::Change,
@@ -17,14 +17,9 @@ use super::{
 /// The most elections of one decision, so that other decisions need not wait long.
 const ELECTIONS_MAX: usize = 1000;
 
-/// Gives partitions back to their preferred leaders. Answers whether there may be more.
-pub fn prefer(scene: &Scene<'_>) -> Decision<bool> {
-    prefer_beside(scene, &Reports::new())
-}
-
-/// The same, except for replicas that would give way again by the `reports` of their disks.
-pub(crate) fn prefer_beside(scene: &Scene<'_>, reports: &Reports) -> Decision<bool> {
-    elect(scene, |change| {
+/// Elects the preferred leaders, except those on a full or hung disk by the `reports`. Returns whether more elections may be due.
+pub fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
+    elect(ctx, |change| {
         let partition = change.partition;
         let preferred = partition.preferred_leader();
         let is_due =
@@ -37,8 +32,8 @@ pub(crate) fn prefer_beside(scene: &Scene<'_>, reports: &Reports) -> Decision<bo
 }
 
 /// Elects leaders where there is none. Answers whether there may be more.
-pub fn find_leaders(scene: &Scene<'_>) -> Decision<bool> {
-    elect(scene, |change| {
+pub fn find_leaders(ctx: &Context<'_>) -> Decision<bool> {
+    elect(ctx, |change| {
         let is_due = !change.partition.has_leader();
         is_due.then(|| change.unclean_if_configured())
     })
@@ -50,22 +45,20 @@ pub fn offline(image: &ClusterImage) -> Option<String> {
 }
 
 fn elect(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     due: impl for<'a> Fn(Change<'a>) -> Option<Change<'a>>,
 ) -> Decision<bool> {
-    let topics = scene.image.topics();
+    let topics = ctx.image.topics();
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     let changes = partitions.filter_map(|(topic, (index, partition))| {
-        due(Change::of(scene, topic, *index, partition))?.record()
+        due(Change::of(ctx, topic, *index, partition))?.record()
     });
     let records: Vec<_> = changes
         .take(ELECTIONS_MAX)
         .map(MetadataRecord::PartitionChange)
         .collect();
-    Decision {
-        answer: records.len() == ELECTIONS_MAX,
-        records,
-    }
+    let response = records.len() == ELECTIONS_MAX;
+    Decision::new(records, response)
 }
 
 #[cfg(test)]

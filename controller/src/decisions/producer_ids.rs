@@ -33,16 +33,16 @@ pub fn allocate(
     });
     match decided {
         Err(refusal) => Decision::refused(Err(refusal)),
-        Ok((first, next)) => Decision {
-            records: vec![MetadataRecord::ProducerIds(ProducerIdsRecord {
+        Ok((first, next)) => Decision::accepted(
+            vec![MetadataRecord::ProducerIds(ProducerIdsRecord {
                 broker_id,
                 broker_epoch,
                 next_producer_id: next,
             })],
-            answer: Ok(Block {
+            Block {
                 first,
                 count: BLOCK_SIZE,
-            }),
-        },
+            },
+        ),
     }
 }

@@ -32,7 +32,7 @@ pub fn alter(
 ) -> Decision<Vec<Result<(), Refusal>>> {
     let mut records = Vec::new();
     let mut seen = BTreeSet::new();
-    let answer = alterations.iter().map(|Alteration { entity, limits }| {
+    let response = alterations.iter().map(|Alteration { entity, limits }| {
         let parts = entity.len();
         let entity: QuotaEntity = entity.iter().cloned().collect();
         if entity.len() < parts {
@@ -46,11 +46,11 @@ pub fn alter(
         seen.insert(entity);
         Ok(())
     });
-    let answer = answer.collect();
+    let response = response.collect();
     if validate_only {
         records.clear();
     }
-    Decision { records, answer }
+    Decision::new(records, response)
 }
 
 fn changes(
@@ -250,7 +250,7 @@ mod tests {
         ] {
             let image = ClusterImage::empty("c");
             let decision = alter(&image, &[alteration(entity, limit)], false);
-            let got = match &decision.answer[0] {
+            let got = match &decision.response()[0] {
                 Ok(()) => "ok",
                 Err(refusal) => refusal.message.as_deref().unwrap_or_default(),
             };
@@ -286,7 +286,7 @@ mod tests {
             alteration("user=a", "producer_byte_rate=2"),
         ];
         let decision = alter(&ClusterImage::empty("c"), &asked, false);
-        assert!(decision.answer[0].is_ok() && decision.answer[1].is_err());
+        assert!(decision.response()[0].is_ok() && decision.response()[1].is_err());
         assert_eq!(decision.records.len(), 1);
     }
 

@@ -5,7 +5,7 @@
 
 use cluster::{PartitionInfo, Topic};
 
-use super::{Decision, Scene, leaders::Election, partition_change::Change, topics};
+use super::{Context, Decision, leaders::Election, partition_change::Change, topics};
 use crate::error::{Reason, Refusal};
 
 /// Where the replicas of a partition shall be.
@@ -19,14 +19,14 @@ pub struct Reassignment {
 
 /// Begins or takes back each move on its own. Without `may_change_factor` a partition keeps the number of its replicas.
 pub fn alter(
-    scene: &Scene<'_>,
+    ctx: &Context<'_>,
     reassignments: &[Reassignment],
     may_change_factor: bool,
 ) -> Decision<Vec<Result<(), Refusal>>> {
     let mut records = Vec::new();
     let mut alter = |wanted: &Reassignment| {
-        let (topic, partition) = find(scene, wanted)?;
-        let change = Change::of(scene, topic, wanted.index, partition).unclean_if_configured();
+        let (topic, partition) = find(ctx, wanted)?;
+        let change = Change::of(ctx, topic, wanted.index, partition).unclean_if_configured();
         let change = match &wanted.replicas {
             Some(replicas) => begun(change, replicas, may_change_factor)?,
             None => taken_back(change)?,
@@ -34,19 +34,19 @@ pub fn alter(
         records.extend(change.record().map(Into::into));
         Ok(())
     };
-    let answer = reassignments.iter().map(&mut alter).collect();
-    Decision { records, answer }
+    let response = reassignments.iter().map(&mut alter).collect();
+    Decision::new(records, response)
 }
 
 fn find<'a>(
-    scene: &Scene<'a>,
+    ctx: &Context<'a>,
     wanted: &Reassignment,
 ) -> Result<(&'a Topic, &'a PartitionInfo), Refusal> {
     let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
     let Reassignment {
         topic: name, index, ..
     } = wanted;
-    let topic = scene
+    let topic = ctx
         .image
         .topic(name)
         .ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
@@ -63,7 +63,7 @@ fn begun<'a>(
     may_change_factor: bool,
 ) -> Result<Change<'a>, Refusal> {
     let partition = change.partition;
-    topics::check_replicas(change.scene.image, target)?;
+    topics::check_replicas(change.ctx.image, target)?;
     let factor = partition.factor_after_reassignment();
     if !may_change_factor && factor != target.len() {
         return Err(Refusal::new(
@@ -75,7 +75,7 @@ fn begun<'a>(
         ));
     }
     let mut adding = difference(target, &partition.replicas);
-    topics::check_staying(change.scene.image, &adding)?;
+    topics::check_staying(change.ctx.image, &adding)?;
     let mut removing = difference(&partition.replicas, target);
     adding.sort_unstable();
     removing.sort_unstable();

@@ -34,7 +34,7 @@ pub use self::{
     reports::{BrokerReport, Report, Reports},
 };
 use super::{
-    Decision, Scene,
+    Context, Decision,
     partition_change::{Change, Election, allows_unclean},
 };
 
@@ -78,10 +78,10 @@ pub enum Outcome {
 }
 
 /// Acts on the logs wherever enough replicas have reported. Responds with the partitions that have changed.
-pub fn elect(scene: &Scene<'_>, reports: &Reports) -> Decision<Vec<(String, Outcome)>> {
-    let (mut records, mut answer) = (Vec::new(), Vec::new());
-    for (topic, index, logs) in reports.comparisons(scene.image) {
-        let mut change = Change::of(scene, topic, index, logs.partition);
+pub fn elect(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<(String, Outcome)>> {
+    let (mut records, mut response) = (Vec::new(), Vec::new());
+    for (topic, index, logs) in reports.comparisons(ctx.image) {
+        let mut change = Change::of(ctx, topic, index, logs.partition);
         let outcome = match logs.verdict() {
             Verdict::Elect { leader, .. } if !change.is_alive(leader) => continue,
             Verdict::Elect {
@@ -90,7 +90,7 @@ pub fn elect(scene: &Scene<'_>, reports: &Reports) -> Decision<Vec<(String, Outc
             } if logs.has_claim() => {
                 (change.chosen, change.isr) = (Some(leader), vec![leader]);
                 change.behind = logs.others_than(leader);
-                change.is_provisional = is_provisional && !allows_unclean(scene, topic);
+                change.is_provisional = is_provisional && !allows_unclean(ctx, topic);
                 Outcome::Claimed(leader)
             }
             Verdict::Elect { leader, .. } => {
@@ -108,9 +108,9 @@ pub fn elect(scene: &Scene<'_>, reports: &Reports) -> Decision<Vec<(String, Outc
             Verdict::Wait(_) | Verdict::Stay => continue,
         };
         records.extend(change.record().map(MetadataRecord::PartitionChange));
-        answer.push((format!("{}-{index}", topic.name), outcome));
+        response.push((format!("{}-{index}", topic.name), outcome));
     }
-    Decision { records, answer }
+    Decision::new(records, response)
 }
 
 pub fn has_provisional_leader(partition: &PartitionInfo) -> bool {

@@ -72,10 +72,7 @@ pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altere
         }
     }
     done.append(&mut refused);
-    Decision {
-        records,
-        answer: done,
-    }
+    Decision::new(records, done)
 }
 
 fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refusal> {
@@ -203,9 +200,9 @@ mod tests {
             delete("old2", 1),
             delete("nobody", 1),
         ];
-        let Decision { records, answer } = alter(&image, &changes);
+        let (records, response) = alter(&image, &changes).into_parts();
         assert_eq!(
-            reasons(&answer),
+            reasons(&response),
             [
                 ("old", None),
                 ("a", None),

@@ -45,13 +45,13 @@ use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use uuid::Uuid;
 
 use super::{
-    Decision, Scene,
+    Context, Decision,
     brokers::{self, Registration, SupportedFeature},
     configs::{self, ConfigRules, Operation, OperationKind},
-    directories::{self, Place},
+    directories::{self, Assignment},
     disks,
     features::{self, Direction, Supported, Update},
-    isr::{self, Member, Wish},
+    isr::{self, IsrProposal, Member},
     leaders::{self, Election},
     preferred_leaders, producer_ids,
     reassignments::{self, Reassignment},
@@ -60,7 +60,7 @@ use super::{
         description::{self, Description},
         unclean_elections,
     },
-    rng::Dice,
+    rng::Rng,
     topics::{self, Defaults, MorePartitions, NewTopic, TopicRef},
 };
 use crate::error::{Reason, Refusal};
@@ -95,7 +95,7 @@ pub(super) fn check(script: &str) {
 
 struct Cluster {
     image: ClusterImage,
-    dice: Dice,
+    dice: Rng,
     incarnations: u128,
     /// `None` while brokers are of a release that does not report.
     reports: Option<Reports>,
@@ -123,7 +123,7 @@ impl Cluster {
         }
         Cluster {
             image,
-            dice: Dice::new(7),
+            dice: Rng::new(7),
             incarnations: 0,
             reports: None,
             logs: BTreeMap::new(),
@@ -138,19 +138,19 @@ impl Cluster {
         match words[..] {
             ["broker", id, ref more @ ..] => {
                 let registration = self.registration(number(id), -1, more.first().copied());
-                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+                self.decide(|ctx| shown(register(ctx, &registration), |_| ok()))
             }
             ["kill", id] => {
                 let id = number(id);
-                self.decide(|scene| shown(brokers::fence(scene, id, epoch(scene, id)), |()| ok()));
+                self.decide(|ctx| shown(brokers::fence(ctx, id, epoch(ctx, id)), |()| ok()));
                 let registration = self.registration(id, -1, None);
-                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+                self.decide(|ctx| shown(register(ctx, &registration), |_| ok()))
             }
             ["restart", id, ref more @ ..] => {
                 let id = number(id);
                 let epoch = self.image.brokers[&id].epoch;
                 let registration = self.registration(id, epoch, more.first().copied());
-                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+                self.decide(|ctx| shown(register(ctx, &registration), |_| ok()))
             }
             ["register", id, how] => {
                 let id = number(id);
@@ -170,9 +170,9 @@ impl Cluster {
                     ready: false,
                     ..self.registration(id, epoch, None)
                 };
-                self.decide(|scene| {
+                self.decide(|ctx| {
                     shown(
-                        brokers::readmit(scene, known, &registration, intact.as_ref()),
+                        brokers::register(ctx, known, &registration, intact.as_ref()),
                         |_| ok(),
                     )
                 })
@@ -213,11 +213,12 @@ impl Cluster {
             }
             ["claim", id] => {
                 let registration = self.registration(number(id), -1, None);
-                self.decide(|scene| {
-                    let Decision { records, answer } = brokers::replace(scene, None, &registration);
+                self.decide(|ctx| {
+                    let (records, response) =
+                        brokers::register(ctx, None, &registration, None).into_parts();
                     (
                         records,
-                        answer.map_or_else(|it| refused(Refusal::bare(it.reason)), |_| ok()),
+                        response.map_or_else(|it| refused(Refusal::bare(it.reason)), |_| ok()),
                     )
                 })
             }
@@ -228,39 +229,38 @@ impl Cluster {
             ["crash", id] => {
                 // Back before anyone noticed.
                 let registration = self.registration(number(id), -1, None);
-                self.decide(|scene| shown(brokers::register(scene, &registration), |_| ok()))
+                self.decide(|ctx| shown(register(ctx, &registration), |_| ok()))
             }
             ["place", id, target, directory] => {
                 let (topic, index) = partition(target);
-                let place = Place {
+                let place = Assignment {
                     topic_id: self.image.topic(&topic).unwrap().id,
                     index,
                     directory: Uuid::from_u128(number(directory)),
                 };
-                self.broker(id, |scene, id, epoch| {
-                    directories::assign(scene, id, epoch, &[place])
+                self.broker(id, |ctx, id, epoch| {
+                    directories::assign(ctx, id, epoch, &[place])
                 })
             }
-            ["online", id, ids] => self.broker(id, |scene, id, epoch| {
-                directories::fail(scene, id, epoch, &uuids(ids))
+            ["online", id, ids] => self.broker(id, |ctx, id, epoch| {
+                directories::fail(ctx, id, epoch, &uuids(ids))
             }),
-            ["cordon", id, ids] => self.broker(id, |scene, id, epoch| {
+            ["cordon", id, ids] => self.broker(id, |ctx, id, epoch| {
                 let cordoned = if ids == "none" {
                     Vec::new()
                 } else {
                     uuids(ids)
                 };
-                directories::cordon(scene, id, epoch, &cordoned)
+                directories::cordon(ctx, id, epoch, &cordoned)
             }),
             ["disks", id, ref states @ ..] => {
                 let id = number(id);
                 self.disks.insert(id, disks::tests::parse(states));
                 let reports = self.disks.clone();
-                self.decide(|scene| {
-                    shown(
-                        disks::relieve(scene, id, epoch(scene, id), &reports),
-                        |it| it.to_string(),
-                    )
+                self.decide(|ctx| {
+                    shown(disks::relieve(ctx, id, epoch(ctx, id), &reports), |it| {
+                        it.to_string()
+                    })
                 })
             }
             ["fence", id] => self.broker(id, brokers::fence),
@@ -268,21 +268,19 @@ impl Cluster {
             ["unfence", id] => self.broker(id, brokers::unfence),
             ["stop", id] => {
                 let id = number(id);
-                self.decide(|scene| {
-                    let epoch = epoch(scene, id);
-                    shown(brokers::begin_controlled_shutdown(scene, id, epoch), |_| {
-                        ok()
-                    })
+                self.decide(|ctx| {
+                    let epoch = epoch(ctx, id);
+                    shown(brokers::begin_controlled_shutdown(ctx, id, epoch), |_| ok())
                 })
             }
             ["unregister", id] => {
                 let id = number(id);
-                self.decide(|scene| shown(brokers::unregister(scene, id), |()| ok()))
+                self.decide(|ctx| shown(brokers::unregister(ctx, id), |()| ok()))
             }
             ["create", name, ref rest @ ..] => self.create(name, rest),
             ["delete", name] => {
                 let topics = [TopicRef::Name(name.to_owned())];
-                self.decide(|scene| first(topics::delete(scene.image, &topics), |_| ok()))
+                self.decide(|ctx| first(topics::delete(ctx.image, &topics), |_| ok()))
             }
             ["grow", topic, count, ref assignments @ ..] => {
                 let more = MorePartitions {
@@ -291,9 +289,7 @@ impl Cluster {
                     assignments: (!assignments.is_empty())
                         .then(|| assignments.iter().map(|ids| list(ids)).collect()),
                 };
-                self.decide(|scene| {
-                    first(topics::create_partitions(scene, &[more], false), |()| ok())
-                })
+                self.decide(|ctx| first(topics::create_partitions(ctx, &[more], false), |()| ok()))
             }
             [verb @ ("set" | "append" | "subtract" | "unset"), on, config] => {
                 let (name, value) = match config.split_once('=') {
@@ -308,18 +304,18 @@ impl Cluster {
                 };
                 let name = name.to_owned();
                 let changes = [(resource(on), vec![Operation { name, kind, value }])];
-                self.decide(|scene| {
+                self.decide(|ctx| {
                     first(
-                        configs::alter(scene.image, scene.rules, &changes, false),
+                        configs::alter(ctx.image, ctx.rules, &changes, false),
                         |()| ok(),
                     )
                 })
             }
             ["replace", on, ref configs @ ..] => {
                 let changes = [(resource(on), pairs(configs))];
-                self.decide(|scene| {
+                self.decide(|ctx| {
                     first(
-                        configs::replace(scene.image, scene.rules, &changes, false),
+                        configs::replace(ctx.image, ctx.rules, &changes, false),
                         |()| ok(),
                     )
                 })
@@ -332,23 +328,24 @@ impl Cluster {
                 };
                 let targets = Some(vec![(topic, vec![index])]);
                 let reports = self.reports.clone().unwrap_or_default();
-                self.decide(|scene| {
+                self.decide(|ctx| {
                     let decided =
-                        leaders::elect_by(scene, election, &targets, kind.parse().ok(), &reports);
-                    let elected = decided.answer[0].partitions[0].1.clone();
+                        leaders::elect(ctx, election, &targets, kind.parse().ok(), &reports);
+                    let elected = decided.response()[0].partitions[0].1.clone();
                     (decided.records, elected.map_or_else(refused, |()| ok()))
                 })
             }
             ["balance"] => {
                 let more = |has_more: bool| if has_more { "more".to_owned() } else { ok() };
                 let reports = self.disks.clone();
-                let mut balance = |decide: &dyn Fn(&Scene<'_>) -> Decision<bool>| {
-                    self.decide(|scene| {
-                        let decided = decide(scene);
-                        (decided.records, more(decided.answer))
+                let mut balance = |decide: &dyn Fn(&Context<'_>) -> Decision<bool>| {
+                    self.decide(|ctx| {
+                        let decided = decide(ctx);
+                        let (records, has_more) = decided.into_parts();
+                        (records, more(has_more))
                     })
                 };
-                let preferred = balance(&|scene| preferred_leaders::prefer_beside(scene, &reports));
+                let preferred = balance(&|ctx| preferred_leaders::prefer(ctx, &reports));
                 let found = balance(&preferred_leaders::find_leaders);
                 if preferred == ok() { found } else { preferred }
             }
@@ -363,9 +360,9 @@ impl Cluster {
                     replicas: (to != "cancel").then(|| list(to)),
                 };
                 let may_change_factor = !more.contains(&"fixed");
-                self.decide(|scene| {
+                self.decide(|ctx| {
                     first(
-                        reassignments::alter(scene, &[wanted], may_change_factor),
+                        reassignments::alter(ctx, &[wanted], may_change_factor),
                         |()| ok(),
                     )
                 })
@@ -388,20 +385,20 @@ impl Cluster {
                     },
                 };
                 let supported = supported();
-                self.decide(|scene| {
+                self.decide(|ctx| {
                     let updates = [update];
                     let decided = match more {
-                        ["bare"] => features::update(scene.image, &supported, 1, &updates, false),
-                        _ => features::finalize(scene, &supported, &updates, false),
+                        ["bare"] => features::update(ctx.image, &supported, 1, &updates, false),
+                        _ => features::finalize(ctx, &supported, &updates, false),
                     };
                     shown(decided, |()| ok())
                 })
             }
             ["ids", broker] => {
                 let id = number(broker);
-                self.decide(|scene| {
-                    let epoch = epoch(scene, id);
-                    let allocated = producer_ids::allocate(scene.image, id, epoch);
+                self.decide(|ctx| {
+                    let epoch = epoch(ctx, id);
+                    let allocated = producer_ids::allocate(ctx.image, id, epoch);
                     shown(allocated, |block| {
                         format!("{}..{}", block.first, block.first + block.count)
                     })
@@ -441,11 +438,10 @@ impl Cluster {
             partition_count: 1,
             replication_factor: 1,
         };
-        self.decide(|scene| {
-            first(
-                topics::create(scene, defaults, &[topic], false),
-                |created| format!("{}x{}", created.partition_count, created.replication_factor),
-            )
+        self.decide(|ctx| {
+            first(topics::create(ctx, defaults, &[topic], false), |created| {
+                format!("{}x{}", created.partition_count, created.replication_factor)
+            })
         })
     }
 
@@ -481,7 +477,7 @@ impl Cluster {
             );
         }
         let reports = reports.clone();
-        self.decide(|scene| (recovery::elect(scene, &reports).records, ok()))
+        self.decide(|ctx| (recovery::elect(ctx, &reports).records, ok()))
     }
 
     fn describe(&self, target: &str) -> String {
@@ -511,7 +507,7 @@ impl Cluster {
             let found = more.iter().find_map(|word| word.strip_prefix(name));
             found.map_or(0, number::<i32>)
         };
-        let wish = Wish {
+        let proposal = IsrProposal {
             topic_id: topic.id,
             index,
             leader_epoch: known.map_or(0, |it| it.leader_epoch) + off("leader="),
@@ -526,9 +522,9 @@ impl Cluster {
             recovering: more.contains(&"recovering"),
         };
         let reports = self.disks.clone();
-        let altered = self.decide(|scene| {
-            let decided = isr::alter_beside(scene, broker, epoch(scene, broker), &[wish], &reports);
-            let granted = decided.answer.unwrap().remove(0);
+        let altered = self.decide(|ctx| {
+            let decided = isr::alter(ctx, broker, epoch(ctx, broker), &[proposal], &reports);
+            let granted = decided.response().clone().unwrap().remove(0);
             (decided.records, granted.map_or_else(refused, |_| ok()))
         });
         match altered == ok() {
@@ -540,10 +536,10 @@ impl Cluster {
     fn broker(
         &mut self,
         id: &str,
-        change: impl FnOnce(&Scene<'_>, i32, i64) -> Decision<Result<(), Refusal>>,
+        change: impl FnOnce(&Context<'_>, i32, i64) -> Decision<Result<(), Refusal>>,
     ) -> String {
         let id = number(id);
-        self.decide(|scene| shown(change(scene, id, epoch(scene, id)), |()| ok()))
+        self.decide(|ctx| shown(change(ctx, id, epoch(ctx, id)), |()| ok()))
     }
 
     /// `more` is the broker's rack, or its directories as `dirs=1,2`.
@@ -578,21 +574,21 @@ impl Cluster {
 
     fn decide(
         &mut self,
-        decide: impl FnOnce(&mut Scene<'_>) -> (Vec<MetadataRecord>, String),
+        decide: impl FnOnce(&mut Context<'_>) -> (Vec<MetadataRecord>, String),
     ) -> String {
-        let mut scene = Scene {
+        let mut ctx = Context {
             image: &self.image,
             rules: &Rules,
             node_id: 1,
             dice: &mut self.dice,
         };
-        let (records, answer) = decide(&mut scene);
+        let (records, response) = decide(&mut ctx);
         self.unclean_elections += unclean_elections(&self.image, &records);
         for record in records {
             let offset = self.image.offset + 1;
             self.image.replay(offset, &record).unwrap();
         }
-        answer
+        response
     }
 
     fn show_partition(&self, what: &str) -> String {
@@ -688,20 +684,28 @@ fn supported() -> Supported {
     .into()
 }
 
+/// Registers a broker in the place of whichever process has its id.
+fn register(ctx: &mut Context<'_>, registration: &Registration) -> Decision<Result<i64, Refusal>> {
+    let known = ctx.image.brokers.get(&registration.broker_id);
+    brokers::register(ctx, known.map(|it| it.epoch), registration, None)
+}
+
 fn shown<T>(
     decided: Decision<Result<T, Refusal>>,
     show: impl FnOnce(T) -> String,
 ) -> (Vec<MetadataRecord>, String) {
-    (decided.records, decided.answer.map_or_else(refused, show))
+    let (records, response) = decided.into_parts();
+    (records, response.map_or_else(refused, show))
 }
 
 fn first<T>(
     decided: Decision<Vec<Result<T, Refusal>>>,
     show: impl FnOnce(T) -> String,
 ) -> (Vec<MetadataRecord>, String) {
-    let mut answers = decided.answer.into_iter();
-    let answer = answers.next().expect("one was asked");
-    (decided.records, answer.map_or_else(refused, show))
+    let (records, responses) = decided.into_parts();
+    let mut responses = responses.into_iter();
+    let response = responses.next().expect("one was asked");
+    (records, response.map_or_else(refused, show))
 }
 
 fn ok() -> String {
@@ -712,12 +716,8 @@ fn refused(refusal: Refusal) -> String {
     refusal.to_string()
 }
 
-fn epoch(scene: &Scene<'_>, id: i32) -> i64 {
-    scene
-        .image
-        .brokers
-        .get(&id)
-        .map_or(-1, |broker| broker.epoch)
+fn epoch(ctx: &Context<'_>, id: i32) -> i64 {
+    ctx.image.brokers.get(&id).map_or(-1, |broker| broker.epoch)
 }
 
 fn resource(text: &str) -> Resource {

@@ -144,7 +144,7 @@ impl Sessions {
     }
 
     /// Is the session alive, although the broker has no connection to this controller?
-    pub fn is_unheard(&self, id: i32, epoch: i64, now: i64) -> bool {
+    pub fn is_disconnected(&self, id: i32, epoch: i64, now: i64) -> bool {
         self.process(id, epoch, now) == Some(Process::Unheard)
     }
 
@@ -182,7 +182,7 @@ impl Sessions {
     }
 
     /// Notes a heartbeat. The caller has checked its broker epoch.
-    pub fn hear(&mut self, heartbeat: &Heartbeat, now: i64) {
+    pub fn note_heartbeat(&mut self, heartbeat: &Heartbeat, now: i64) {
         if let Some(session) = self.brokers.get_mut(&heartbeat.broker_id) {
             session.heard_at = now;
             session.process = Process::Connected;
@@ -350,7 +350,7 @@ mod tests {
 
     #[track_caller]
     fn check(image: &ClusterImage, sessions: &mut Sessions, heartbeat: Heartbeat, want: Step) {
-        sessions.hear(&heartbeat, 0);
+        sessions.note_heartbeat(&heartbeat, 0);
         let broker = &image.brokers[&1];
         assert_eq!(
             sessions.step(image, broker, &heartbeat),
@@ -401,7 +401,7 @@ mod tests {
             broker_id: 2,
             ..beat(20, false, false)
         };
-        sessions.hear(&other, 0);
+        sessions.note_heartbeat(&other, 0);
         check(&image, &mut sessions, beat(20, false, true), Step::Stop);
     }
 
@@ -420,7 +420,7 @@ mod tests {
     fn a_silent_broker_is_fenced_once() {
         let image = cluster(1, |_| ());
         let mut sessions = sessions(&image);
-        sessions.hear(&beat(10, false, false), 1_000);
+        sessions.note_heartbeat(&beat(10, false, false), 1_000);
         assert_eq!(sessions.expired(&image, TIMEOUT - 1), None);
         assert_eq!(sessions.expired(&image, TIMEOUT), Some((2, 5)));
         assert!(sessions.is_alive(1, 5, TIMEOUT));
@@ -443,11 +443,14 @@ mod tests {
         let brokers = || image.brokers.values().map(|broker| &**broker);
         let mut sessions = Sessions::new(TIMEOUT);
         sessions.take_over(3, brokers(), 10, 0);
-        assert!(sessions.is_alive(1, 5, 0) && sessions.is_unheard(1, 5, 0));
-        sessions.hear(&beat(10, false, false), 1_000);
+        assert!(sessions.is_alive(1, 5, 0) && sessions.is_disconnected(1, 5, 0));
+        sessions.note_heartbeat(&beat(10, false, false), 1_000);
         assert!(sessions.is_alive(1, 5, 1_000));
         sessions.take_over(3, brokers(), 10, 2_000);
-        assert!(!sessions.is_unheard(1, 5, 2_000), "it is the same epoch");
+        assert!(
+            !sessions.is_disconnected(1, 5, 2_000),
+            "it is the same epoch"
+        );
         sessions.take_over(5, brokers(), 10, 8_000);
         assert_eq!(sessions.expired(&image, 8_000 + TIMEOUT - 1), None);
         assert_eq!(sessions.expired(&image, 8_000 + TIMEOUT), Some((1, 5)));
@@ -472,7 +475,7 @@ mod tests {
         assert!(sessions.is_alive(1, 5, 0), "that was the process before");
         sessions.end(1, 5);
         assert!(!sessions.is_alive(1, 5, 0));
-        sessions.hear(&beat(10, false, false), 1);
+        sessions.note_heartbeat(&beat(10, false, false), 1);
         assert!(sessions.is_alive(1, 5, 1));
     }
 

@@ -95,10 +95,8 @@ pub(crate) fn sweep(image: &ClusterImage, now: i64) -> Decision<usize> {
         .values()
         .filter(|token| has_expired(token, now));
     let records: Vec<_> = expired.take(REMOVED_MAX).map(removal).collect();
-    Decision {
-        answer: records.len(),
-        records,
-    }
+    let response = records.len();
+    Decision::new(records, response)
 }
 
 /// Is the token of no use any more?
@@ -179,7 +177,7 @@ mod tests {
                 .replay(image.offset + 1, record)
                 .expect("a record that fits");
         }
-        decision.answer
+        decision.into_parts().1
     }
 
     fn reason(result: Result<i64, Refusal>) -> Result<i64, Reason> {
@@ -199,7 +197,7 @@ mod tests {
         assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 120));
         let renewed = renew(&image, "t", "User:alice", 0, LIFETIMES, NOW + 90);
         assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 150));
-        assert_eq!(sweep(&image, NOW + 150).answer, 0);
+        assert_eq!(sweep(&image, NOW + 150).response(), &0);
         let swept = sweep(&image, NOW + 151);
         assert_eq!(apply(&mut image, swept), 1);
         assert!(image.delegation_tokens.is_empty());
@@ -209,8 +207,9 @@ mod tests {
     fn only_owner_and_renewers_change_a_token() {
         let mut image = image();
         let stranger = "User:admin";
-        let refused =
-            |decision: Decision<Result<i64, Refusal>>| reason(decision.answer).unwrap_err();
+        let refused = |decision: Decision<Result<i64, Refusal>>| {
+            reason(decision.response().clone()).unwrap_err()
+        };
         let mismatch = Reason::DelegationTokenOwnerMismatch;
         assert_eq!(
             refused(renew(&image, "t", stranger, 0, LIFETIMES, NOW)),

@@ -13,10 +13,10 @@ use protocol::records::metadata::{
 use uuid::Uuid;
 
 use super::{
-    Decision, Scene,
+    Context, Decision,
     configs::{self, Operation},
     directories, placement,
-    rng::Dice,
+    rng::Rng,
 };
 use crate::error::{Reason, Refusal};
 
@@ -24,7 +24,6 @@ use crate::error::{Reason, Refusal};
 const NAME_MAX: usize = 249;
 
 /// A broker registers with this feature if one of its log directories is on a file system that ignores case.
-#[doc(hidden)]
 pub const IGNORES_CASE: &str = "sordini.ignores.case";
 
 /// How many partitions one request may create, as in Apache Kafka.
@@ -70,7 +69,7 @@ pub struct MorePartitions {
 
 /// Creates what can be created. With `validate_only` the answer is the same and nothing is written.
 pub fn create(
-    scene: &mut Scene<'_>,
+    ctx: &mut Context<'_>,
     defaults: Defaults,
     topics: &[NewTopic],
     validate_only: bool,
@@ -88,14 +87,14 @@ pub fn create(
         return Decision::refused(vec![Err(refusal); topics.len()]);
     }
 
-    let mut names = Names::new(scene.image);
+    let mut names = Names::new(ctx.image);
     let mut records = Vec::new();
-    let mut answer = Vec::with_capacity(topics.len());
+    let mut response = Vec::with_capacity(topics.len());
     for topic in topics {
         let created = names
             .take(&topic.name)
-            .and_then(|()| create_one(scene, defaults, topic));
-        answer.push(created.map(|(created, written)| {
+            .and_then(|()| create_one(ctx, defaults, topic));
+        response.push(created.map(|(created, written)| {
             records.extend(written);
             created
         }));
@@ -103,21 +102,21 @@ pub fn create(
     if validate_only {
         records.clear();
     }
-    Decision { records, answer }
+    Decision::new(records, response)
 }
 
 fn create_one(
-    scene: &mut Scene<'_>,
+    ctx: &mut Context<'_>,
     defaults: Defaults,
     topic: &NewTopic,
 ) -> Result<(Created, Vec<MetadataRecord>), Refusal> {
-    let configs = creation_configs(scene, topic)?;
+    let configs = creation_configs(ctx, topic)?;
     let partitions = if topic.assignments.is_empty() {
-        placed(scene, defaults, topic)?
+        placed(ctx, defaults, topic)?
     } else {
-        assigned(scene.image, topic)?
+        assigned(ctx.image, topic)?
     };
-    let id = scene.dice.topic_id();
+    let id = ctx.dice.topic_id();
     let created = Created {
         name: topic.name.clone(),
         id,
@@ -137,12 +136,12 @@ fn create_one(
     // creates a partition's log knows them.
     records.extend(configs);
     records.extend((0..).zip(&partitions).map(|(index, placement)| {
-        MetadataRecord::Partition(partition_record(scene.image, id, index, placement))
+        MetadataRecord::Partition(partition_record(ctx.image, id, index, placement))
     }));
     Ok((created, records))
 }
 
-fn creation_configs(scene: &Scene<'_>, topic: &NewTopic) -> Result<Vec<MetadataRecord>, Refusal> {
+fn creation_configs(ctx: &Context<'_>, topic: &NewTopic) -> Result<Vec<MetadataRecord>, Refusal> {
     let nulls: Vec<&str> = topic
         .configs
         .iter()
@@ -171,8 +170,8 @@ fn creation_configs(scene: &Scene<'_>, topic: &NewTopic) -> Result<Vec<MetadataR
         return Ok(Vec::new());
     }
     configs::alter_new(
-        scene.image,
-        scene.rules,
+        ctx.image,
+        ctx.rules,
         &Resource::topic(&topic.name),
         &operations,
     )
@@ -185,7 +184,7 @@ struct Placement {
 }
 
 fn placed(
-    scene: &mut Scene<'_>,
+    ctx: &mut Context<'_>,
     defaults: Defaults,
     topic: &NewTopic,
 ) -> Result<Vec<Placement>, Refusal> {
@@ -209,7 +208,7 @@ fn placed(
         }
         count => count,
     };
-    place(scene.image, scene.dice, count, factor).map_err(|refusal| {
+    place(ctx.image, ctx.dice, count, factor).map_err(|refusal| {
         let why = refusal.message.unwrap_or_default();
         let text = format!("Unable to replicate the partition {factor} time(s): {why}");
         Refusal::new(refusal.reason, text)
@@ -218,7 +217,7 @@ fn placed(
 
 fn place(
     image: &ClusterImage,
-    dice: &mut Dice,
+    dice: &mut Rng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Placement>, Refusal> {
@@ -395,7 +394,7 @@ pub fn delete(
 ) -> Decision<Vec<Result<Deleted, Refusal>>> {
     let mut records = Vec::new();
     let mut gone = BTreeSet::new();
-    let answer = topics
+    let response = topics
         .iter()
         .map(|topic| {
             let (found, reason) = match topic {
@@ -414,16 +413,16 @@ pub fn delete(
             })
         })
         .collect();
-    Decision { records, answer }
+    Decision::new(records, response)
 }
 
 pub fn create_partitions(
-    scene: &mut Scene<'_>,
+    ctx: &mut Context<'_>,
     topics: &[MorePartitions],
     validate_only: bool,
 ) -> Decision<Vec<Result<(), Refusal>>> {
     let wanted = topics.iter().map(|more| {
-        let have = scene.image.topic(&more.topic);
+        let have = ctx.image.topic(&more.topic);
         let have = have.map_or(i64::MAX, |topic| size(topic.partitions.len()));
         i64::from(more.count).saturating_sub(have).max(0)
     });
@@ -436,18 +435,18 @@ pub fn create_partitions(
     }
 
     let mut records = Vec::new();
-    let mut answer = Vec::with_capacity(topics.len());
+    let mut response = Vec::with_capacity(topics.len());
     for topic in topics {
-        answer.push(grow(scene, topic).map(|written| records.extend(written)));
+        response.push(grow(ctx, topic).map(|written| records.extend(written)));
     }
     if validate_only {
         records.clear();
     }
-    Decision { records, answer }
+    Decision::new(records, response)
 }
 
-fn grow(scene: &mut Scene<'_>, more: &MorePartitions) -> Result<Vec<MetadataRecord>, Refusal> {
-    let image = scene.image;
+fn grow(ctx: &mut Context<'_>, more: &MorePartitions) -> Result<Vec<MetadataRecord>, Refusal> {
+    let image = ctx.image;
     let topic: &Topic = image
         .topic(&more.topic)
         .ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
@@ -492,7 +491,7 @@ fn grow(scene: &mut Scene<'_>, more: &MorePartitions) -> Result<Vec<MetadataReco
             .collect::<Result<Vec<_>, _>>()?,
         None => {
             let factor = i16::try_from(factor).unwrap_or(i16::MAX);
-            place(image, scene.dice, additional, factor)?
+            place(image, ctx.dice, additional, factor)?
         }
     };
     Ok((have..)

@@ -148,7 +148,7 @@ impl Report {
 
 impl Evidence {
     /// Notes a sign of life of a registered broker.
-    pub fn hear(&mut self, id: i32, now: i64) {
+    pub fn note_heartbeat(&mut self, id: i32, now: i64) {
         self.heard_at.insert(id, now);
         self.testimonies.retain(|(suspect, _), _| *suspect != id);
     }
@@ -162,7 +162,7 @@ impl Evidence {
         reports: &[Report],
         now: i64,
     ) -> Vec<&'a Broker> {
-        self.hear(witness, now);
+        self.note_heartbeat(witness, now);
         self.testimonies.retain(|(suspect, by), it| {
             let is_withdrawn = *by == witness && reports.iter().all(|it| it.broker_id != *suspect);
             !is_withdrawn && it.is_current(now)

@@ -3,7 +3,7 @@
 use tokio::sync::watch;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Way {
+pub enum Location {
     /// It is in this process.
     Here,
     /// To `host:port`.
@@ -12,28 +12,28 @@ pub enum Way {
 
 /// The way to the active controller, while one is known. Clones are the same.
 #[derive(Clone)]
-pub struct Active(watch::Receiver<Option<Way>>);
+pub struct ActiveController(watch::Receiver<Option<Location>>);
 
-impl Active {
-    pub(crate) fn new(ways: watch::Receiver<Option<Way>>) -> Active {
-        Active(ways)
+impl ActiveController {
+    pub(crate) fn new(locations: watch::Receiver<Option<Location>>) -> ActiveController {
+        ActiveController(locations)
     }
 
     /// Waits until there is one.
-    pub async fn way(&self) -> Way {
+    pub async fn location(&self) -> Location {
         let mut active = self.0.clone();
         let known = active.wait_for(Option::is_some).await;
-        match known.ok().and_then(|way| way.clone()) {
-            Some(way) => way,
+        match known.ok().and_then(|location| location.clone()) {
+            Some(location) => location,
             // Nobody looks for one any more: the caller's time ends this.
             None => std::future::pending().await,
         }
     }
 
     /// Completes when another way leads there.
-    pub async fn left(&self, way: &Way) {
+    pub async fn moved_from(&self, location: &Location) {
         let mut active = self.0.clone();
-        let other = active.wait_for(|known| known.as_ref() != Some(way));
+        let other = active.wait_for(|known| known.as_ref() != Some(location));
         if other.await.is_err() {
             std::future::pending::<()>().await;
         }

@@ -31,7 +31,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    active::{Active, Way},
+    active::{ActiveController, Location},
     checkpoint::{SnapshotId, snapshot_damage, snapshot_image},
     controllers::{Address, Controllers},
     copy::{Copy, Next},
@@ -217,7 +217,7 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
     });
     Ok(Followed {
         images,
-        active: Active::new(is_active),
+        active: ActiveController::new(is_active),
         task: Task(task, monitor),
     })
 }
@@ -225,7 +225,7 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
 /// Metadata that is followed until nobody needs the way to the active controller any more.
 pub struct Followed {
     pub images: Arc<Images>,
-    pub active: Active,
+    pub active: ActiveController,
     pub task: Task,
 }
 
@@ -265,7 +265,7 @@ pub(crate) struct Following {
     controllers: Controllers,
     copy: Copy,
     images: Arc<Images>,
-    active: watch::Sender<Option<Way>>,
+    active: watch::Sender<Option<Location>>,
     /// Whom the last question went to.
     asked: Option<Peer>,
     monitor: Monitor,
@@ -325,7 +325,7 @@ impl Following {
     /// The controller that has served the last Fetch, unless this node is still behind it.
     pub(crate) fn observed(&self) -> Option<Observed> {
         let peer = self.asked.as_ref()?;
-        let is_active = *self.active.borrow() == Some(Way::To(peer.address().to_owned()));
+        let is_active = *self.active.borrow() == Some(Location::To(peer.address().to_owned()));
         let leader = self.copy.leader();
         (is_active && self.copy.is_current()).then(|| Observed {
             id: leader.id,
@@ -406,10 +406,10 @@ impl Following {
         match next {
             Next::Fetch => {
                 self.silence = Silence::default();
-                let way = Some(Way::To(address));
+                let location = Some(Location::To(address));
                 self.active.send_if_modified(|known| {
-                    let is_other = *known != way;
-                    *known = way;
+                    let is_other = *known != location;
+                    *known = location;
                     is_other
                 });
             }

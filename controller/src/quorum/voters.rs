@@ -16,7 +16,7 @@
 //! ```
 //!
 //! - Raft's terms are leader epochs.
-//! - A voter is spoken to on its controllers' listener, which hands what comes under our keys to [`Voters::answer`].
+//! - A voter is spoken to on its controllers' listener, which hands what comes under our keys to [`Voters::handle`].
 //! - A quorum of one talks to nobody and has no timers, until a node is added.
 
 mod campaign;

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use cluster::ClusterImage;
-use controller::metadata::{self, Active, Address, Followed, Images, Setup, Way};
+use controller::metadata::{self, ActiveController, Address, Followed, Images, Location, Setup};
 use kafka_protocol::{
     messages::{
         ApiVersionsRequest, ApiVersionsResponse, BrokerId, FetchRequest, FetchResponse,
@@ -79,7 +79,7 @@ async fn a_broker_that_is_told_of_one_controller_finds_the_active_one_and_its_me
         (1, 1, 1)
     );
     assert!(image.topic("txn-commit").is_none());
-    assert_eq!(active.way().await, quorum.way(2));
+    assert_eq!(active.location().await, quorum.location(2));
 
     quorum.commit(END);
     until(&images, |image| image.topic("txn-commit").is_some()).await;
@@ -90,8 +90,8 @@ async fn the_next_controller_is_found_by_what_the_others_say() {
     let quorum = Quorum::start(2).await;
     let Followed { images, active, .. } = quorum.follow(&[1]).await;
     quorum.elect(3, EPOCH + 1);
-    left(&active, quorum.way(2)).await;
-    assert_eq!(active.way().await, quorum.way(3));
+    left(&active, quorum.location(2)).await;
+    assert_eq!(active.location().await, quorum.location(3));
     quorum.commit(END);
     until(&images, |image| image.topic("txn-commit").is_some()).await;
 }
@@ -137,8 +137,8 @@ async fn until(images: &Images, is_so: impl Fn(&ClusterImage) -> bool) {
         .expect("it is followed");
 }
 
-async fn left(active: &Active, way: Way) {
-    let left = tokio::time::timeout(PATIENCE, active.left(&way));
+async fn left(active: &ActiveController, location: Location) {
+    let left = tokio::time::timeout(PATIENCE, active.moved_from(&location));
     left.await.expect("another controller is found");
 }
 
@@ -200,8 +200,8 @@ impl Quorum {
         });
     }
 
-    fn way(&self, id: i32) -> Way {
-        Way::To(self.addresses[&id].to_string())
+    fn location(&self, id: i32) -> Location {
+        Location::To(self.addresses[&id].to_string())
     }
 
     /// Of a broker that is told of these controllers, as by `controller.quorum.bootstrap.servers`.

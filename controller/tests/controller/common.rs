@@ -615,7 +615,7 @@ async fn connection(mut socket: TcpStream, id: i32, voters: Voters, network: Net
         if !network.carry(id, &request).await || matches!(socket.try_read(&mut [0]), Ok(0)) {
             return;
         }
-        let Ok(answer) = voters.answer(request).await else {
+        let Ok(answer) = voters.handle(request).await else {
             return;
         };
         network.answered.send_modify(|count| *count += 1);

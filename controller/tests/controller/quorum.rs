@@ -464,7 +464,7 @@ async fn an_append_that_contradicts_committed_entries_is_refused() {
     frame.put_u64(0);
     frame.put_u64(1);
     frame.put_slice(&[0; 5]);
-    let response = cluster.controller(follower).voters().answer(frame.into());
+    let response = cluster.controller(follower).voters().handle(frame.into());
     let response = response.await.unwrap();
     assert!(response.ends_with(b"it has committed other entries"));
     cluster.stop().await;

@@ -669,6 +669,7 @@ impl Node {
         })
     }
 
+    #[expect(deprecated, reason = "it needs no earlier broker epoch")]
     async fn register(&self) -> i64 {
         let features =
             features()

@@ -81,7 +81,7 @@ impl World {
             }
             let version = i16::from_be_bytes([request[2], request[3]]);
             let response = match self.has_identities || version <= 2 {
-                true => match server.voters.answer(request.clone().into()).await {
+                true => match server.voters.handle(request.clone().into()).await {
                     Ok(response) => response.to_vec(),
                     Err(why) => panic!("{why}: {request:02x?}"),
                 },

@@ -69,7 +69,7 @@ fn what_the_java_client_produced_passes_for_a_clients_batch() {
         let mut bytes = batch.stamped(0, -1).to_vec();
         bytes.extend_from_slice(&batch.records_bytes());
         let batch = Batch::parse(bytes.into()).unwrap();
-        let summary = validate::client_batch(&batch, &rules).unwrap();
+        let summary = validate::inspected_batch(&batch, &rules, None).unwrap();
         assert_eq!(summary.max_timestamp, batch.header().max_timestamp);
         assert!(summary.records_size > 40 * 300);
     }

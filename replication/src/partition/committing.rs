@@ -17,7 +17,6 @@ use super::{Appended, Error, Isolation, Partition, Role, readers::Event};
 use crate::watermark::Waiter;
 
 /// The flushes of several appends, which share one sync in each log directory.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct GroupCommit(Vec<(Arc<Partition>, oneshot::Receiver<()>)>);
 

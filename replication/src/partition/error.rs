@@ -1,5 +1,7 @@
 //! The errors of a partition.
 
+use storage::error::Kind;
+
 use crate::admission::Refusal;
 
 /// Why a partition refused or failed a request.
@@ -31,6 +33,16 @@ pub enum Error {
     Refused(Refusal),
     Storage(storage::error::Error),
     ShuttingDown,
+}
+
+impl Error {
+    /// The kind of the storage error, and [`Kind::Other`] for any other.
+    pub fn kind(&self) -> Kind {
+        match self {
+            Self::Storage(err) => err.kind(),
+            _ => Kind::Other,
+        }
+    }
 }
 
 impl std::fmt::Display for Error {

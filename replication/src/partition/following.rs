@@ -187,16 +187,6 @@ impl Partition {
         }
     }
 
-    /// Truncates the log where it diverges from the leader's. `leader` is the leader's answer.
-    pub fn truncate_diverged(
-        &self,
-        asked: &Wanted,
-        leader: EpochEnd,
-        now: i64,
-    ) -> Result<Position, Error> {
-        self.truncate_to(asked, self.truncation_offset(leader), now)
-    }
-
     pub(crate) fn truncation_offset(&self, leader: EpochEnd) -> i64 {
         let (epoch, end_offset) = self.log().end_offset_for_epoch(leader.epoch);
         follower::truncation_offset(leader, EpochEnd { epoch, end_offset })

@@ -11,6 +11,7 @@ use std::{
 use controller::decisions::isr::Member;
 
 use super::{Error, Isolation, Leadership, Partition, Role, readers::Event};
+pub use crate::released::leading::*;
 use crate::{
     replica::leader::{FollowerChanges, NotAReplica, Position},
     watermark::Waiter,
@@ -18,16 +19,13 @@ use crate::{
 
 /// The ISR that a leader proposes, with the epochs on which the proposal is based.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InSyncWish {
+pub struct IsrProposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: Vec<Member>,
     /// The current ISR.
     pub isr_before: Vec<i32>,
 }
-
-// The struct keeps its released name, which a log line prints.
-pub use self::InSyncWish as IsrProposal;
 
 impl Partition {
     /// Records a follower's fetch, which may advance the high watermark. `leader_epoch` is the epoch in which the caller has found that the
@@ -207,21 +205,6 @@ impl Partition {
             leader.refused();
         }
         self.advance(&role);
-    }
-
-    /// The released name of [`Self::proposed_isr`].
-    pub fn in_sync_wish(&self) -> Option<IsrProposal> {
-        self.proposed_isr()
-    }
-
-    /// The released name of [`Self::accept_isr`].
-    pub fn wish_granted(&self, wish: &IsrProposal, partition_epoch: i32, isr: Vec<i32>, now: i64) {
-        self.accept_isr(wish, partition_epoch, isr, now);
-    }
-
-    /// The released name of [`Self::reject_isr`].
-    pub fn wish_refused(&self, wish: &IsrProposal) {
-        self.reject_isr(wish);
     }
 }
 

@@ -12,6 +12,7 @@ use network::mutex::lock;
 use tokio::sync::Notify;
 
 use super::{Isolation, Partition};
+pub use crate::released::readers::*;
 
 /// The partitions of a reader that have changed. The reader gives each partition a number.
 #[derive(Debug, Default)]
@@ -46,8 +47,6 @@ impl Changes {
         is_only
     }
 }
-
-pub use self::Changes as News;
 
 /// A reader's subscription to one partition. [`Interest::listen`] arms it, and dropping it cancels it.
 #[derive(Debug)]

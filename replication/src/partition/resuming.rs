@@ -20,13 +20,13 @@ pub(super) struct Doubt {
 }
 
 /// The log of a leader at one time.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderEnd {
     pub leader_epoch: i32,
     pub end_offset: i64,
 }
 
+#[doc(hidden)]
 impl Partition {
     /// Holds the log if it is tiered. `is_replacement` means that it has been begun in place of one that is gone.
     pub(crate) fn hold_if_tiered(&self, is_replacement: bool) {
@@ -48,7 +48,6 @@ impl Partition {
     }
 
     /// `None` unless this broker leads.
-    #[doc(hidden)]
     pub fn leader_end(&self) -> Option<LeaderEnd> {
         let leadership = self.leadership();
         (leadership.leader == self.node_id).then(|| LeaderEnd {
@@ -58,18 +57,15 @@ impl Partition {
     }
 
     /// Whether remote storage may reach further than the log.
-    #[doc(hidden)]
     pub fn is_end_unconfirmed(&self) -> bool {
         self.doubt.is_unconfirmed.load(Relaxed)
     }
 
-    #[doc(hidden)]
     pub fn is_replacement(&self) -> bool {
         self.doubt.is_replacement.load(Relaxed)
     }
 
     /// Whether this broker refuses requests as the leader.
-    #[doc(hidden)]
     pub fn is_held(&self) -> bool {
         self.doubt.is_held.load(Relaxed)
     }
@@ -78,7 +74,6 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still gives `expected`.
-    #[doc(hidden)]
     pub fn hold_at(&self, expected: LeaderEnd) -> Result<(), Error> {
         let _role = self.lock()?;
         self.hold_locked(expected)
@@ -93,12 +88,10 @@ impl Partition {
     }
 
     /// Lets the leader serve the log, although its end may be unconfirmed.
-    #[doc(hidden)]
     pub fn release(&self) {
         self.doubt.is_held.store(false, Relaxed);
     }
 
-    #[doc(hidden)]
     pub fn confirm_end(&self) {
         self.doubt.is_unconfirmed.store(false, Relaxed);
         self.release();
@@ -109,7 +102,6 @@ impl Partition {
     ///
     /// # Errors
     /// [`Error::FencedLeaderEpoch`] unless [`Self::leader_end`] still gives `expected`.
-    #[doc(hidden)]
     pub fn resume(
         &self,
         expected: LeaderEnd,

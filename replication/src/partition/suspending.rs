@@ -3,16 +3,16 @@
 //! A thread may be stuck in the kernel with the partition's lock. Nobody waits for that lock meanwhile: requests fail, and changes of
 //! leader and config are skipped. The partition serves again only when it has been given the newest ones.
 
-use std::{io, sync::atomic::Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 
 use network::disk_lock::MutexGuard;
 use storage::error::Error as StorageError;
 
 use super::{Config, Error, Leadership, Partition, Role};
 
+#[doc(hidden)]
 impl Partition {
     /// Whether the partition refuses all requests, because its log directory hangs.
-    #[doc(hidden)]
     pub fn is_suspended(&self) -> bool {
         self.is_suspended.load(SeqCst)
     }
@@ -25,7 +25,6 @@ impl Partition {
     }
 
     /// Returns when the partition is suspended, with the error for a request that waits.
-    #[doc(hidden)]
     pub async fn suspended(&self) -> Error {
         let suspension = self.suspension.notified();
         if !self.is_suspended() {
@@ -71,33 +70,7 @@ impl Partition {
 
     #[cold]
     fn hang(&self) -> Error {
-        Error::Storage(StorageError::Io {
-            op: "use the hung log directory",
-            path: self.home().directory.path().to_owned(),
-            source: io::Error::new(io::ErrorKind::TimedOut, Hang),
-        })
-    }
-}
-
-#[derive(Debug)]
-struct Hang;
-
-impl std::fmt::Display for Hang {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("the log directory hangs")
-    }
-}
-
-impl std::error::Error for Hang {}
-
-impl Error {
-    /// Was the request refused because the log directory hangs? The directory has not failed then.
-    #[doc(hidden)]
-    pub fn is_hang(&self) -> bool {
-        let Self::Storage(StorageError::Io { source, .. }) = self else {
-            return false;
-        };
-        source.get_ref().is_some_and(|it| it.is::<Hang>())
+        StorageError::hung(self.home().directory.path()).into()
     }
 }
 
@@ -109,6 +82,8 @@ mod tests {
     };
 
     use super::super::tests::{MARKER, NODE, leadership, partition};
+    use storage::error::Kind;
+
     use super::*;
 
     fn config(partition: &Partition) -> Config {
@@ -125,11 +100,17 @@ mod tests {
         let partition = partition(dir.path());
         let stuck = partition.lock().unwrap();
         partition.suspend();
-        assert!(partition.append_marker(&MARKER, 0).unwrap_err().is_hang());
-        assert!(partition.check_epoch(-1).unwrap_err().is_hang());
+        assert_eq!(
+            partition.append_marker(&MARKER, 0).unwrap_err().kind(),
+            Kind::Hung
+        );
+        assert_eq!(partition.check_epoch(-1).unwrap_err().kind(), Kind::Hung);
         partition.lead(leadership(NODE + 1, 4), 0);
         drop(stuck);
-        assert!(partition.append_marker(&MARKER, 0).unwrap_err().is_hang());
+        assert_eq!(
+            partition.append_marker(&MARKER, 0).unwrap_err().kind(),
+            Kind::Hung
+        );
 
         partition.unsuspend(leadership(NODE + 1, 4), &config(&partition), || false, 0);
         let refused = partition.append_marker(&MARKER, 0).unwrap_err();
@@ -150,6 +131,6 @@ mod tests {
         let deadline = Instant::now() + Duration::from_secs(60);
         let committed = partition.committed(&appended, true, deadline);
         let (outcome, ()) = tokio::join!(biased; committed, async { partition.suspend() });
-        assert!(outcome.unwrap_err().is_hang());
+        assert_eq!(outcome.unwrap_err().kind(), Kind::Hung);
     }
 }

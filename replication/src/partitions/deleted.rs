@@ -28,7 +28,7 @@ use uuid::Uuid;
 use super::Partitions;
 use crate::partition::Home;
 
-/// [`Doomed::at`] until the first image has brought the dynamic configuration.
+/// [`PendingRemoval::at`] until the first image has brought the dynamic configuration.
 const UNDATED: i64 = i64::MAX;
 
 /// How long the note of a tiered topic outlives its logs. It is the reason for the deletion of the remote segments.
@@ -40,7 +40,7 @@ pub(super) const CANNOT_BE_OPENED: &str = "cannot be opened";
 
 #[derive(Default)]
 pub(super) struct Deleted {
-    pub(super) logs: Vec<Doomed>,
+    pub(super) logs: Vec<PendingRemoval>,
     pub(super) topics: BTreeMap<Key, Kept>,
     /// `sordini.deleted.topic.retention.ms`
     pub(super) retention_ms: Option<i64>,
@@ -51,7 +51,7 @@ pub(super) struct Deleted {
 pub(super) type Key = (Uuid, i64, Uuid);
 
 /// A renamed log that cannot come back.
-pub(super) struct Doomed {
+pub(super) struct PendingRemoval {
     /// When it was deleted (ms).
     since: i64,
     /// When its files may go (ms).
@@ -88,28 +88,21 @@ pub(super) struct Note {
     pub(super) copies: BTreeMap<i32, LogCopy>,
 }
 
+#[doc(hidden)]
 impl Partitions {
     /// Sets how long deleted topics are kept, also those that were deleted earlier. With `None`, each has its `file.delete.delay.ms`.
-    #[doc(hidden)]
     pub fn keep_deleted_for(&self, retention_ms: Option<i64>) {
         lock(&self.deleted).retention_ms = retention_ms;
     }
 
-    /// Removes the files of deleted logs whose time has come. Blocks.
-    pub fn remove_doomed(&self, now: i64) {
-        for directory in &self.directories {
-            self.remove_doomed_in(directory, now);
-        }
-    }
-
-    /// [`Self::remove_doomed`] for one directory. Blocks.
-    #[doc(hidden)]
-    pub fn remove_doomed_in(&self, directory: &Arc<Directory>, now: i64) {
+    /// Removes the files of the deleted logs in `directory` whose time has come. Blocks.
+    pub fn remove_expired_in(&self, directory: &Arc<Directory>, now: i64) {
         let mut deleted = lock(&self.deleted);
         if !deleted.is_caught_up {
             return;
         }
-        let is_due = |it: &mut Doomed| Arc::ptr_eq(&it.directory, directory) && it.at <= now;
+        let is_due =
+            |it: &mut PendingRemoval| Arc::ptr_eq(&it.directory, directory) && it.at <= now;
         let mut folders: Vec<String> = deleted
             .logs
             .extract_if(.., is_due)
@@ -142,12 +135,11 @@ impl Partitions {
 
     /// Frees space: removes the files of the oldest deleted topic or moved replica in `directory` that no undelete holds, before its
     /// time. Returns `false` if there is none. Blocks.
-    #[doc(hidden)]
     pub fn remove_oldest_deleted(&self, directory: &Arc<Directory>) -> bool {
         let dir = directory.path().display();
         let mut guard = lock(&self.deleted);
         let deleted = &mut *guard;
-        let is_here = |it: &Doomed| Arc::ptr_eq(&it.directory, directory);
+        let is_here = |it: &PendingRemoval| Arc::ptr_eq(&it.directory, directory);
         let since = deleted
             .logs
             .iter()
@@ -193,7 +185,6 @@ impl Partitions {
     }
 
     /// Whether the remote segments of a deleted topic must still stay. `None` if they were not kept for an undelete.
-    #[doc(hidden)]
     pub fn keeps_remote_segments(&self, topic_id: Uuid) -> Option<bool> {
         let deleted = lock(&self.deleted);
         let notes = deleted.topics.range(keys(topic_id)).map(|(_, kept)| kept);
@@ -202,7 +193,6 @@ impl Partitions {
     }
 
     /// The size of the deleted logs in `directory` that wait for their removal.
-    #[doc(hidden)]
     pub fn deleted_bytes(&self, directory: &Arc<Directory>) -> u64 {
         let deleted = lock(&self.deleted);
         let logs = deleted
@@ -222,7 +212,7 @@ impl Partitions {
         sizes.fold(0, u64::saturating_add)
     }
 
-    pub(super) fn doom(&self, logs: impl IntoIterator<Item = Doomed>) {
+    pub(super) fn doom(&self, logs: impl IntoIterator<Item = PendingRemoval>) {
         lock(&self.deleted).logs.extend(logs);
     }
 
@@ -274,8 +264,12 @@ impl Deleted {
                 State::Future => 0,
                 State::Live | State::Stray => continue,
             };
-            self.logs
-                .push(Doomed::new(directory, log.name.clone(), now, delay_ms));
+            self.logs.push(PendingRemoval::new(
+                directory,
+                log.name.clone(),
+                now,
+                delay_ms,
+            ));
         }
         Ok(())
     }
@@ -289,7 +283,7 @@ impl Deleted {
     }
 }
 
-impl Doomed {
+impl PendingRemoval {
     pub(super) fn new(directory: &Arc<Directory>, name: String, now: i64, delay_ms: i64) -> Self {
         Self {
             since: now,

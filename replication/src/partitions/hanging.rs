@@ -11,9 +11,9 @@ use super::{
 };
 use crate::partition::Partition;
 
+#[doc(hidden)]
 impl Partitions {
     /// Marks `directory` as hung. Its partitions refuse all requests from now on. Never waits. Call [`Self::replace_fetchers`] next.
-    #[doc(hidden)]
     pub fn suspend(&self, directory: &Arc<Directory>) {
         directory.set_hung(true);
         let all = self.all().into_iter();
@@ -22,7 +22,6 @@ impl Partitions {
 
     /// Gives all partitions that are not suspended to new fetchers. An old one may be stuck in an append, with partitions of healthy
     /// directories. May wait for the disk.
-    #[doc(hidden)]
     pub fn replace_fetchers(&self) {
         self.fetchers.abandon();
         let all = self.all();
@@ -34,7 +33,6 @@ impl Partitions {
 
     /// Lets the partitions serve again whose directories are no longer marked as hung, with the newest leaders and configs. May wait
     /// for the disk.
-    #[doc(hidden)]
     pub fn unsuspend(&self, now: i64) {
         let told = lock(&self.told);
         let mut config_of = self.configs(&told);
@@ -69,7 +67,6 @@ impl Partitions {
     }
 
     /// The directories that have not failed, and do not hang.
-    #[doc(hidden)]
     pub fn responsive(&self) -> impl Iterator<Item = &Arc<Directory>> {
         let directories = self.directories.iter();
         directories.filter(|it| !it.is_offline() && !it.is_hung())

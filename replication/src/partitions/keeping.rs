@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::{
     Applied, Partitions,
-    deleted::{Doomed, Kept, Note, keys},
+    deleted::{Kept, Note, PendingRemoval, keys},
 };
 use crate::partition::{Home, Partition};
 
@@ -58,7 +58,7 @@ impl Partitions {
             } else if let Some(folder) = rename(&home, fate.name_of(&name.to_string()), fate)
                 && fate == State::Deleted
             {
-                self.doom([Doomed::of(&home, folder, now)]);
+                self.doom([PendingRemoval::of(&home, folder, now)]);
             }
         }
         for removal in image.removals_since(previous) {

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use cluster::EndedTransaction;
 use storage::{
     directory::{Directory, State},
-    error::Error,
+    error::{Error, Kind},
     log::Log,
 };
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{Doomed, index::Slot};
+use super::{PendingRemoval, index::Slot};
 use crate::partition::{Config, Home, Leadership, Name, Partition};
 
 /// A log to be opened or begun.
@@ -34,7 +34,7 @@ pub(super) struct Opened {
     pub(super) name: Name,
     pub(super) slot: Slot,
     /// Logs of the same partition whose place this one has taken.
-    pub(super) doomed: Vec<Doomed>,
+    pub(super) doomed: Vec<PendingRemoval>,
 }
 
 impl Opening {
@@ -81,7 +81,7 @@ impl Opening {
                 error!(partition = %name, "the partition is offline: its log directory has failed, or no directory works");
                 Slot::Offline
             }
-            Err(err) if err.is_no_room() => {
+            Err(err) if err.kind() == Kind::NoRoom => {
                 warn!(partition = %name, "the new replica is offline until its disk has room for a log");
                 Slot::Lost
             }
@@ -105,7 +105,7 @@ impl Opening {
     fn home(
         &self,
         set_topic_id: impl Fn(&Directory, &str, Uuid) -> Result<(), Error>,
-        doomed: &mut Vec<Doomed>,
+        doomed: &mut Vec<PendingRemoval>,
         now: i64,
     ) -> Result<Option<Home>, Error> {
         let name = self.name.to_string();
@@ -139,7 +139,7 @@ impl Opening {
     /// Does away with a second log of the partition, which a stop between the two renames of a move has
     /// left: were it to stay, it could one day be taken for the first. It is kept if it is longer, which
     /// no move leaves behind.
-    fn supersede(&self, other: &Arc<Directory>, log: &Log, now: i64) -> Option<Doomed> {
+    fn supersede(&self, other: &Arc<Directory>, log: &Log, now: i64) -> Option<PendingRemoval> {
         let name = self.name.to_string();
         let dir = other.path().display();
         let renamed = other
@@ -154,7 +154,7 @@ impl Opening {
         match renamed {
             Ok((State::Deleted, renamed)) => {
                 info!(name, %dir, "deleted a log that an unfinished move between directories has left");
-                Some(Doomed::new(
+                Some(PendingRemoval::new(
                     other,
                     renamed,
                     now,

@@ -38,9 +38,9 @@ pub(super) fn synced_after(directories: &[Arc<Directory>]) -> BTreeSet<(i32, i64
     notes.reduce(|one, other| &one & &other).unwrap_or_default()
 }
 
+#[doc(hidden)]
 impl Partitions {
     /// Where the logs end that the controller may want to compare.
-    #[doc(hidden)]
     pub fn reports(&self) -> BrokerReport {
         let (index, ids) = (self.index.load(), self.leaderless.borrow().clone());
         let topics = ids.iter().filter_map(|id| index.by_id.get(id));
@@ -53,7 +53,6 @@ impl Partitions {
 
     /// Syncs the log directories after the fencing of another broker, and notes that. After a power cut, no election then waits for that
     /// broker. Blocks.
-    #[doc(hidden)]
     pub fn sync_after_fencings(&self) {
         let due = self.unsynced_fencings();
         if due.is_empty() || self.directories.iter().any(|it| it.is_hung()) {
@@ -116,7 +115,6 @@ impl Partitions {
     }
 
     /// Changes whenever [`Self::reports`] may have more.
-    #[doc(hidden)]
     pub fn watch_leaderless(&self) -> watch::Receiver<BTreeSet<Uuid>> {
         self.leaderless.subscribe()
     }

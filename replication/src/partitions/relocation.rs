@@ -25,13 +25,13 @@ use network::{mutex::lock, task};
 use protocol::batch::{Batch, BatchError, Header};
 use storage::{
     directory::{Directory, State, space::Purpose},
-    error::Error,
+    error::{Error, Kind},
     log::Log,
 };
 use tracing::{error, info, warn};
 use uuid::Uuid;
 
-use super::{Checkpointed, Doomed, Partitions, pace::Pace};
+use super::{Checkpointed, Partitions, PendingRemoval, pace::Pace};
 use crate::partition::{Home, Partition};
 
 /// Read and written at a time.
@@ -175,7 +175,7 @@ impl Partitions {
             Err(Stay::CalledOff | Stay::Parted) => {
                 info!(partition = name, %dir, "the move was cancelled")
             }
-            Err(Stay::Failed(err)) if err.is_no_room() => {
+            Err(Stay::Failed(err)) if err.kind() == Kind::NoRoom => {
                 warn!(partition = name, %dir, "the move is given up, because the log directory has no room for the replica any more");
             }
             Err(Stay::Failed(err)) => {
@@ -280,7 +280,7 @@ impl Partitions {
         }
         let state = self.lock();
         match renamed {
-            Ok(doomed) => self.doom([Doomed::of(&left, doomed, clock())]),
+            Ok(doomed) => self.doom([PendingRemoval::of(&left, doomed, clock())]),
             Err(err) => {
                 let dir = left.directory.path().display();
                 error!(partition = name, %dir, %err, "cannot delete the log that has been moved away");

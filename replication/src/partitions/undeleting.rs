@@ -24,7 +24,7 @@ use uuid::Uuid;
 
 use super::{
     Applied, Partitions,
-    deleted::{CANNOT_BE_OPENED, Doomed, Kept, LACKS_TIERING, keys},
+    deleted::{CANNOT_BE_OPENED, Kept, LACKS_TIERING, PendingRemoval, keys},
     index::{Index, Slot},
     keeping::describe,
     opening::set_aside,
@@ -33,9 +33,9 @@ use super::{
 /// The high watermarks of restored logs, by their names.
 pub(super) type Restored = HashMap<String, i64>;
 
+#[doc(hidden)]
 impl Partitions {
     /// What this broker has of deleted topics: of all, or of those with this name. `broker_epoch` is its own.
-    #[doc(hidden)]
     pub fn deleted_topics(&self, name: Option<&str>, broker_epoch: i64) -> Vec<Report> {
         let deleted = lock(&self.deleted);
         let is_meant = |it: &&Kept| {
@@ -73,7 +73,6 @@ impl Partitions {
     ///
     /// # Errors
     /// If the hold cannot be written, or if this broker may have begun to delete the topic's remote segments.
-    #[doc(hidden)]
     pub fn hold_deleted(&self, topic_id: Uuid, now: i64) -> std::io::Result<()> {
         let _checking = lock(&self.checking);
         let mut held = Vec::new();
@@ -147,9 +146,9 @@ impl Partitions {
             }
             let until = kept.note.retained_until(retention_ms);
             let folders = kept.note.take_folders("is outdated").into_iter();
-            self.doom(
-                folders.map(|it| Doomed::new(&kept.directory, it, now, until.saturating_sub(now))),
-            );
+            self.doom(folders.map(|it| {
+                PendingRemoval::new(&kept.directory, it, now, until.saturating_sub(now))
+            }));
             kept.directory.remove_note(&kept.note.key());
         }
         restored

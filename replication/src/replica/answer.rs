@@ -8,10 +8,14 @@ use std::ops::Range;
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_response::PartitionData;
 use protocol::{batch::Batch, error::ErrorCode};
-use storage::{directory::space::Purpose, error::Error as StorageError};
+use storage::{
+    directory::space::Purpose,
+    error::{Error as StorageError, Kind},
+};
 
 use super::follower::{self, EpochEnd, Key, Position, Recovery, Source, Wanted};
 use crate::partition::{Error as PartitionError, Partition, following::LeaderState};
+pub use crate::released::answer::*;
 
 /// What the leader says of a partition.
 #[derive(Debug)]
@@ -20,13 +24,13 @@ pub enum Answer {
     Records(Vec<Batch>, LeaderState),
     /// The two logs have diverged: an epoch that both may have, and where it ends in the leader's log.
     Diverged(EpochEnd),
-    /// Where the leader's log begins and ends. It is asked for after [`Trouble::OutOfRange`].
+    /// Where the leader's log begins and ends. It is asked for after [`FetchError::OutOfRange`].
     Bounds(Range<i64>),
 }
 
 /// Why an answer about a partition was not applied.
 #[derive(Debug)]
-pub enum Trouble {
+pub enum FetchError {
     /// The leader cannot serve the partition now, for this reason.
     Later(String),
     /// The leader does not have the offset.
@@ -41,7 +45,7 @@ pub enum Trouble {
     Here(PartitionError),
 }
 
-impl Trouble {
+impl FetchError {
     /// Lets the partition wait, as long as the trouble may last. Returns the number of errors in a row, or 0 if it does not
     /// wait for a time.
     pub fn settle(&self, source: &mut Source, key: Key, backoff_max_ms: i64, now: i64) -> u32 {
@@ -57,14 +61,14 @@ impl Trouble {
     }
 }
 
-impl Trouble {
+impl FetchError {
     /// Has this broker's disk no room for the records?
     pub(super) fn is_no_room(&self) -> bool {
-        matches!(self, Self::Here(PartitionError::Storage(err)) if err.is_no_room())
+        matches!(self, Self::Here(err) if err.kind() == Kind::NoRoom)
     }
 }
 
-impl From<PartitionError> for Trouble {
+impl From<PartitionError> for FetchError {
     fn from(err: PartitionError) -> Self {
         match err.is_of_the_answer() {
             true => Self::Unusable(err.to_string()),
@@ -79,7 +83,7 @@ impl Answer {
         data: PartitionData,
         partition: &Partition,
         asked: &Wanted,
-    ) -> Result<Self, Trouble> {
+    ) -> Result<Self, FetchError> {
         match ErrorCode::try_from_code(data.error_code) {
             // Nothing else in the answer may be applied before: this log's end has diverged from the leader's (KAFKA-14704).
             None if 0 <= data.diverging_epoch.epoch => Ok(Self::Diverged(EpochEnd {
@@ -97,17 +101,17 @@ impl Answer {
                 };
                 Ok(Self::Records(batches, leader))
             }
-            Some(ErrorCode::OffsetOutOfRange) => Err(Trouble::OutOfRange),
-            Some(ErrorCode::OffsetMovedToTieredStorage) => Err(Trouble::MovedToTier),
+            Some(ErrorCode::OffsetOutOfRange) => Err(FetchError::OutOfRange),
+            Some(ErrorCode::OffsetMovedToTieredStorage) => Err(FetchError::MovedToTier),
             Some(ErrorCode::FencedLeaderEpoch)
                 if partition.leadership().leader_epoch == asked.leader_epoch =>
             {
-                Err(Trouble::Fenced)
+                Err(FetchError::Fenced)
             }
-            Some(code @ ErrorCode::TopicAuthorizationFailed) => Err(Trouble::Later(format!(
+            Some(code @ ErrorCode::TopicAuthorizationFailed) => Err(FetchError::Later(format!(
                 "{code:?}: this broker's principal has no CLUSTER_ACTION on the cluster. Add it to super.users of all nodes"
             ))),
-            Some(code) => Err(Trouble::Later(format!("{code:?}"))),
+            Some(code) => Err(FetchError::Later(format!("{code:?}"))),
         }
     }
 
@@ -126,7 +130,7 @@ impl Answer {
         partition: &Partition,
         asked: &Wanted,
         now: i64,
-    ) -> Result<Position, Trouble> {
+    ) -> Result<Position, FetchError> {
         let position = match self {
             Self::Records(batches, leader) => {
                 let home = partition.home();
@@ -134,7 +138,7 @@ impl Answer {
                     // The leader's log start offset may free space.
                     partition.append_fetched(asked, &[], leader, now)?;
                     let no_room = StorageError::no_room(home.directory.path());
-                    return Err(Trouble::Here(no_room.into()));
+                    return Err(FetchError::Here(no_room.into()));
                 }
                 partition.append_fetched(asked, &batches, leader, now)
             }
@@ -145,17 +149,22 @@ impl Answer {
                 Recovery::Truncate(to) => return truncate(partition, asked, to, now),
                 Recovery::StartOver(start) => partition.start_over(asked, start, now),
                 // The leader may refuse the offset again, so the partition waits.
-                Recovery::Retry => return Err(Trouble::OutOfRange),
+                Recovery::Retry => return Err(FetchError::OutOfRange),
             },
         };
         Ok(position?)
     }
 }
 
-fn truncate(partition: &Partition, asked: &Wanted, to: i64, now: i64) -> Result<Position, Trouble> {
+fn truncate(
+    partition: &Partition,
+    asked: &Wanted,
+    to: i64,
+    now: i64,
+) -> Result<Position, FetchError> {
     if partition.awaits_comparison(to, now) {
         let why = "it lacks records of this replica, and the controller compares the logs";
-        return Err(Trouble::Later(why.to_owned()));
+        return Err(FetchError::Later(why.to_owned()));
     }
     Ok(partition.truncate_to(asked, to, now)?)
 }
@@ -168,8 +177,8 @@ pub(super) fn purpose(partition: &Partition) -> Purpose {
     }
 }
 
-fn whole(records: Bytes) -> Result<Vec<Batch>, Trouble> {
-    Batch::whole(records).map_err(|err| Trouble::Unusable(err.to_string()))
+fn whole(records: Bytes) -> Result<Vec<Batch>, FetchError> {
+    Batch::whole(records).map_err(|err| FetchError::Unusable(err.to_string()))
 }
 
 #[cfg(test)]
@@ -183,7 +192,7 @@ mod tests {
 
     #[test]
     fn a_leader_that_applies_its_election_late_is_fetched_from_within_100_ms() {
-        let waits = waits(&Trouble::Later("NotLeaderOrFollower".to_owned()));
+        let waits = waits(&FetchError::Later("NotLeaderOrFollower".to_owned()));
         let mut late_ms = 0;
         for wait in &waits {
             assert!(
@@ -197,12 +206,12 @@ mod tests {
 
     #[test]
     fn damaged_records_are_fetched_ever_more_rarely() {
-        let waits = waits(&Trouble::Unusable("a bad CRC".to_owned()));
+        let waits = waits(&FetchError::Unusable("a bad CRC".to_owned()));
         assert_eq!(waits[..7], [20, 40, 80, 160, 320, 640, 1000]);
     }
 
     /// The waits (ms) of a partition that has this trouble again and again.
-    fn waits(trouble: &Trouble) -> Vec<i64> {
+    fn waits(error: &FetchError) -> Vec<i64> {
         let (mut source, key) = (Source::default(), (Uuid::nil(), 0));
         let position = Position {
             offset: 0,
@@ -211,7 +220,7 @@ mod tests {
         };
         source.follow(key, 1, position);
         let wait = |_| {
-            trouble.settle(&mut source, key, BACKOFF_MAX_MS, 0);
+            error.settle(&mut source, key, BACKOFF_MAX_MS, 0);
             source.next_due().expect("the partition waits")
         };
         (0..100).map(wait).collect()

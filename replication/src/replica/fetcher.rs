@@ -30,12 +30,15 @@ use network::{
     stream::Caller,
 };
 use protocol::error::ErrorCode;
-use storage::directory::space::{Class, Purpose};
+use storage::{
+    directory::space::{Class, Purpose},
+    error::Kind,
+};
 use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
 
 use super::{
-    answer::{Trouble, purpose},
+    answer::{FetchError, purpose},
     cache::Releaser,
     fetchers::{Command, FetcherId, Handover, Lane, Progress, Shared},
     follower::{Key, Position, Source, Wanted},
@@ -486,7 +489,7 @@ impl Fetcher {
                 let outcome = self.step(peer, &received.partition, wanted, data).await;
                 let reached = match &outcome {
                     Ok(position) => Some(*position),
-                    Err(trouble) => trouble.is_no_room().then(|| received.partition.position()),
+                    Err(error) => error.is_no_room().then(|| received.partition.position()),
                 };
                 // A fetcher that was replaced may have appended too.
                 let has_grown = |it: &Position| 0 < size || received.from_offset < it.offset;
@@ -507,12 +510,12 @@ impl Fetcher {
         for (received, position, outcome) in unflushed {
             // The flush is over, so this call only reports its failure.
             let flushed = received.partition.flush_fetched(position, now()).await;
-            self.conclude(received, flushed.map_err(Trouble::from).and(outcome));
+            self.conclude(received, flushed.map_err(FetchError::from).and(outcome));
         }
     }
 
     /// Decides when a partition is fetched next, and from which offset.
-    fn conclude(&mut self, received: Received, outcome: Result<Position, Trouble>) {
+    fn conclude(&mut self, received: Received, outcome: Result<Position, FetchError>) {
         let Received {
             key,
             ref partition,
@@ -522,7 +525,7 @@ impl Fetcher {
             ..
         } = received;
         match outcome {
-            Err(trouble) if trouble.is_no_room() => {
+            Err(error) if error.is_no_room() => {
                 // A part of the records may be in the log.
                 let position = partition.position();
                 progress.lags((high_watermark - position.offset).max(0));
@@ -551,7 +554,7 @@ impl Fetcher {
                     self.change_lane(key, partition, progress, lag);
                 }
             }
-            Err(trouble) => self.note(key, partition, progress, trouble),
+            Err(error) => self.note(key, partition, progress, error),
         }
     }
 
@@ -605,40 +608,40 @@ impl Fetcher {
         }
     }
 
-    fn note(&mut self, key: Key, partition: &Partition, progress: &Progress, trouble: Trouble) {
+    fn note(&mut self, key: Key, partition: &Partition, progress: &Progress, error: FetchError) {
         let (name, broker) = (partition.name(), self.broker);
         let max = i64::try_from(self.shared.settings.backoff_max.as_millis()).unwrap_or(i64::MAX);
-        let errors = trouble.settle(&mut self.source, key, max, self.shared.now());
-        match trouble {
+        let errors = error.settle(&mut self.source, key, max, self.shared.now());
+        match error {
             // Most of these errors end when both brokers know the new leader.
-            Trouble::Later(why) => {
+            FetchError::Later(why) => {
                 if errors == LASTING_REFUSALS {
                     warn!(partition = %name, broker, why, "the leader refuses to serve the partition to this follower: trying again");
                 }
             }
-            Trouble::OutOfRange => {
+            FetchError::OutOfRange => {
                 if errors == LASTING {
                     warn!(partition = %name, broker, "the leader refuses an offset that it has by its own account: trying again");
                 }
             }
             // The task that begins the replica logs its own errors.
-            Trouble::MovedToTier => (),
-            Trouble::Unusable(why) => {
+            FetchError::MovedToTier => (),
+            FetchError::Unusable(why) => {
                 if errors == 1 {
                     warn!(partition = %name, broker, why, "the leader's answer cannot be used: fetching the records again");
                 }
             }
             // There is a new leader epoch. The next command for the partition goes to this task or to another one.
-            Trouble::Here(PartitionError::FencedLeaderEpoch) => {
+            FetchError::Here(PartitionError::FencedLeaderEpoch) => {
                 self.partitions.remove(&key);
             }
             // The partition is followed anew when its log directory responds.
-            Trouble::Here(err) if err.is_hang() => (),
-            Trouble::Here(err) => {
+            FetchError::Here(err) if err.kind() == Kind::Hung => (),
+            FetchError::Here(err) => {
                 error!(partition = %name, broker, %err, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
                 progress.fail();
             }
-            Trouble::Fenced => {
+            FetchError::Fenced => {
                 warn!(partition = %name, broker, "the leader is in a newer epoch: the partition is not fetched until this broker knows that epoch");
                 progress.fail();
             }

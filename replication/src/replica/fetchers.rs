@@ -23,6 +23,7 @@ use arc_swap::ArcSwap;
 use cluster::NO_LEADER;
 pub use cluster::settings::Limits;
 use network::{mutex::lock, stream::Security};
+use storage::error::Kind;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
 
@@ -361,7 +362,7 @@ impl Fetchers {
             // The fetcher may still have the partition from the epoch before.
             state.tell(fetcher, Command::Leave(key));
             // Otherwise there is a newer epoch already, and another call for it.
-            if !matches!(err, PartitionError::FencedLeaderEpoch) && !err.is_hang() {
+            if !matches!(err, PartitionError::FencedLeaderEpoch) && err.kind() != Kind::Hung {
                 error!(partition = %name, %err, "cannot follow the partition's leader");
             }
             return;

@@ -23,6 +23,8 @@ use std::fmt;
 
 use controller::decisions::isr::Member;
 
+pub use crate::released::leader::*;
+
 /// A follower's position from its fetch, with its state in the cluster image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
@@ -45,8 +47,6 @@ pub struct FollowerChanges {
     /// The follower's log start offset has advanced.
     pub has_deleted: bool,
 }
-
-pub use self::FollowerChanges as News;
 
 /// The fetching broker is not a replica of the partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -302,11 +302,6 @@ impl Leader {
             });
             std::iter::once(own).chain(members).collect()
         })
-    }
-
-    /// The released name of [`Self::proposed_isr`].
-    pub fn wish(&self) -> Option<Vec<Member>> {
-        self.proposed_isr()
     }
 
     /// Drops a proposal that the controller has rejected. Later fetches and lag checks may propose the same change again.

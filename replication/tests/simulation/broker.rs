@@ -20,7 +20,7 @@ use cluster::ClusterImage;
 use controller::{
     decisions::{
         brokers::{Registration, SupportedFeature},
-        isr::Wish,
+        isr,
         recovery::{self, Intact},
         sessions::Heartbeat,
         witnesses::{self, OVERDUE_MS},
@@ -395,7 +395,13 @@ impl Machine {
     }
 
     /// Takes the answer to a request of the broker.
-    pub(crate) fn hear(&mut self, id: u64, answer: Answer, now: i64, out: &mut Vec<Letter>) {
+    pub(crate) fn note_heartbeat(
+        &mut self,
+        id: u64,
+        answer: Answer,
+        now: i64,
+        out: &mut Vec<Letter>,
+    ) {
         let wall = self.wall(now);
         let own = self.id;
         let Some(broker) = &mut self.broker else {
@@ -762,7 +768,7 @@ impl Broker {
         if wishes.is_empty() {
             return "idles";
         }
-        let asked = wishes.iter().map(|(partition, wish)| Wish {
+        let asked = wishes.iter().map(|(partition, wish)| isr::IsrProposal {
             topic_id: partition.name().topic_id,
             index: partition.name().index,
             leader_epoch: wish.leader_epoch,
@@ -964,7 +970,7 @@ impl Broker {
             return;
         };
         match answer::Answer::read(data, &partition, &wanted) {
-            Err(answer::Trouble::OutOfRange) => {
+            Err(answer::FetchError::OutOfRange) => {
                 if it.recovering.is_none() {
                     let request = Request::ListOffsets(index, wanted.leader_epoch);
                     let pending = self.send(own, Some(leader), request, now, out);
@@ -980,7 +986,7 @@ impl Broker {
         source: &mut Source,
         key: Key,
         wanted: &Wanted,
-        answer: Result<answer::Answer, answer::Trouble>,
+        answer: Result<answer::Answer, answer::FetchError>,
         now: i64,
         wall: i64,
     ) {
@@ -995,8 +1001,8 @@ impl Broker {
         });
         match applied {
             Ok(position) => source.moved(key, position),
-            Err(trouble) => {
-                trouble.settle(source, key, BACKOFF_MAX_MS, now);
+            Err(error) => {
+                error.settle(source, key, BACKOFF_MAX_MS, now);
             }
         }
     }
@@ -1027,7 +1033,9 @@ impl Broker {
                 "flushes"
             }
             _ => {
-                self.partitions.remove_doomed(wall);
+                for directory in self.partitions.directories() {
+                    self.partitions.remove_expired_in(directory, wall);
+                }
                 for partition in self.partitions.all() {
                     let _ = partition.log().retain(partition.high_watermark(), wall);
                     let _ = partition.log().remove_deleted(wall);

@@ -7,17 +7,17 @@ use ::balancer::Actions;
 use cluster::{ClusterImage, PartitionInfo, Resource, ResourceKind};
 use controller::{
     decisions::{
-        Decision, Scene, balancer,
+        Context, Decision, balancer,
         brokers::{self, Registration},
         configs::{self, ConfigRules, Operation, OperationKind},
         directories,
         features::{self, Direction, Supported, Update},
-        isr::{self, Granted, Wish},
+        isr::{self, IsrProposal, LeaderAndIsr},
         leaders::{self, Election},
         preferred_leaders,
         reassignments::{self, Reassignment},
         recovery::{self, Intact, Reports, description::Description},
-        rng::Dice,
+        rng::Rng,
         sessions::{Heartbeat, Sessions, Step, Succession},
         topics::{self, Defaults, NewTopic},
         witnesses::Evidence,
@@ -52,7 +52,7 @@ pub(crate) struct Controller {
     sessions: Sessions,
     evidence: Evidence,
     reports: Reports,
-    dice: Dice,
+    dice: Rng,
 }
 
 /// A planted fault, to see that the checker finds it.
@@ -99,7 +99,7 @@ impl Controller {
             sessions: Sessions::new(SESSION_MS),
             evidence: Evidence::default(),
             reports: Reports::default(),
-            dice: Dice::new(seed),
+            dice: Rng::new(seed),
         };
         let record = MetadataRecord::FeatureLevel(FeatureLevelRecord {
             name: "metadata.version".to_owned(),
@@ -141,11 +141,11 @@ impl Controller {
             },
         }];
         let mistake = self.mistake;
-        let updated = self.decide(|scene| match mistake {
+        let updated = self.decide(|ctx| match mistake {
             Some(Mistake::UpgradeLeavesMinIsrToFiles) => {
-                features::update(scene.image, &supported(), scene.node_id, &updates, false)
+                features::update(ctx.image, &supported(), ctx.node_id, &updates, false)
             }
-            _ => features::finalize(scene, &supported(), &updates, false),
+            _ => features::finalize(ctx, &supported(), &updates, false),
         });
         updated.expect("all nodes support it");
     }
@@ -159,9 +159,9 @@ impl Controller {
         topic.map_or_else(BTreeMap::new, |topic| topic.partitions.clone())
     }
 
-    fn decide<T>(&mut self, decide: impl FnOnce(&mut Scene<'_>) -> Decision<T>) -> T {
+    fn decide<T>(&mut self, decide: impl FnOnce(&mut Context<'_>) -> Decision<T>) -> T {
         let before = Arc::clone(self.image());
-        let Decision { records, answer } = decide(&mut Scene {
+        let Decision { records, answer } = decide(&mut Context {
             image: &before,
             rules: &self.file,
             node_id: 0,
@@ -197,7 +197,7 @@ impl Controller {
             partition_count: 1,
             replication_factor: 1,
         };
-        let created = self.decide(|scene| topics::create(scene, defaults, &[topic], false));
+        let created = self.decide(|ctx| topics::create(ctx, defaults, &[topic], false));
         assert!(created[0].is_ok(), "{created:?}");
     }
 
@@ -223,8 +223,8 @@ impl Controller {
         let replaced = known.map(|it| it.epoch);
         let keeps_leaderships = self.mistake == Some(Mistake::RestartKeepsLeaderships)
             && replaced == Some(registration.previous_epoch);
-        let registered = self.decide(|scene| {
-            let mut decision = brokers::readmit(scene, replaced, registration, intact);
+        let registered = self.decide(|ctx| {
+            let mut decision = brokers::register(ctx, replaced, registration, intact);
             if keeps_leaderships {
                 decision
                     .records
@@ -248,13 +248,13 @@ impl Controller {
         now: i64,
     ) -> Option<BrokerStatus> {
         let id = heartbeat.broker_id;
-        self.decide(|scene| directories::assign(scene, id, epoch, &attached.places))
+        self.decide(|ctx| directories::assign(ctx, id, epoch, &attached.places))
             .ok()?;
         let image = Arc::clone(self.image());
         let broker = image.brokers.get(&id).filter(|it| it.epoch == epoch)?;
         self.evidence
             .take(&image, id, &attached.silent, witness_time(now));
-        self.sessions.hear(heartbeat, now);
+        self.sessions.note_heartbeat(heartbeat, now);
         self.contacts.insert(id, now);
         let step = self.sessions.step(&image, broker, heartbeat);
         match step {
@@ -266,12 +266,11 @@ impl Controller {
             }
             Step::Fence => self.fence(id, epoch),
             Step::Unfence => {
-                let unfenced = self.decide(|scene| brokers::unfence(scene, id, epoch));
+                let unfenced = self.decide(|ctx| brokers::unfence(ctx, id, epoch));
                 unfenced.expect("the epoch is right");
             }
             Step::BeginShutdown => {
-                let begun =
-                    self.decide(|scene| brokers::begin_controlled_shutdown(scene, id, epoch));
+                let begun = self.decide(|ctx| brokers::begin_controlled_shutdown(ctx, id, epoch));
                 begun.expect("the epoch is right");
                 let left_at = self.image().offset;
                 self.sessions.leave(id, left_at);
@@ -282,7 +281,7 @@ impl Controller {
             .note(&image, id, epoch, attached.logs, witness_time(now));
         if self.reports.are_decisive(&image) {
             let reports = self.reports.clone();
-            self.decide(|scene| recovery::elect(scene, &reports));
+            self.decide(|ctx| recovery::elect(ctx, &reports));
         }
         let grant = Grant {
             offset: self.image().offset,
@@ -295,7 +294,7 @@ impl Controller {
     }
 
     fn fence(&mut self, id: i32, epoch: i64) {
-        let fenced = self.decide(|scene| brokers::fence(scene, id, epoch));
+        let fenced = self.decide(|ctx| brokers::fence(ctx, id, epoch));
         fenced.expect("the epoch is right");
     }
 
@@ -327,7 +326,7 @@ impl Controller {
         }
         for verdict in self.evidence.verdicts(self.image(), 0, witness_time(now)) {
             let (id, epoch) = (verdict.broker_id, verdict.broker_epoch);
-            let decided = self.decide(|scene| brokers::fence_witnessed(scene, id, epoch));
+            let decided = self.decide(|ctx| brokers::fence_witnessed(ctx, id, epoch));
             fenced.extend(decided.is_ok().then_some(id));
         }
         fenced
@@ -337,22 +336,22 @@ impl Controller {
         &mut self,
         id: i32,
         epoch: i64,
-        wishes: &[Wish],
-    ) -> Result<Vec<Result<Granted, Refusal>>, Refusal> {
-        self.decide(|scene| isr::alter(scene, id, epoch, wishes))
+        wishes: &[IsrProposal],
+    ) -> Result<Vec<Result<LeaderAndIsr, Refusal>>, Refusal> {
+        self.decide(|ctx| isr::alter(ctx, id, epoch, wishes, &Default::default()))
     }
 
     pub(crate) fn prefer_leaders(&mut self) {
-        self.decide(|scene| preferred_leaders::prefer(scene));
+        self.decide(|ctx| preferred_leaders::prefer(ctx, &Default::default()));
     }
 
     /// Returns the actions that were carried out.
     pub(crate) fn balance(&mut self, actions: Actions) -> Actions {
-        self.decide(|scene| balancer::decide(scene, actions, &BTreeMap::new()))
+        self.decide(|ctx| balancer::decide(ctx, actions, &BTreeMap::new()))
     }
 
     pub(crate) fn find_leaders(&mut self) {
-        self.decide(|scene| preferred_leaders::find_leaders(scene));
+        self.decide(|ctx| preferred_leaders::find_leaders(ctx));
     }
 
     /// The partitions that wait for an operator because their logs diverge.
@@ -365,7 +364,7 @@ impl Controller {
     pub(crate) fn elect_unclean(&mut self, index: i32) {
         let targets = Some(vec![(TOPIC.to_owned(), vec![index])]);
         let reports = self.reports.clone();
-        self.decide(|scene| leaders::elect_by(scene, Election::Unclean, &targets, None, &reports));
+        self.decide(|ctx| leaders::elect(ctx, Election::Unclean, &targets, None, &reports));
     }
 
     /// Has a provisional leader lead on, if a replica has records that it lacks.
@@ -376,14 +375,14 @@ impl Controller {
         let waiting = Description::of(&image, &reports, topic, index);
         if 0 <= leader && waiting.is_some_and(|it| it.waits_for.starts_with("an operator")) {
             let targets = Some(vec![(TOPIC.to_owned(), vec![index])]);
-            self.decide(|scene| {
-                leaders::elect_by(scene, Election::Unclean, &targets, Some(leader), &reports)
+            self.decide(|ctx| {
+                leaders::elect(ctx, Election::Unclean, &targets, Some(leader), &reports)
             });
         }
     }
 
     pub(crate) fn unregister(&mut self, id: i32) {
-        self.decide(|scene| brokers::unregister(scene, id))
+        self.decide(|ctx| brokers::unregister(ctx, id))
             .expect("it is registered");
     }
 
@@ -394,7 +393,7 @@ impl Controller {
             index,
             replicas,
         };
-        let altered = self.decide(|scene| reassignments::alter(scene, &[wanted], true));
+        let altered = self.decide(|ctx| reassignments::alter(ctx, &[wanted], true));
         altered[0].is_ok()
     }
 
@@ -420,8 +419,7 @@ impl Controller {
             value,
         };
         let changes = [(resource, vec![operation])];
-        let altered =
-            self.decide(|scene| configs::alter(scene.image, scene.rules, &changes, false));
+        let altered = self.decide(|ctx| configs::alter(ctx.image, ctx.rules, &changes, false));
         altered[0].is_ok()
     }
 }

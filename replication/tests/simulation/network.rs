@@ -7,8 +7,8 @@ use bytes::Bytes;
 use controller::{
     decisions::{
         brokers::Registration,
-        directories::Place,
-        isr::{Granted, Wish},
+        directories::Assignment,
+        isr::{IsrProposal, LeaderAndIsr},
         recovery::{self, Intact},
         sessions::Heartbeat,
         witnesses,
@@ -42,7 +42,7 @@ pub(crate) enum Request {
     Register(Registration, Option<Intact>),
     Heartbeat(Heartbeat, i64, Attachments),
     /// A broker with this epoch wants other in-sync sets.
-    AlterPartitions(i64, Vec<Wish>),
+    AlterPartitions(i64, Vec<IsrProposal>),
     /// A follower with this broker epoch wants these partitions.
     Fetch(i64, Vec<(i32, Wanted)>),
     /// Of a partition, in this leader epoch.
@@ -58,7 +58,7 @@ pub(crate) enum Request {
 #[derive(Debug, Clone)]
 pub(crate) struct Attachments {
     /// The replicas whose directories the controller does not know. The product has a request of its own for them.
-    pub(crate) places: Vec<Place>,
+    pub(crate) places: Vec<Assignment>,
     pub(crate) logs: recovery::BrokerReport,
     pub(crate) silent: Vec<witnesses::Report>,
 }
@@ -69,7 +69,7 @@ pub(crate) enum Answer {
     Registered(Option<i64>),
     /// `None` if the controller does not know the process.
     Heard(Option<BrokerStatus>),
-    Altered(Result<Vec<Result<Granted, Refusal>>, Refusal>),
+    Altered(Result<Vec<Result<LeaderAndIsr, Refusal>>, Refusal>),
     Fetched(Vec<PartitionData>),
     /// Where the log begins and ends; `None` if the broker does not lead.
     Offsets(Option<Range<i64>>),

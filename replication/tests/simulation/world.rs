@@ -357,7 +357,7 @@ impl World {
                     .as_ref()
                     .is_some_and(|it| it.process == process)
                 {
-                    machine.hear(request, answer, now, &mut out);
+                    machine.note_heartbeat(request, answer, now, &mut out);
                 }
                 self.send(id, out);
                 Ok(Some(id))

@@ -12,7 +12,7 @@ use client::{
 use cluster::ClusterImage;
 use controller::{
     decisions::undelete::plan::{Deletion, Plan, Report},
-    metadata::Way,
+    metadata::Location,
 };
 use futures_util::future::join_all;
 use kafka_protocol::messages::CreateTopicsResponse;
@@ -133,11 +133,14 @@ pub(super) async fn decide(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
     };
     let call = request(TAG, &call);
     let attempts = async {
-        while let Ok(way) = broker.link().locate(deadline).await {
-            let decided = match way {
-                Way::Here => Some(decide_here(broker, plan.clone()).await),
-                way => {
-                    let response = broker.router().call(Route::Controller(&way), &call).await;
+        while let Ok(location) = broker.link().locate(deadline).await {
+            let decided = match location {
+                Location::Here => Some(decide_here(broker, plan.clone()).await),
+                location => {
+                    let response = broker
+                        .router()
+                        .call(Route::Controller(&location), &call)
+                        .await;
                     response
                         .ok()
                         .map(|it| outcome(&it, "The active controller"))

@@ -58,9 +58,9 @@ impl Counter {
     }
 }
 
+#[doc(hidden)]
 impl Directory {
     /// The progress of appends, of small flushes that were asked for, and of [probes](Self::probe). Makes no system call.
-    #[doc(hidden)]
     pub fn progress(&self) -> [Progress; 3] {
         let calls = &self.volume.calls;
         let [appends, flushes, mut probes] =
@@ -72,7 +72,6 @@ impl Directory {
 
     /// Makes a call that waits while the file system takes no writes, so that an idle directory is found to hang too. It writes
     /// nothing. Returns at once while an earlier probe waits.
-    #[doc(hidden)]
     pub fn probe(&self) {
         let probes = &self.volume.calls.probes;
         if !probes.progress().is_waiting {
@@ -82,12 +81,10 @@ impl Directory {
     }
 
     /// Whether its owner has found it to hang. Work that can wait should then leave it alone. Calls are still made, and block.
-    #[doc(hidden)]
     pub fn is_hung(&self) -> bool {
         self.volume.calls.is_hung.load(SeqCst)
     }
 
-    #[doc(hidden)]
     pub fn set_hung(&self, is_hung: bool) {
         self.volume.calls.is_hung.store(is_hung, SeqCst);
     }

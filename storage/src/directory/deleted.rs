@@ -17,7 +17,6 @@ use crate::{
 const NOTE: &str = ".sordini_note_";
 
 /// A renamed log that [`Directory::inspect`] has found complete.
-#[doc(hidden)]
 #[derive(Debug, Clone)]
 pub struct Returning {
     pub folder: String,
@@ -26,9 +25,9 @@ pub struct Returning {
     pub end_offset: i64,
 }
 
+#[doc(hidden)]
 impl Directory {
     /// The keys and contents of all notes. A power cut may have left any part of one that was not synced.
-    #[doc(hidden)]
     pub fn notes(&self) -> Result<Vec<(String, Vec<u8>)>, Error> {
         let (disk, root) = (&*self.volume.disk, self.path());
         let mut notes = Vec::new();
@@ -43,21 +42,18 @@ impl Directory {
     }
 
     /// Replaces a note. It survives the process, but perhaps not the machine.
-    #[doc(hidden)]
     pub fn write_note(&self, key: &str, content: &[u8]) -> io::Result<()> {
         let path = self.path().join(format!("{NOTE}{key}"));
         checkpoint::replace_unsynced(&*self.volume.disk, &path, content)
     }
 
     /// Replaces a note, durably.
-    #[doc(hidden)]
     pub fn sync_note(&self, key: &str, content: &[u8]) -> io::Result<()> {
         let path = self.path().join(format!("{NOTE}{key}"));
         checkpoint::replace(&*self.volume.disk, &path, content)
     }
 
     /// The note may be back after a power cut, or stay after a failure.
-    #[doc(hidden)]
     pub fn remove_note(&self, key: &str) {
         for suffix in ["", ".tmp"] {
             let _ =
@@ -67,7 +63,6 @@ impl Directory {
 
     /// Recovers the renamed log in `folder`, shows it to `look`, and closes it durably. Readers of the log as it was renamed find it
     /// gone.
-    #[doc(hidden)]
     pub fn inspect<T>(
         &self,
         folder: &str,
@@ -89,7 +84,6 @@ impl Directory {
 
     /// Gives logs their names back, durably, so that [`Self::open_log`] finds them. Returns those that it has renamed: a log whose
     /// folder is gone, or whose name is taken, is left out.
-    #[doc(hidden)]
     pub fn restore(&self, mut logs: Vec<Returning>) -> Result<Vec<Returning>, Error> {
         self.volume.check()?;
         let disk = &*self.volume.disk;

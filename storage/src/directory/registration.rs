@@ -33,9 +33,9 @@ pub struct Registration {
     pub synced_after: BTreeSet<(i32, i64)>,
 }
 
+#[doc(hidden)]
 impl Directory {
     /// The last note; `None` if there is none that can be read.
-    #[doc(hidden)]
     pub fn registration(&self) -> Option<Registration> {
         let bytes = read_small(&*self.volume.disk, &self.path().join(NAME)).ok()??;
         let mut lines = str::from_utf8(&bytes).ok()?.lines();
@@ -59,7 +59,6 @@ impl Directory {
     }
 
     /// Replaces the note, durably. A failure takes the directory offline.
-    #[doc(hidden)]
     pub fn note_registration(&self, note: &Registration) -> Result<(), Error> {
         let brokers = note
             .synced_after

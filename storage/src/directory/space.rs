@@ -21,7 +21,7 @@ mod ballast;
 mod disk;
 
 use std::{
-    error, fmt, io,
+    fmt, io,
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
@@ -105,10 +105,6 @@ pub struct FileSystem {
     ballast: Ballast,
     on_low: OnceLock<Wake>,
 }
-
-/// The cause in the [`Error::Io`] of a write that was refused for lack of space. Nothing of it is in the log, and the directory works.
-#[derive(Debug)]
-struct NoRoom;
 
 struct Wake(Box<dyn Fn() + Send + Sync>);
 
@@ -394,35 +390,6 @@ impl Marks {
         self.reserve + self.headroom
     }
 }
-
-impl Error {
-    /// A write to the log directory `dir` was refused for lack of space.
-    #[doc(hidden)]
-    pub fn no_room(dir: &Path) -> Self {
-        Self::Io {
-            op: "find room in",
-            path: dir.to_owned(),
-            source: io::Error::new(io::ErrorKind::StorageFull, NoRoom),
-        }
-    }
-
-    /// Was a write refused for lack of space? Unlike any other [`Error::Io`], this leaves the directory online.
-    #[doc(hidden)]
-    pub fn is_no_room(&self) -> bool {
-        let Self::Io { source, .. } = self else {
-            return false;
-        };
-        source.get_ref().is_some_and(|cause| cause.is::<NoRoom>())
-    }
-}
-
-impl fmt::Display for NoRoom {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the disk is full")
-    }
-}
-
-impl error::Error for NoRoom {}
 
 impl fmt::Debug for Wake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

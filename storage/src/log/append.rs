@@ -13,7 +13,7 @@ use crate::{
     aborted::Aborted,
     config::Config,
     directory::space::Purpose,
-    error::Error,
+    error::{Error, Kind},
     producers::{Marker, Origin, Verdict},
     segment::Active,
     tail_cache::Cached,
@@ -102,7 +102,10 @@ impl Log {
             let write = || self.write(&mut writer, &mut parts, &[(header, marker)], &config, now);
             self.place.volume.watched(write)
         });
-        if written.as_ref().is_err_and(Error::is_no_room) {
+        if written
+            .as_ref()
+            .is_err_and(|err| err.kind() == Kind::NoRoom)
+        {
             // An unknown producer may begin with any sequence, so its next batch could overtake this one when space returns.
             if header.has_producer() && marker.is_none() {
                 self.producers_of(&mut writer, now)?.announce(&header, now);

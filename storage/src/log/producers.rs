@@ -85,17 +85,6 @@ impl Log {
         }
     }
 
-    /// The released name of [`Self::verification_guard`].
-    pub fn standing(
-        &self,
-        producer_id: i64,
-        epoch: i16,
-        bumps: bool,
-        now: i64,
-    ) -> Result<VerificationGuard, Error> {
-        self.verification_guard(producer_id, epoch, bumps, now)
-    }
-
     /// As [`Self::verification_guard`], for the producer of a batch that is about to be verified. No later batch of an unknown producer is
     /// appended before this one.
     pub fn announce(

@@ -8,14 +8,13 @@ use crate::{
     error::Error,
 };
 
+#[doc(hidden)]
 impl Log {
-    #[doc(hidden)]
     pub fn class(&self) -> Class {
         self.class
     }
 
     /// Is there room for these batches, if records of clients count as `purpose`? Markers and internal topics may go further.
-    #[doc(hidden)]
     pub fn has_room_for(&self, batches: &[Batch], purpose: Purpose) -> bool {
         let (Some(file_system), Some((purpose, size))) = (
             &self.place.volume.file_system,

@@ -10,10 +10,10 @@ use crate::{
     segment::Segment,
 };
 
+#[doc(hidden)]
 impl Bucket {
     /// The histories of finished segments of one partition, the one with the latest upload first. Damage is no error: leader epochs alone
     /// then decide.
-    #[doc(hidden)]
     pub async fn histories(&self, segments: &[Segment]) -> Result<Vec<History>, Error> {
         let mut conflicts = Vec::new();
         for overlap in history::overlaps(segments) {
@@ -38,7 +38,6 @@ impl Bucket {
     }
 
     /// The header of the batch that holds `offset` or follows it. `None` if the segment has none, or is damaged there.
-    #[doc(hidden)]
     pub async fn batch_at(&self, segment: &Segment, offset: i64) -> Result<Option<Header>, Error> {
         let bytes = unless_damaged(self.read(segment, offset, i64::MAX, 1).await)?;
         Ok(bytes.and_then(|it| Header::parse(&it).ok()))

@@ -33,11 +33,11 @@ pub struct Listed {
     sizes: [Option<u64>; 3],
 }
 
+#[doc(hidden)]
 impl Bucket {
     /// The segments of one topic name or of all, by partition and start offset. Objects with names of another form are left out.
     ///
     /// `key_prefix` replaces `key.prefix`, and becomes the custom metadata of the segments. `on_object` is called for each object.
-    #[doc(hidden)]
     pub async fn inventory(
         &self,
         key_prefix: Option<&str>,
@@ -51,7 +51,6 @@ impl Bucket {
     }
 
     /// The segments of one partition, by start offset.
-    #[doc(hidden)]
     pub async fn inventory_of(
         &self,
         topic: &str,
@@ -108,7 +107,6 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] unless the three objects exist, with the sizes that the manifest gives.
-    #[doc(hidden)]
     pub async fn describe(&self, listed: &Listed) -> Result<Segment, Error> {
         let name = &listed.names.manifest;
         let bytes = self.0.store.whole(name, manifest::SIZE_MAX).await?;
@@ -119,7 +117,6 @@ impl Bucket {
     }
 
     /// Checks the segment's manifest, and the sizes of its other objects. `listed` saves the requests for the sizes.
-    #[doc(hidden)]
     pub async fn check_objects(
         &self,
         segment: &Segment,
@@ -133,7 +130,6 @@ impl Bucket {
     }
 
     /// Reads and checks all batches and index files of the segment.
-    #[doc(hidden)]
     pub async fn check_contents(&self, segment: &Segment) -> Result<(), Error> {
         let names = self.0.layout.names(segment)?;
         let files = self.check_index_files(segment).await?;
@@ -178,7 +174,6 @@ impl Bucket {
     }
 
     /// All index files of the segment, by one download.
-    #[doc(hidden)]
     pub async fn index_files(&self, segment: &Segment) -> Result<IndexFiles, Error> {
         let manifest = indexes::manifest(&self.0, segment).await?;
         let (name, size) = (self.0.layout.names(segment)?.indexes, manifest.indexes_size);
@@ -202,7 +197,6 @@ impl Bucket {
     }
 
     /// The segment's batches below the offset `end`, checked, in pieces of whole batches.
-    #[doc(hidden)]
     pub fn batches<'a>(
         &'a self,
         segment: &'a Segment,
@@ -216,7 +210,6 @@ impl Bucket {
     }
 
     /// Whether any object of a listed segment exists now.
-    #[doc(hidden)]
     pub async fn still_has(&self, listed: &Listed) -> Result<bool, Error> {
         for name in listed.names.all() {
             if self.0.store.size(name).await?.is_some() {
@@ -227,7 +220,6 @@ impl Bucket {
     }
 
     /// As [`Self::delete`].
-    #[doc(hidden)]
     pub async fn delete_listed(&self, listed: &Listed) -> Result<(), Error> {
         self.delete(&listed.named).await
     }

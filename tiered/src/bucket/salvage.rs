@@ -26,11 +26,11 @@ struct Reader<'a> {
     next_offset: i64,
 }
 
+#[doc(hidden)]
 impl Bucket {
     /// As [`Self::describe`], and checks the index files and the manifest's end offset too. Downloads only the end of the log.
     ///
     /// Compaction may have removed the last records of a segment. `may_end_early` says whether the other segments bear that out.
-    #[doc(hidden)]
     pub async fn examine(
         &self,
         listed: &Listed,
@@ -60,7 +60,6 @@ impl Bucket {
     ///
     /// # Errors
     /// [`Error::Damaged`] if the log is missing, empty, short or altered.
-    #[doc(hidden)]
     pub async fn describe_by_batches(&self, listed: &Listed) -> Result<Segment, Error> {
         let mut segment = listed.named.clone();
         let mut batches = std::pin::pin!(self.batches_without_index(listed, i64::MAX));
@@ -93,7 +92,6 @@ impl Bucket {
     }
 
     /// The batches of a listed segment below the offset `end`, checked.
-    #[doc(hidden)]
     pub fn batches_without_index<'a>(
         &'a self,
         listed: &'a Listed,

@@ -321,7 +321,7 @@ fn play(
             let reports: Vec<Report> = probes.values().filter_map(|it| it.report).collect();
             for suspect in evidence.take(&image, *id, &reports, now) {
                 if reaches(controller, suspect.id) {
-                    evidence.hear(suspect.id, now);
+                    evidence.note_heartbeat(suspect.id, now);
                 }
             }
             for verdict in evidence.verdicts(&image, controller, now) {

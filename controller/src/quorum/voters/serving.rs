@@ -21,7 +21,7 @@ use crate::{
 impl Voters {
     /// Answers a frame that came under one of [`KEYS`]. Whoever sends what is malformed is no voter: its connection is to be
     /// closed.
-    pub async fn answer(&self, mut frame: Bytes) -> Result<Bytes, Malformed> {
+    pub async fn handle(&self, mut frame: Bytes) -> Result<Bytes, Malformed> {
         let (key, version) = (frame.try_get_i16()?, frame.try_get_i16()?);
         let correlation_id = frame.try_get_i32()?;
         let name = usize::try_from(frame.try_get_i16()?).unwrap_or(0);

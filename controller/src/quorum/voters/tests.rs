@@ -365,7 +365,7 @@ async fn a_voter_that_knows_no_common_version_is_told_from_a_silent_one() {
         b"anything",
     ]
     .concat();
-    let answer = voters.answer(request.into()).await.unwrap();
+    let answer = voters.handle(request.into()).await.unwrap();
     assert_eq!(&answer[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 3]);
 }
 

@@ -17,7 +17,7 @@ use super::Fetcher;
 use crate::{
     partition::{Error as PartitionError, Partition},
     replica::{
-        answer::{Answer, Trouble},
+        answer::{Answer, FetchError},
         fetchers::Lane,
         follower::{Position, Wanted},
     },
@@ -35,21 +35,21 @@ impl Fetcher {
         partition: &Arc<Partition>,
         asked: Wanted,
         data: PartitionData,
-    ) -> Result<Position, Trouble> {
+    ) -> Result<Position, FetchError> {
         let answer = match Answer::read(data, partition, &asked) {
-            Err(Trouble::OutOfRange) => {
+            Err(FetchError::OutOfRange) => {
                 let start = self.list_offset(peer, partition, asked, EARLIEST).await?;
                 let end = self.list_offset(peer, partition, asked, LATEST).await?;
                 Answer::Bounds(start..end)
             }
-            Err(Trouble::MovedToTier) => {
+            Err(FetchError::MovedToTier) => {
                 // Remote storage may be slow, and the other partitions must not wait for it. Another task changes the log.
                 let position = partition.position();
                 if position.offset != asked.position.offset {
                     return Ok(position);
                 }
                 self.shared.moved_to_tier(partition, asked);
-                return Err(Trouble::MovedToTier);
+                return Err(FetchError::MovedToTier);
             }
             answer => answer?,
         };
@@ -77,7 +77,7 @@ impl Fetcher {
         partition: &Partition,
         wanted: Wanted,
         time: i64,
-    ) -> Result<i64, Trouble> {
+    ) -> Result<i64, FetchError> {
         let name = partition.name();
         let asked = ListOffsetsPartition::default()
             .with_partition_index(name.index)
@@ -90,7 +90,7 @@ impl Fetcher {
             .with_replica_id(BrokerId(self.shared.settings.node_id))
             .with_topics(vec![topic]);
         let version = peer.version::<ListOffsetsRequest>(LIST_OFFSETS);
-        let later = |err: peer::Error| Trouble::Later(err.to_string());
+        let later = |err: peer::Error| FetchError::Later(err.to_string());
         let version = version.map_err(later)?;
         // After a failure the connection cannot be used any more. The next Fetch finds that out.
         let answer = peer
@@ -102,7 +102,7 @@ impl Fetcher {
             Some(answer) if answer.error_code == 0 && 0 <= answer.offset => Ok(answer.offset),
             answer => {
                 let code = answer.and_then(|it| ErrorCode::try_from_code(it.error_code));
-                Err(Trouble::Later(format!("ListOffsets: {code:?}")))
+                Err(FetchError::Later(format!("ListOffsets: {code:?}")))
             }
         }
     }
@@ -111,10 +111,10 @@ impl Fetcher {
 /// Runs `work` on a thread that may wait for the disk.
 async fn blocking<T: Send + 'static>(
     partition: &Arc<Partition>,
-    work: impl FnOnce(&Partition) -> Result<T, Trouble> + Send + 'static,
-) -> Result<T, Trouble> {
+    work: impl FnOnce(&Partition) -> Result<T, FetchError> + Send + 'static,
+) -> Result<T, FetchError> {
     let partition = Arc::clone(partition);
     let done = task::spawn_blocking(move || work(&partition)).await;
     // Joining fails only if the broker stops.
-    done.unwrap_or(Err(Trouble::Here(PartitionError::ShuttingDown)))
+    done.unwrap_or(Err(FetchError::Here(PartitionError::ShuttingDown)))
 }

@@ -1,0 +1,34 @@
+//! Released names that the product no longer uses. Only programs outside this workspace do.
+
+use crate::{Config, InternalTopic, TopicChange};
+
+/// The internal topics that are not a coordinator's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum StateTopic {
+    /// `__remote_log_metadata`
+    RemoteLogMetadata,
+    /// `_schemas`, while this node has the schema registry on.
+    Schemas,
+}
+
+impl Config {
+    #[deprecated = "use `internal_topic`"]
+    pub fn state_topic(&self, name: &str) -> Option<StateTopic> {
+        match self.internal_topic(name)? {
+            InternalTopic::RemoteLogMetadata => Some(StateTopic::RemoteLogMetadata),
+            InternalTopic::Schemas => Some(StateTopic::Schemas),
+            _ => None,
+        }
+    }
+}
+
+impl StateTopic {
+    #[deprecated = "use `InternalTopic::why_not`"]
+    pub fn why_partitions_are_fixed(self) -> &'static str {
+        let topic = match self {
+            Self::RemoteLogMetadata => InternalTopic::RemoteLogMetadata,
+            Self::Schemas => InternalTopic::Schemas,
+        };
+        topic.why_not(TopicChange::AddPartitions)
+    }
+}
