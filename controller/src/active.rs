@@ -14,6 +14,7 @@ mod registration;
 mod requests;
 mod start;
 mod status;
+mod voter_records;
 
 use std::{
     collections::BTreeMap,
@@ -41,14 +42,10 @@ use crate::{
     error::Error,
     metadata::{
         ActiveController, Images, Location,
-        checkpoint::SnapshotId,
         log::{History, MetadataLog},
+        snapshot::SnapshotId,
     },
-    quorum::{
-        opening,
-        raft::Failed,
-        voters::{Leader, Voters},
-    },
+    quorum::{node::Leader, opening, raft::Failed, voters::Voters},
 };
 
 pub struct ControllerConfig {
@@ -208,13 +205,17 @@ impl Controller {
         let voters = &self.shared.voters;
         let age = |id| match id == self.shared.node_id {
             true => Some(Duration::ZERO),
-            false => voters.progress(id).answered.map(|at| at.elapsed()),
+            false => voters
+                .peers
+                .progress(id)
+                .acknowledged_at
+                .map(|at| at.elapsed()),
         };
         let ages: BTreeMap<i32, Duration> =
             voters.ids().filter_map(|id| Some((id, age(id)?))).collect();
-        let roster = voters.roster();
+        let voter_set = voters.membership.voter_set();
         let has_majority =
-            |max: &Duration| roster.is_majority(|id| ages.get(&id).is_some_and(|it| it <= max));
+            |max: &Duration| voter_set.is_majority(|id| ages.get(&id).is_some_and(|it| it <= max));
         ages.values().copied().filter(has_majority).min()
     }
 
@@ -234,14 +235,15 @@ impl Controller {
 
     /// `host:port` of another voter's controller listener. `None` for this node, and for a node that is no voter.
     pub fn voter_address(&self, id: i32) -> Option<String> {
-        self.shared.voters.address_of(id)
+        self.shared.voters.membership.address_of(id)
     }
 
     /// The way to the active controller.
     pub fn active_controller(&self) -> ActiveController {
         let (mut leader, mut active) = (self.leader(), self.active());
         let voters = self.shared.voters.clone();
-        let (mut observed, mut rosters) = (voters.watch_observed(), voters.watch_roster());
+        let (mut observed, mut voter_sets) =
+            (voters.observer.watch_leader(), voters.membership.watch());
         let (locations, known) = watch::channel(None);
         task::spawn(async move {
             loop {
@@ -249,9 +251,9 @@ impl Controller {
                 let leader_id = leader.borrow_and_update().id;
                 let fetched_from = observed.borrow_and_update().clone().map(|it| it.address);
                 let location = match leader_id {
-                    Some(id) if id == voters.node_id() => is_active.then_some(Location::Here),
+                    Some(id) if id == voters.node.id => is_active.then_some(Location::Here),
                     id => fetched_from
-                        .or_else(|| voters.address_of(id?))
+                        .or_else(|| voters.membership.address_of(id?))
                         .map(Location::To),
                 };
                 locations.send_if_modified(|known| {
@@ -263,7 +265,7 @@ impl Controller {
                     changed = leader.changed() => changed,
                     changed = active.changed() => changed,
                     changed = observed.changed() => changed,
-                    changed = rosters.changed() => changed,
+                    changed = voter_sets.changed() => changed,
                     () = locations.closed() => return,
                 };
                 if changed.is_err() {
@@ -283,7 +285,7 @@ impl Controller {
     pub fn quorum(&self) -> Quorum {
         let image = self.image();
         let leader = *self.shared.voters.watch_leader().borrow();
-        let observed = self.shared.voters.watch_observed().borrow().clone();
+        let observed = self.shared.voters.observer.leader();
         let leader = match observed {
             Some(it) if leader.epoch <= it.epoch => Leader {
                 id: Some(it.id),

@@ -28,7 +28,6 @@ pub mod sessions;
 pub mod tokens;
 pub mod topics;
 pub mod undelete;
-pub mod voters;
 pub mod witnesses;
 
 use cluster::ClusterImage;
@@ -50,7 +49,7 @@ pub struct Context<'a> {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision<T> {
     pub records: Vec<MetadataRecord>,
-    pub answer: T,
+    pub answer: T, // A released name.
 }
 
 impl<T> Decision<Result<T, Refusal>> {
@@ -65,18 +64,20 @@ impl<T> Decision<Result<T, Refusal>> {
 
 impl<T> Decision<T> {
     pub fn new(records: Vec<MetadataRecord>, response: T) -> Self {
-        let answer = response;
-        Self { records, answer }
+        Self {
+            records,
+            answer: response, // A released name.
+        }
     }
 
     /// The records and the response.
     pub fn into_parts(self) -> (Vec<MetadataRecord>, T) {
-        (self.records, self.answer)
+        (self.records, self.answer) // A released name.
     }
 
     #[cfg(test)]
     fn response(&self) -> &T {
-        &self.answer
+        &self.answer // A released name.
     }
 
     pub(crate) fn refused(response: T) -> Self {

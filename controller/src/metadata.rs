@@ -5,13 +5,13 @@
 
 mod active;
 pub(crate) mod batches;
-pub mod checkpoint;
 mod controllers;
 mod copy;
 pub(crate) mod damage;
 mod follower;
 mod images;
 pub mod log;
+pub mod snapshot;
 mod status;
 
 pub use active::{ActiveController, Location};

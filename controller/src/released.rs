@@ -12,7 +12,7 @@ use crate::{
     },
     error::{Error, Refusal},
     metadata::{ActiveController, Location},
-    quorum::voters::{Malformed, Voters},
+    quorum::{network::message::Malformed, voters::Voters},
 };
 
 impl Controller {

@@ -18,10 +18,10 @@ use crate::{
 pub mod controller {
     pub use ::controller::{
         active::{Controller, ControllerConfig, Fetched, NewVoter, Quorum, VoterState},
-        decisions::{Context as Scene, Decision, voters::KRAFT_VERSION},
+        decisions::{Context as Scene, Decision, features::KRAFT_VERSION},
         metadata::{
-            checkpoint::{SnapshotId, write_beginning},
             log::{History, TOPIC, TOPIC_ID},
+            snapshot::{SnapshotId, write_beginning},
         },
         quorum::{
             existing_logs::check_logs_belong_to,
@@ -153,7 +153,11 @@ pub mod controller {
         };
     }
     pub mod voters {
-        pub use controller::quorum::voters::{KEYS, Leader, Malformed, Settings, Timeouts, Voters};
+        pub use controller::quorum::{
+            network::{KEYS, message::Malformed},
+            node::{Leader, Settings, Timeouts},
+            voters::Voters,
+        };
     }
     pub mod migration {
         pub use controller::quorum::migration::revert::{Reverted, revert};

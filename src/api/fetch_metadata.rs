@@ -170,7 +170,7 @@ fn partition_response(
 enum Found {
     Records(bytes::Bytes),
     /// The follower must load this snapshot, and then fetch from its end offset.
-    Snapshot(controller::metadata::checkpoint::SnapshotId),
+    Snapshot(controller::metadata::snapshot::SnapshotId),
     /// The follower's log has diverged, and it must truncate to the end of this epoch.
     Divergence {
         epoch: i32,

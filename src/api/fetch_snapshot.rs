@@ -59,7 +59,7 @@ fn partition_response(
     if !controller.decisions().is_active() {
         return refused(ErrorCode::NotLeaderOrFollower);
     }
-    let id = controller::metadata::checkpoint::SnapshotId {
+    let id = controller::metadata::snapshot::SnapshotId {
         end_offset: requested.snapshot_id.end_offset,
         epoch: requested.snapshot_id.epoch,
     };

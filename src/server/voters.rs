@@ -14,7 +14,7 @@ use std::{
 };
 
 use config::{Config, Sasl};
-use controller::quorum::voters::{KEYS, Voters};
+use controller::quorum::{network::KEYS, voters::Voters};
 use network::{clock, stream::Stream, task};
 use protocol::frame::Inbox;
 use security::acl::authorizer::Authorizer;

@@ -8,7 +8,7 @@ use std::{path::PathBuf, sync::Arc};
 use clap::{Args, Subcommand};
 use config::{Config, InitialController, Sources, features};
 use controller::{
-    metadata::checkpoint::write_beginning,
+    metadata::snapshot::write_beginning,
     quorum::formatted::{format_initial_controllers, format_standalone},
 };
 use network::clock;

@@ -12,13 +12,13 @@ use uuid::Uuid;
 
 use super::{ControllerConfig, proposer::Draft};
 use crate::{
+    active::voter_records,
     decisions::{
         configs::{cluster_min_isr, tracks_eligible_leaders, unify_min_isr},
         features::ELIGIBLE_LEADER_REPLICAS,
-        voters,
     },
     error::Error,
-    metadata::{batches::leader_change, checkpoint::Checkpoint},
+    metadata::{batches::leader_change, snapshot::SnapshotFile},
 };
 
 pub(super) fn decide(
@@ -36,7 +36,9 @@ pub(super) fn decide(
     if draft.image.feature(METADATA_VERSION) == 0 {
         let beginning = beginning(config, disk, dir)?;
         let metadata_version = level(&beginning, METADATA_VERSION);
-        if voters::SINCE <= metadata_version && !config.voters.settings().initial.is_empty() {
+        if voter_records::SINCE <= metadata_version
+            && !config.voters.node.settings.initial.is_empty()
+        {
             kraft_version = 1;
         }
         draft.add_records_of(
@@ -49,7 +51,8 @@ pub(super) fn decide(
     if tracks_eligible_leaders(&draft.image) && 1 < cluster_min_isr(&draft.image, &*config.rules) {
         draft.add_records(&unify_min_isr(&draft.image, &*config.rules))?;
     }
-    if let Some(voters) = voters::news(config, &draft.image, kraft_version, &[], draft.now)? {
+    if let Some(voters) = voter_records::news(config, &draft.image, kraft_version, &[], draft.now)?
+    {
         draft.add(&voters)?;
     }
     let registration = registration(config);
@@ -72,10 +75,10 @@ fn beginning(
     disk: &dyn Disk,
     dir: &Path,
 ) -> Result<Vec<MetadataRecord>, Error> {
-    let first = Checkpoint::list(disk, dir)?
+    let first = SnapshotFile::list(disk, dir)?
         .into_iter()
         .find(|checkpoint| checkpoint.end_offset == 0);
-    let beside = Checkpoint::bootstrap(disk, config.directory.path())?;
+    let beside = SnapshotFile::bootstrap(disk, config.directory.path())?;
     for formatted in first.iter().chain(&beside) {
         let records = formatted.records(disk)?;
         if level(&records, METADATA_VERSION) != 0 {

@@ -5,7 +5,7 @@ use protocol::batch::Batch;
 use storage::error::Error as StorageError;
 
 use super::Controller;
-use crate::{error::Error, metadata::checkpoint::SnapshotId};
+use crate::{error::Error, metadata::snapshot::SnapshotId};
 
 /// What a broker gets that fetches the metadata log.
 #[derive(Debug)]

@@ -25,14 +25,15 @@ use super::{
     proposer::{Change, Message},
 };
 use crate::{
+    active::voter_records::{SINCE, SUPPORTED},
     blocking::blocking,
-    decisions::{
-        features::{Direction, Update},
-        voters::{KRAFT_VERSION, SINCE, SUPPORTED},
-    },
+    decisions::features::{Direction, KRAFT_VERSION, Update},
     error::{Error, Reason, Refusal},
     metadata::split_address,
-    quorum::voters::{Description, State, VOTERS_MAX, address_of},
+    quorum::{
+        membership::voter_set::address_of,
+        network::message::{Description, ReportedState, VOTERS_MAX},
+    },
 };
 
 const LOG: &str = "sordini_replication::controller::membership";
@@ -121,9 +122,9 @@ impl Controller {
     fn voter_state(&self, id: i32) -> Result<VoterState, Error> {
         let (voters, image) = (self.voters(), self.image());
         let configured = || {
-            let roster = voters.roster();
-            let (host, port) = split_address(roster.addresses.get(&id)?)?;
-            let name = voters.settings().listener.clone()?;
+            let voter_set = voters.membership.voter_set();
+            let (host, port) = split_address(voter_set.addresses.get(&id)?)?;
+            let name = voters.node.settings.listener.clone()?;
             Some(vec![VoterEndpoint {
                 name,
                 host: host.to_owned(),
@@ -143,12 +144,15 @@ impl Controller {
                 .unwrap_or_default(),
         };
         if id != self.shared.node_id {
-            let progress = voters.progress(id);
-            state.end_offset = voters
-                .lag(&progress)?
-                .map_or(-1, |lag| state.end_offset - lag);
-            state.answered = progress.answered.map(|at| at.elapsed());
-            state.caught_up = progress.caught_up.map(|at| at.elapsed());
+            let progress = voters.peers.progress(id);
+            // In offsets of the metadata log.
+            let lag = match voters.node.member().filter(|_| progress.matched.is_some()) {
+                Some(member) => member.log.span(progress.matched, member.last_applied())?,
+                None => None,
+            };
+            state.end_offset = lag.map_or(-1, |lag| state.end_offset - lag);
+            state.answered = progress.acknowledged_at.map(|at| at.elapsed());
+            state.caught_up = progress.caught_up_at.map(|at| at.elapsed());
         }
         Ok(state)
     }
@@ -157,7 +161,7 @@ impl Controller {
         let (_changing, voters, id) = (self.begin_change()?, self.voters(), node.voter_id);
         self.check_level("add")?;
         let address = self.address_of(&node)?;
-        let ids = voters.roster().voters();
+        let ids = voters.membership.voter_set().ids();
         if ids.contains(&id) {
             let why = format!(
                 "The voter id {id} is already part of the set of voters {ids:?}. For a new disk, remove that voter first."
@@ -171,13 +175,13 @@ impl Controller {
             );
         }
         self.responding_voters().await?;
-        voters.forget(id);
-        voters.introduce(id, &address);
-        let added = match check_observer(&node, &address, voters.describe(id, false).await) {
+        voters.membership.forget(id);
+        voters.peers.set_address(id, &address);
+        let added = match check_observer(&node, &address, voters.client.describe(id, false).await) {
             Ok(()) => self.teach_and_promote(node, deadline).await,
             refused => refused,
         };
-        voters.forget(id);
+        voters.membership.forget(id);
         added
     }
 
@@ -185,12 +189,16 @@ impl Controller {
         let (id, directory) = (node.voter_id, node.voter_directory_id);
         self.change(Change::AddLearner(node.clone())).await?;
         loop {
-            let has_caught_up = self.voters().progress(id).caught_up.is_some();
+            let has_caught_up = self.voters().peers.progress(id).caught_up_at.is_some();
             // The node may have been started on another disk meanwhile. The entries that promote it tell the other voters which
             // journal it is.
             if has_caught_up
                 && self.has_journal_in(id, directory).await
-                && self.voters().enter_learner(id, directory).await?
+                && self
+                    .voters()
+                    .identities
+                    .register_learner(id, directory)
+                    .await?
             {
                 break;
             }
@@ -214,15 +222,16 @@ impl Controller {
 
     /// Whether node `id` responds, runs on `directory`, and has a journal there.
     async fn has_journal_in(&self, id: i32, directory: Uuid) -> bool {
-        let described = self.voters().describe(id, false).await;
-        described
-            .is_ok_and(|it| it.directory == directory && matches!(it.state, State::Member { .. }))
+        let described = self.voters().client.describe(id, false).await;
+        described.is_ok_and(|it| {
+            it.directory == directory && matches!(it.state, ReportedState::Member { .. })
+        })
     }
 
     async fn remove(&self, id: i32, directory: Uuid) -> Result<(), Failure> {
         let _changing = self.begin_change()?;
         self.check_level("remove")?;
-        let (image, mut left) = (self.image(), self.voters().roster().voters());
+        let (image, mut left) = (self.image(), self.voters().membership.voter_set().ids());
         let known = image.voter(id).map(|it| it.voter_directory_id);
         if !left.remove(&id) || known != Some(directory) || left.is_empty() {
             let why = match known {
@@ -253,10 +262,10 @@ impl Controller {
         }
         if id == self.shared.node_id {
             info!(target: LOG, "this controller is to be removed from the voters: it resigns");
-            self.voters().resign().await;
+            self.voters().election.resign().await;
             // Until then this node's broker would take it for the active controller.
             let _ = tokio::time::timeout(
-                self.voters().timeouts().election,
+                self.voters().node.timeouts().election,
                 self.active().wait_for(Option::is_none),
             )
             .await;
@@ -266,7 +275,8 @@ impl Controller {
         info!(target: LOG, "node {id} is removed from the voters");
         if responding.iter().any(|it| it.voter_id == id) {
             // Otherwise it would wait for a silent leader before it fetches, and its broker with it.
-            let _ = tokio::time::timeout(self.voters().timeouts().fetch, self.has_all(id)).await;
+            let _ =
+                tokio::time::timeout(self.voters().node.timeouts().fetch, self.has_all(id)).await;
         }
         // The next leader does it otherwise.
         let _ = self.change(Change::RemoveLearners).await;
@@ -275,8 +285,8 @@ impl Controller {
 
     /// Returns when node `id` has all entries that are in the journal now, or this node leads no more.
     async fn has_all(&self, id: i32) {
-        let last = self.voters().last_entry();
-        while self.is_active() && self.voters().progress(id).last < last {
+        let last = self.voters().node.member().and_then(|it| it.log.last());
+        while self.is_active() && self.voters().peers.progress(id).matched < last {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -294,7 +304,7 @@ impl Controller {
         let known = image
             .voter(id)
             .map_or(Uuid::nil(), |it| it.voter_directory_id);
-        let is_voter = self.voters().roster().is_voter(id)
+        let is_voter = self.voters().membership.voter_set().is_voter(id)
             && (known.is_nil()
                 || known == node.voter_directory_id
                 || self.has_journal_in(id, node.voter_directory_id).await);
@@ -389,7 +399,7 @@ impl Controller {
     }
 
     fn address_of(&self, node: &VoterNode) -> Result<String, Failure> {
-        let settings = self.voters().settings();
+        let settings = &self.voters().node.settings;
         match address_of(node, settings) {
             Some(address) if 0 <= node.voter_id && !node.voter_directory_id.is_nil() => Ok(address),
             _ => {
@@ -414,15 +424,21 @@ impl Controller {
         };
         let describe = |id| {
             let voters = self.voters().clone();
-            async move { (id, voters.describe(id, false).await) }
+            async move { (id, voters.client.describe(id, false).await) }
         };
-        let described: JoinSet<_> = self.voters().others().into_iter().map(describe).collect();
-        let mut responding = vec![node(self.shared.node_id, self.voters().directory())];
+        let described: JoinSet<_> = self
+            .voters()
+            .membership
+            .others()
+            .into_iter()
+            .map(describe)
+            .collect();
+        let mut responding = vec![node(self.shared.node_id, self.voters().node.directory_id())];
         for (id, described) in described.join_all().await {
             match described {
                 Ok(Description {
                     directory,
-                    state: State::Member { .. },
+                    state: ReportedState::Member { .. },
                 }) => responding.push(node(id, directory)),
                 Err(err) if err.kind() == io::ErrorKind::Unsupported => {
                     return refuse(
@@ -464,12 +480,19 @@ fn check_observer(
                 "Node {id} cannot be reached at {address}: {err}. Start it as an observer first"
             ),
         ),
-        Ok(it) if matches!(it.state, State::Unavailable | State::Waiting { .. }) => (
-            Reason::RequestTimedOut,
-            format!(
-                "Node {id} at {address} is no observer yet. It needs controller.quorum.bootstrap.servers, and no controller.quorum.voters"
-            ),
-        ),
+        Ok(it)
+            if matches!(
+                it.state,
+                ReportedState::Unavailable | ReportedState::Waiting { .. }
+            ) =>
+        {
+            (
+                Reason::RequestTimedOut,
+                format!(
+                    "Node {id} at {address} is no observer yet. It needs controller.quorum.bootstrap.servers, and no controller.quorum.voters"
+                ),
+            )
+        }
         Ok(it) if it.directory != node.voter_directory_id => (
             Reason::InvalidRequest,
             format!(

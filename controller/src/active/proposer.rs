@@ -35,9 +35,9 @@ use crate::{
     },
     quorum::{
         log::Closed,
+        node::Leader,
         raft::fatal,
         types::{Applied, Batches, NodeId, Raft, TypeConfig},
-        voters::Leader,
     },
 };
 
@@ -259,7 +259,7 @@ impl Proposer {
             Err(err) => {
                 // Another one may be able to.
                 let why = format!("this controller cannot become active: {err}");
-                self.config.voters.fail(why);
+                self.config.voters.node.fail(why);
                 self.stopping = Some(oneshot::channel().0);
             }
         }
@@ -330,7 +330,7 @@ impl Proposer {
         let records = (draft.image.offset - self.images.current().offset).unsigned_abs();
         let proposed = Instant::now();
         self.write(Batches(draft.bytes.freeze())).await?;
-        self.config.voters.monitor().update(|status| {
+        self.config.voters.node.monitor.update(|status| {
             status.appended_records += records;
             status.commits += 1;
             status.commit_time += proposed.elapsed();
@@ -406,7 +406,7 @@ impl Proposer {
     }
 
     async fn close(self) {
-        self.config.voters.leave();
+        self.config.voters.node.stop();
         if let Err(err) = self.raft.shutdown().await {
             tracing::error!(target: LOG, error = %err, "the controller's Raft did not stop cleanly");
         }
@@ -513,20 +513,20 @@ mod tests {
     use super::*;
     use crate::{
         decisions::{script::Rules, topics::Defaults},
-        quorum::{fixture::Stage, raft},
+        quorum::{fixture::Fixture, raft},
     };
 
     /// A majority may answer a moment later, and nothing else says so.
     #[tokio::test]
     async fn a_leader_that_could_not_become_active_tries_again() {
-        let stage = Stage::set();
-        let (images, log) = (stage.images.clone(), stage.log.clone());
-        let raft = raft::start(&stage.setup.voters, stage.raft_log, stage.state);
+        let fixture = Fixture::new();
+        let (images, log) = (fixture.images.clone(), fixture.log.clone());
+        let raft = raft::start(&fixture.setup.voters, fixture.raft_log, fixture.state);
         let raft = raft.await.unwrap();
         let (_proposals, queue) = mpsc::channel(1);
         let active = watch::Sender::default();
         let is_active = active.subscribe();
-        let setup = stage.setup;
+        let setup = fixture.setup;
         let config = ControllerConfig {
             node_id: setup.node_id,
             voters: setup.voters,
@@ -547,7 +547,7 @@ mod tests {
             },
             rules: Arc::new(Rules),
         };
-        let mut proposer = Proposer::new(config, raft, images, log, stage.closed, queue, active);
+        let mut proposer = Proposer::new(config, raft, images, log, fixture.closed, queue, active);
         let (_leader, leaders) = watch::channel(Leader {
             id: Some(1),
             epoch: 1,

@@ -26,7 +26,7 @@ use uuid::Uuid;
 
 use super::{ControllerConfig, activation};
 use crate::{
-    decisions::voters,
+    active::voter_records,
     metadata::{ActiveController, Images, Location},
     quorum::voters::Voters,
 };
@@ -70,23 +70,23 @@ impl Announcer {
             voters: config.voters.clone(),
             images,
             active,
-            own: voters::own_node(config),
+            own: voter_records::own_node(config),
             registration: activation::registration(config),
         }
     }
 
     pub(super) async fn run(self) -> Infallible {
-        let (mut images, mut rosters) = (self.images.watch(), self.voters.watch_roster());
+        let (mut images, mut voter_sets) = (self.images.watch(), self.voters.membership.watch());
         let (mut backoff, mut has_warned) = (BACKOFF, false);
         loop {
             let location = self.active.location().await;
-            rosters.mark_unchanged();
+            voter_sets.mark_unchanged();
             let image = images.borrow_and_update().clone();
             has_warned = has_warned || self.warn_of_other_directory(&image);
             let (Location::To(address), Some(step)) = (&location, self.next_step(&image)) else {
                 tokio::select! {
                     Ok(()) = images.changed() => (),
-                    Ok(()) = rosters.changed() => (),
+                    Ok(()) = voter_sets.changed() => (),
                     () = self.active.moved_from(&location) => (),
                 }
                 continue;
@@ -121,7 +121,7 @@ impl Announcer {
     }
 
     fn next_step(&self, image: &ClusterImage) -> Option<Step> {
-        let (part, settings) = (self.voters.part(), self.voters.settings());
+        let (part, settings) = (self.voters.part(), &self.voters.node.settings);
         if matches!(part, Part::Waiting | Part::Superseded)
             || image.feature(METADATA_VERSION) < REGISTRATION_SINCE
         {
@@ -130,7 +130,7 @@ impl Announcer {
         if !activation::is_registered(image, &self.registration) {
             return Some(Step::Register);
         }
-        if self.voters.is_replaced() {
+        if self.voters.identities.is_replaced() {
             return None;
         }
         let known = image.voter(self.own.voter_id);
@@ -142,7 +142,7 @@ impl Announcer {
                 (has_moved || !is_own(known)).then_some(Step::Update)
             }
             _ if !settings.auto_join || image.kraft_version() == 0 => None,
-            Some(known) if is_own(known) && self.voters.has_journal() => None,
+            Some(known) if is_own(known) && self.voters.node.member().is_some() => None,
             Some(known) => Some(Step::Remove(known.voter_directory_id)),
             None => Some(Step::Add),
         }
@@ -151,8 +151,8 @@ impl Announcer {
     /// Returns whether it has warned.
     fn warn_of_other_directory(&self, image: &ClusterImage) -> bool {
         let is_outside = self.voters.part() == Part::Observer
-            && !self.voters.has_journal()
-            && !self.voters.settings().auto_join;
+            && self.voters.node.member().is_none()
+            && !self.voters.node.settings.auto_join;
         let Some(known) = image.voter(self.own.voter_id).filter(|_| is_outside) else {
             return false;
         };
@@ -171,7 +171,8 @@ impl Announcer {
     async fn send(&self, address: &str, step: Step, image: &ClusterImage) -> Result<(), String> {
         let caller = self
             .voters
-            .security()
+            .node
+            .security
             .caller(&format!("sordini-controller-{}", self.own.voter_id));
         let mut peer = Peer::connect(address, &caller, TIMEOUT)
             .await

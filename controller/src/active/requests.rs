@@ -18,7 +18,7 @@ use crate::{
         controllers,
         directories::{self, Assignment},
         disks,
-        features::{self, Update},
+        features::{self, KRAFT_VERSION, Update},
         isr::{self, IsrProposal, LeaderAndIsr},
         leader_epochs,
         leaders::{self, Elected, Election, Targets},
@@ -31,7 +31,6 @@ use crate::{
         tokens::{self, Lifetimes, NewToken},
         topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
         undelete::{self, plan::Plan},
-        voters::KRAFT_VERSION,
     },
     error::{Error, Reason, Refusal},
 };

@@ -20,8 +20,7 @@ use crate::{
     error::Error,
     metadata::{Images, log::MetadataLog},
     quorum::{
-        handle::{self, Seat},
-        observer,
+        handle::{self, RaftHandle},
         opening::{self, Entrance},
         raft::{self, Failed},
     },
@@ -31,7 +30,7 @@ use crate::{
 const QUEUE: usize = 1024;
 
 /// A controller before it has a [`Proposer`].
-struct Unseated {
+struct Pending {
     config: ControllerConfig,
     log: Arc<MetadataLog>,
     images: Arc<Images>,
@@ -57,10 +56,12 @@ impl Controller {
         directories: &[Arc<Directory>],
     ) -> Result<Controller, Error> {
         let (setup, voters) = (config.setup(), config.voters.clone());
-        voters.belong_to(&config.cluster_id, config.directory.id())?;
+        voters
+            .node
+            .identify(&config.cluster_id, config.directory.id())?;
         let (log, entrance) = opening::open(&setup, directories).await?;
         let (proposals, queue) = mpsc::channel(QUEUE);
-        let unseated = Unseated {
+        let unseated = Pending {
             images: Arc::new(Images::new(Arc::new(ClusterImage::empty(
                 &config.cluster_id,
             )))),
@@ -73,15 +74,15 @@ impl Controller {
         let controller = unseated.handle(proposals);
         let companions = unseated.companions(&controller);
         if matches!(entrance, Entrance::Journal(_)) {
-            let seat = handle::take(
+            let handle = handle::take(
                 &setup,
                 entrance,
                 unseated.log.clone(),
                 unseated.images.clone(),
             )
             .await?;
-            let failure = seat.failure.clone();
-            let mut proposer = unseated.seated(seat);
+            let failure = handle.failure.clone();
+            let mut proposer = unseated.seated(handle);
             if !voters.are_several() {
                 proposer
                     .activate()
@@ -95,7 +96,7 @@ impl Controller {
         let (is_seated, seated) = oneshot::channel();
         task::spawn(companions);
         task::spawn(unseated.run(entrance, is_seated));
-        let mut observed = voters.watch_observed();
+        let mut observed = voters.observer.watch_leader();
         let failed = tokio::select! {
             _ = observed.wait_for(Option::is_some) => None,
             Ok(()) = seated => None,
@@ -111,7 +112,7 @@ impl Controller {
     }
 }
 
-impl Unseated {
+impl Pending {
     fn handle(&self, proposals: mpsc::Sender<Message>) -> Controller {
         let shared = Arc::new(Shared {
             node_id: self.config.node_id,
@@ -144,7 +145,7 @@ impl Unseated {
             let work = async {
                 voters.have_become_several().await;
                 tokio::select! {
-                    err = observer::run(&voters, &images) => err,
+                    err = voters.observer.run(&images) => err,
                     never = announcer.run() => match never {},
                 }
             };
@@ -158,13 +159,13 @@ impl Unseated {
     /// Refuses proposals until this node has a journal, and decides on them from then on.
     async fn run(mut self, entrance: Entrance, is_seated: oneshot::Sender<()>) {
         let stopped = match self.wait_for_seat(entrance).await {
-            Ok(seat) => {
+            Ok(handle) => {
                 let _ = is_seated.send(());
-                return self.seated(seat).run().await;
+                return self.seated(handle).run().await;
             }
             Err(stopped) => stopped,
         };
-        self.config.voters.leave();
+        self.config.voters.node.stop();
         let log = self.log.clone();
         // The caller may open the directory again as soon as it hears of the stop.
         drop(self);
@@ -179,7 +180,7 @@ impl Unseated {
     async fn wait_for_seat(
         &mut self,
         entrance: Entrance,
-    ) -> Result<Seat, Option<oneshot::Sender<()>>> {
+    ) -> Result<RaftHandle, Option<oneshot::Sender<()>>> {
         let setup = self.config.setup();
         let taking = handle::take(&setup, entrance, self.log.clone(), self.images.clone());
         let refusing = async {
@@ -192,15 +193,15 @@ impl Unseated {
         };
         tokio::select! {
             stopped = refusing => Err(stopped),
-            seat = taking => seat.map_err(|err| {
+            handle = taking => handle.map_err(|err| {
                 fail(&self.failed, Failed::Storage(format!("this controller cannot join the quorum: {err}")));
                 None
             }),
         }
     }
 
-    fn seated(self, seat: Seat) -> Proposer {
-        let (failed, metrics, mut failure) = (self.failed, seat.raft.metrics(), seat.failure);
+    fn seated(self, handle: RaftHandle) -> Proposer {
+        let (failed, metrics, mut failure) = (self.failed, handle.raft.metrics(), handle.failure);
         task::spawn(async move {
             // Both end when the journal fails, and it says more. It is closed when Raft has ended in good order.
             let why = tokio::select! {
@@ -213,10 +214,10 @@ impl Unseated {
         });
         Proposer::new(
             self.config,
-            seat.raft,
+            handle.raft,
             self.images,
             self.log,
-            seat.journal_closed,
+            handle.journal_closed,
             self.queue,
             self.active,
         )

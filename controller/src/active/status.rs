@@ -9,9 +9,9 @@ impl Controller {
     /// This node's part in the quorum.
     pub fn status(&self) -> Status {
         let quorum = self.quorum();
-        let observed = self.shared.voters.watch_observed().borrow().clone();
+        let observed = self.shared.voters.observer.leader();
         let leader = observed.map(|it| it.id).or(self.leader().borrow().id);
-        let voted_for = self.shared.voters.voted_for();
+        let voted_for = self.shared.voters.node.voted_for();
         let own = Some(self.shared.node_id);
         Status {
             role: match leader {
@@ -27,7 +27,7 @@ impl Controller {
             high_watermark: quorum.high_watermark,
             // Only committed records are in the metadata log.
             log_end_offset: quorum.high_watermark,
-            ..self.shared.voters.monitor().status()
+            ..self.shared.voters.node.monitor.status()
         }
     }
 }

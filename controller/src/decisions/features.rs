@@ -19,6 +19,9 @@ const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
 /// The one feature that needs records of a certain metadata version.
 pub(crate) const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
+
+/// The feature whose level 1 makes the quorum dynamic. Its level is in control records, unlike those of the others.
+pub const KRAFT_VERSION: &str = "kraft.version";
 const METADATA_VERSION_FOR_ELIGIBLE_LEADER_REPLICAS: i16 = 23;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{fetch_request::FetchPartition, fetch_response::Pa
 use protocol::batch::Batch;
 use uuid::Uuid;
 
-use super::{batches::fold, checkpoint::SnapshotId, images::gone_backwards};
+use super::{batches::fold, images::gone_backwards, snapshot::SnapshotId};
 use crate::error::Error;
 
 pub(super) struct Copy {

@@ -32,11 +32,11 @@ use uuid::Uuid;
 
 use super::{
     active::{ActiveController, Location},
-    checkpoint::{SnapshotId, snapshot_damage, snapshot_image},
     controllers::{Address, Controllers},
     copy::{Copy, Next},
     images::Images,
     log::{TOPIC, TOPIC_ID},
+    snapshot::{SnapshotId, snapshot_damage, snapshot_image},
     status::Monitor,
 };
 use crate::error::Error;

@@ -18,8 +18,8 @@ use storage::{config::Config, disk::Disk, log::Log};
 
 use super::{
     batches::fold,
-    checkpoint::{Checkpoint, SnapshotId},
     damage::{self, Damage, READ_SIZE},
+    snapshot::{SnapshotFile, SnapshotId},
 };
 use crate::error::Error;
 
@@ -57,7 +57,7 @@ impl MetadataLog {
         dir: &Path,
         history: History,
     ) -> Result<MetadataLog, Error> {
-        Checkpoint::remove_unfinished(&*disk, dir)?;
+        SnapshotFile::remove_unfinished(&*disk, dir)?;
         Ok(MetadataLog {
             log,
             disk,
@@ -111,10 +111,10 @@ impl MetadataLog {
     }
 
     pub(crate) fn newest_snapshot(&self) -> Result<Option<SnapshotId>, Error> {
-        let checkpoints = Checkpoint::list(self.disk(), &self.dir)?;
+        let checkpoints = SnapshotFile::list(self.disk(), &self.dir)?;
         // The one at offset 0 says how to begin, and holds nothing.
         let newest = checkpoints.last().filter(|it| 0 < it.end_offset);
-        Ok(newest.map(Checkpoint::id))
+        Ok(newest.map(SnapshotFile::id))
     }
 
     /// The epoch at which the log begins, if it does not have all records. It cannot tell where earlier epochs end.
@@ -123,7 +123,7 @@ impl MetadataLog {
         if start == 0 {
             return Ok(None);
         }
-        let checkpoints = Checkpoint::list(self.disk(), &self.dir)?;
+        let checkpoints = SnapshotFile::list(self.disk(), &self.dir)?;
         let first = checkpoints.iter().find(|it| start <= it.end_offset);
         Ok(first.map(|it| it.epoch))
     }
@@ -135,7 +135,7 @@ impl MetadataLog {
         position: u64,
         size_max: usize,
     ) -> Result<Option<(Bytes, u64)>, Error> {
-        let checkpoints = Checkpoint::list(self.disk(), &self.dir)?;
+        let checkpoints = SnapshotFile::list(self.disk(), &self.dir)?;
         let Some(found) = checkpoints.iter().find(|it| it.id() == id) else {
             return Ok(None);
         };
@@ -172,8 +172,8 @@ impl MetadataLog {
     /// If a checkpoint is newer than the log, it takes the place of the log and of all other checkpoints, as in Apache Kafka. The
     /// records that go may never have been committed.
     pub(crate) fn yield_to_newest_checkpoint(&self) -> Result<(), Error> {
-        let checkpoints = Checkpoint::list(self.disk(), &self.dir)?;
-        let place = |it: &&Checkpoint| (it.epoch, it.end_offset);
+        let checkpoints = SnapshotFile::list(self.disk(), &self.dir)?;
+        let place = |it: &&SnapshotFile| (it.epoch, it.end_offset);
         let Some(newest) = checkpoints.iter().max_by_key(place) else {
             return Ok(());
         };
@@ -200,8 +200,8 @@ impl MetadataLog {
         self.begin_at(None)
     }
 
-    fn begin_at(&self, kept: Option<&Checkpoint>) -> Result<(), Error> {
-        for checkpoint in Checkpoint::list(self.disk(), &self.dir)? {
+    fn begin_at(&self, kept: Option<&SnapshotFile>) -> Result<(), Error> {
+        for checkpoint in SnapshotFile::list(self.disk(), &self.dir)? {
             // The one at offset 0 says how the cluster began.
             if 0 < checkpoint.end_offset && Some(&checkpoint) != kept {
                 checkpoint.remove(self.disk())?;
@@ -247,7 +247,7 @@ impl MetadataLog {
     pub(crate) fn load(&self, cluster_id: &str) -> Result<ClusterImage, Error> {
         let end = self.end_offset();
         let mut image = ClusterImage::empty(cluster_id);
-        for checkpoint in Checkpoint::list(self.disk(), &self.dir)?.iter().rev() {
+        for checkpoint in SnapshotFile::list(self.disk(), &self.dir)?.iter().rev() {
             // `kafka-storage format` leaves one at offset 0: how to begin, and no state yet.
             let has_state = 0 < checkpoint.end_offset && checkpoint.end_offset <= end;
             if !has_state {
@@ -289,7 +289,7 @@ impl MetadataLog {
     /// wanted.
     pub(crate) fn retain(&self, now: i64) -> Result<(), Error> {
         let disk = &*self.disk;
-        let checkpoints = Checkpoint::list(disk, &self.dir)?;
+        let checkpoints = SnapshotFile::list(disk, &self.dir)?;
         let mut size = self.log.size();
         for checkpoint in &checkpoints {
             size += checkpoint.size(disk)?;

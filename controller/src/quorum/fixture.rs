@@ -9,17 +9,18 @@ use tempfile::TempDir;
 
 use super::{
     log::{Closed, RaftLog, Start},
+    node::Timeouts,
     opening::Setup,
     state_machine::State,
     types::membership_of,
-    voters::{Timeouts, Voters},
+    voters::Voters,
 };
 use crate::metadata::{
     Images,
     log::{History, MetadataLog},
 };
 
-pub(crate) struct Stage {
+pub(crate) struct Fixture {
     pub(crate) setup: Setup,
     pub(crate) raft_log: RaftLog,
     pub(crate) closed: Closed,
@@ -29,8 +30,8 @@ pub(crate) struct Stage {
     _dir: TempDir,
 }
 
-impl Stage {
-    pub(crate) fn set() -> Stage {
+impl Fixture {
+    pub(crate) fn new() -> Fixture {
         const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
         const LOG: &str = "__cluster_metadata-0";
         let dir = tempfile::tempdir().unwrap();
@@ -66,7 +67,7 @@ impl Stage {
         let (raft_log, closed) = RaftLog::join(disk, &path, "node 1", None, first).unwrap();
         let log = Arc::new(log);
         let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(CLUSTER))));
-        Stage {
+        Fixture {
             state: State::open(images.clone(), log.clone(), raft_log.clone(), true).unwrap(),
             log,
             images,

@@ -12,7 +12,7 @@ use storage::{directory, disk::Disk};
 
 use crate::{
     error::Error,
-    metadata::{checkpoint::Checkpoint, log::LOG_NAME},
+    metadata::{log::LOG_NAME, snapshot::SnapshotFile},
 };
 
 const STANDALONE: &str = ".sordini_standalone";
@@ -45,7 +45,7 @@ pub fn format_initial_controllers(
     }));
     let dir = log_dir.join(LOG_NAME);
     directory::create(disk, &dir)?;
-    Checkpoint::write(disk, &dir, &image).map(drop)
+    SnapshotFile::write(disk, &dir, &image).map(drop)
 }
 
 /// The ids of the voters that `log_dir` of node `node_id` was formatted for. Empty if formatting named none, or has not happened.
@@ -61,7 +61,7 @@ pub fn formatted_voters(disk: &dyn Disk, log_dir: &Path, node_id: i32) -> Result
 pub fn initial_controllers(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VoterNode>, Error> {
     let dir = log_dir.join(LOG_NAME);
     if exists(disk, &dir)?
-        && let Some(first) = Checkpoint::list(disk, &dir)?.first()
+        && let Some(first) = SnapshotFile::list(disk, &dir)?.first()
         && first.end_offset == 0
     {
         return first.voters(disk);

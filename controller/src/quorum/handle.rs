@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::{
     log::{Closed, Failure, Opened, RaftLog, Start, owner},
+    membership::voter_set::VoterSet,
     migration::{quorum_state, takeover},
     opening::{Entrance, Setup},
     raft,
@@ -17,7 +18,7 @@ use crate::{
 };
 
 /// A running Raft.
-pub(crate) struct Seat {
+pub(crate) struct RaftHandle {
     pub(crate) raft: Raft,
     pub(crate) failure: Failure,
     pub(crate) journal_closed: Closed,
@@ -29,7 +30,7 @@ pub(crate) async fn take(
     entrance: Entrance,
     log: Arc<MetadataLog>,
     images: Arc<Images>,
-) -> Result<Seat, Error> {
+) -> Result<RaftHandle, Error> {
     let voters = &setup.voters;
     let (journal, journal_closed) = journal(setup, entrance, &log, &images).await?;
     let failure = journal.failure();
@@ -55,8 +56,8 @@ pub(crate) async fn take(
     check_addresses(setup, &journal, &state)?;
     let raft = raft::start(voters, journal.clone(), state).await;
     let raft = raft.map_err(|err| cause(&failure, err))?;
-    voters.enter(raft.clone(), journal, log, images);
-    Ok(Seat {
+    voters.become_member(raft.clone(), journal, log, images);
+    Ok(RaftHandle {
         raft,
         failure,
         journal_closed,
@@ -81,8 +82,8 @@ async fn journal(
             takeover::run(&setup.voters, inherited, directories).await
         }
         Entrance::Observer(inherited) => {
-            let (term, committed) = setup.voters.invited().await;
-            setup.voters.renew_identity_as_learner(term).await?;
+            let (term, committed) = setup.voters.observer.added_as_learner().await;
+            setup.voters.identities.renew_as_learner(term).await?;
             let (log, node_id) = (log.clone(), setup.node_id);
             let owner = owner(node_id, &setup.cluster_id);
             blocking(move || match inherited {
@@ -109,21 +110,25 @@ async fn journal(
 /// Only the configuration says where the voters of a static quorum are.
 fn check_addresses(setup: &Setup, journal: &RaftLog, state: &State) -> Result<(), Error> {
     let voters = &setup.voters;
-    let roster = voters.roster_of(&journal.membership(), state.image().voter_nodes());
-    let mut others = roster
+    let voter_set = VoterSet::new(
+        &voters.node.settings,
+        &journal.membership(),
+        state.image().voter_nodes(),
+    );
+    let mut others = voter_set
         .addresses
         .iter()
         .filter(|(id, _)| **id != setup.node_id);
     // A node that is catching up may have the first membership, and no metadata yet.
-    let settings = voters.settings();
-    let can_learn = journal.missing().is_some() && !settings.bootstrap_servers.is_empty();
+    let settings = &voters.node.settings;
+    let can_learn = journal.lost_end().is_some() && !settings.bootstrap_servers.is_empty();
     match can_learn || others.all(|(_, address)| !address.is_empty()) {
         true => Ok(()),
         false => Err(Error::Setup(format!(
             "the metadata in {} belongs to a quorum of {:?}, and does not say where they are: name these nodes in \
              controller.quorum.voters",
             setup.directory.path().display(),
-            Vec::from_iter(roster.voters())
+            Vec::from_iter(voter_set.ids())
         ))),
     }
 }

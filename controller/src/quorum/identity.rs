@@ -5,6 +5,8 @@
 //!
 //! Both are in the file `raft.identities` beside the journal. A journal without that file has generation 0.
 
+pub(super) mod store;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -146,7 +148,7 @@ impl Identities {
     }
 
     /// Enters a journal, unless the table has one of at least that generation. `is_needed` tells the ids that a full table keeps.
-    pub(crate) fn enter(
+    pub(crate) fn register(
         &mut self,
         id: NodeId,
         journal: Identity,
@@ -174,7 +176,7 @@ impl Identities {
         is_needed: impl Fn(NodeId) -> bool,
     ) {
         for (id, journal) in &theirs.table {
-            self.enter(*id, *journal, &is_needed);
+            self.register(*id, *journal, &is_needed);
         }
         // Of two journals with one generation, the other nodes keep the one that they have met first.
         if let (Some(own), Some(named)) = (self.own, theirs.table.get(&id))
@@ -239,7 +241,7 @@ mod tests {
     fn a_full_table_makes_room_only_for_nodes_of_the_quorum() {
         let mut known = Identities::default();
         for id in 0..1000 {
-            known.enter(id, journal(1, 1), |id| [0, 700].contains(&id));
+            known.register(id, journal(1, 1), |id| [0, 700].contains(&id));
         }
         assert_eq!(known.table.len(), TABLE_MAX);
         assert!(known.table.contains_key(&0) && known.table.contains_key(&700));

@@ -339,7 +339,7 @@ impl RaftLog {
     }
 
     /// The last entry that an earlier journal of this node may have held, as long as this log has not come so far.
-    pub(crate) fn missing(&self) -> Option<LogId> {
+    pub(crate) fn lost_end(&self) -> Option<LogId> {
         let state = self.state();
         let lost = state.content.lost;
         lost.filter(|lost| state.content.last() < Some(*lost))

@@ -2,6 +2,7 @@
 
 pub(super) mod committed;
 pub(super) mod inherited;
+pub(super) mod kafka;
 pub(crate) mod quorum_state;
 pub mod revert;
 pub(super) mod takeover;

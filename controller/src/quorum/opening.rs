@@ -25,6 +25,7 @@ use super::{
     existing_logs::ExistingLogs,
     formatted::{formatted_voters, has_had_other_voters},
     log::{self, Base, Opened, RaftLog},
+    membership::voter_set::address_of,
     migration::{
         committed::Committed,
         inherited::Inherited,
@@ -34,15 +35,15 @@ use super::{
         Membership, NodeId, StoredMembership, Vote, dynamic_membership, is_dynamic, log_id,
         membership_of,
     },
-    voters::{Voters, address_of},
+    voters::Voters,
 };
 use crate::{
     blocking::blocking,
     error::Error,
     metadata::{
         batches::abort_transaction,
-        checkpoint::{BOOTSTRAP, Checkpoint},
         log::{History, LOG_NAME, MetadataLog, TOPIC_ID, log_config},
+        snapshot::{BOOTSTRAP, SnapshotFile},
     },
 };
 
@@ -106,7 +107,7 @@ pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
             .map_err(|err| Error::io("stat", &path, err))?;
         has_records |= 0 < size;
     }
-    let checkpoints = Checkpoint::list(disk, &dir)?;
+    let checkpoints = SnapshotFile::list(disk, &dir)?;
     Ok(match checkpoints.last() {
         _ if has_records => Opening::Kafkas,
         Some(checkpoint) if 0 < checkpoint.end_offset => Opening::Kafkas,
@@ -152,7 +153,7 @@ pub(crate) async fn open(
     if matches!(found, Opening::New | Opening::Formatted) {
         check_beginning(setup, directories).await?;
         // Of several voters, the others know what begins.
-        if voters.roster().is_voter(setup.node_id)
+        if voters.membership.voter_set().is_voter(setup.node_id)
             && (found == Opening::Formatted || !voters.are_several())
         {
             info!(target: LOG, dir = %home.display(), "{found}");
@@ -182,7 +183,7 @@ pub(crate) async fn open(
         let (disk, voters) = (setup.disk.clone(), voters.clone());
         move || {
             let journal = RaftLog::open(disk.clone(), &dir)?;
-            voters.open_identities(disk, dir, journal.is_some())?;
+            voters.identities.open(disk, dir, journal.is_some())?;
             Ok(journal)
         }
     };
@@ -210,8 +211,8 @@ pub(crate) async fn open(
     if let Entrance::Journal((journal, _)) = &entrance {
         // Former voters may remember an earlier journal of this one.
         match journal.vote().filter(|_| is_inherited) {
-            Some(vote) => voters.renew_identity_after(vote.leader_id.term).await?,
-            None => voters.assume_identity(),
+            Some(vote) => voters.identities.renew_after(vote.leader_id.term).await?,
+            None => voters.identities.init_own(),
         }
         take_membership(setup, &log, journal).await?;
     }
@@ -244,14 +245,14 @@ pub(super) fn open_log(
 
 /// Returns when this controller, which has no metadata, may go on: to begin a cluster, or to get the metadata from other voters.
 async fn check_beginning(setup: &Setup, directories: &[Arc<Directory>]) -> Result<(), Error> {
-    if !setup.voters.roster().is_voter(setup.node_id) {
+    if !setup.voters.membership.voter_set().is_voter(setup.node_id) {
         return Ok(());
     }
     let (home, logs) = (setup.directory.path(), ExistingLogs::find(directories)?);
     if setup.voters.are_several() {
         if let Some(logs) = logs {
             let why = logs.refusal("no controller has metadata so far");
-            setup.voters.wait_for_metadata(&why).await;
+            setup.voters.bootstrap.wait_for_metadata(&why).await;
         }
         return Ok(());
     }
@@ -287,11 +288,11 @@ async fn begin(setup: &Setup, log: &MetadataLog) -> Result<Option<Opened>, Error
         })
         .await;
     }
-    if !voters.roster().is_voter(node_id) {
+    if !voters.membership.voter_set().is_voter(node_id) {
         return Ok(None);
     }
-    let Some((vote, start)) = voters.join().await? else {
-        voters.open_identities(disk, dir, false)?;
+    let Some((vote, start)) = voters.bootstrap.join().await? else {
+        voters.identities.open(disk, dir, false)?;
         return Ok(None);
     };
     blocking(move || RaftLog::join(disk, &dir, &owner, vote, start).map(Some)).await
@@ -305,14 +306,14 @@ async fn take_membership(
 ) -> Result<(), Error> {
     let (voters, membership) = (&setup.voters, journal.membership());
     let known: Vec<NodeId> = membership.voter_ids().collect();
-    let configured: Vec<NodeId> = voters.settings().voters.keys().copied().collect();
+    let configured: Vec<NodeId> = voters.node.settings.voters.keys().copied().collect();
     // A node that is catching up may have only the first memberships, of a time when another disk had its id.
-    let is_behind = journal.missing().is_some() && known.len() < 2;
+    let is_behind = journal.lost_end().is_some() && known.len() < 2;
     if known == configured || configured.is_empty() || is_dynamic(&membership) || is_behind {
         if known != configured && !configured.is_empty() && is_dynamic(&membership) {
             warn!(target: LOG, "controller.quorum.voters is ignored: the voters have changed, and are {known:?}");
         }
-        voters.assume(&membership, &[]);
+        voters.membership.init(&membership);
         if is_behind {
             voters.become_several();
         }
@@ -325,7 +326,7 @@ async fn take_membership(
             log.dir().display()
         )));
     }
-    voters.widen(journal).await?;
+    voters.bootstrap.expand(journal).await?;
     let (log, journal) = (log.clone(), journal.clone());
     blocking(move || widen(&log, &journal, membership_of(configured))).await
 }
@@ -376,7 +377,8 @@ fn unless_foreign(
         opened.0.remove()?;
         setup
             .voters
-            .open_identities(setup.disk.clone(), log.dir().to_owned(), false)?;
+            .identities
+            .open(setup.disk.clone(), log.dir().to_owned(), false)?;
     }
     Ok(entrance)
 }
@@ -451,7 +453,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
     let is_voter = membership.voter_ids().any(|id| id == node_id)
         && directories
             .get(&node_id)
-            .is_none_or(|id| *id == voters.directory());
+            .is_none_or(|id| *id == voters.node.directory_id());
     let inherited = Arc::new(Inherited::new(
         node_id,
         log.clone(),
@@ -477,8 +479,8 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
          majority of the voters {:?}",
         Vec::from_iter(membership.voter_ids())
     );
-    voters.assume(&membership, &[]);
-    voters.wait_with(inherited.clone(), log.clone());
+    voters.membership.init(&membership);
+    voters.become_waiting(inherited.clone(), log.clone());
     Ok(Entrance::Waiting(inherited, directories))
 }
 
@@ -489,7 +491,7 @@ fn inherited_membership(
     image: &ClusterImage,
     state: Option<&QuorumState>,
 ) -> Result<Membership, Error> {
-    let settings = setup.voters.settings();
+    let settings = &setup.voters.node.settings;
     let recorded = image.voter_nodes();
     // Other voters can be named for a single one later.
     let is_alone =

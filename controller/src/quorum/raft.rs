@@ -9,9 +9,10 @@ use tokio::sync::watch;
 
 use super::{
     log::RaftLog,
+    network::{message::ENTRIES_MAX, replication::Network},
     state_machine::State,
     types::{NodeId, Raft},
-    voters::{ENTRIES_MAX, Voters},
+    voters::Voters,
 };
 use crate::error::Error;
 
@@ -35,8 +36,14 @@ pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result
     if voters.are_several() {
         log.forget_leader();
     }
-    let node_id = voters.node_id();
-    let raft = Raft::new(node_id, Arc::new(config), voters.clone(), log, state)
+    let node_id = voters.node.id;
+    let network = Network {
+        node: voters.node.clone(),
+        peers: voters.peers.clone(),
+        client: voters.client.clone(),
+        election: voters.election.clone(),
+    };
+    let raft = Raft::new(node_id, Arc::new(config), network, log, state)
         .await
         .map_err(|err| fatal(&err))?;
     if voters.are_several() {
@@ -59,18 +66,18 @@ pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result
 
 fn config(voters: &Voters) -> Config {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX / 4);
-    let election = millis(voters.timeouts().election).max(2);
+    let election = millis(voters.node.timeouts().election).max(2);
     Config {
         cluster_name: "sordini".to_owned(),
         // Checkpoints are due by bytes and age, which the controller watches.
         snapshot_policy: SnapshotPolicy::Never,
-        // `voters::campaign` starts the elections.
+        // `election::campaign` starts the elections.
         enable_elect: false,
         // How long a voter may take for its vote, and, from a millisecond more on, for how long one that hears the leader
         // takes no other.
         election_timeout_min: election,
         election_timeout_max: election + 1,
-        // Heartbeats are sent, and time for appends is given, by `voters::heartbeats`. Raft would give an append no more than
+        // Heartbeats are sent, and time for appends is given, by `election::heartbeats`. Raft would give an append no more than
         // this.
         heartbeat_interval: millis(APPEND_MAX),
         enable_tick: false,

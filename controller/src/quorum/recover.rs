@@ -41,9 +41,9 @@ use crate::{
     decisions::recovery,
     error::Error,
     metadata::{
-        checkpoint::{Checkpoint, encode},
         host_and_port,
         log::LOG_NAME,
+        snapshot::{SnapshotFile, encode},
     },
 };
 
@@ -209,7 +209,7 @@ impl Plan {
             &storage::config::Config::default(),
             HISTORY,
         )?;
-        let checkpoint = Checkpoint::write(&**disk, &dir, &self.image)?;
+        let checkpoint = SnapshotFile::write(&**disk, &dir, &self.image)?;
         log.go_on_behind(checkpoint.id())?;
         log.flush()?;
         let term = u64::from(self.image.epoch.unsigned_abs());

@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    metadata::{Images, batches::fold, checkpoint::Checkpoint, log::MetadataLog},
+    metadata::{Images, batches::fold, log::MetadataLog, snapshot::SnapshotFile},
 };
 
 const LOG: &str = "sordini_replication::controller::raft_state";
@@ -47,7 +47,7 @@ impl State {
         are_several: bool,
     ) -> Result<State, Error> {
         let base = raft_log.base();
-        let checkpoints = Checkpoint::list(log.disk(), log.dir())?;
+        let checkpoints = SnapshotFile::list(log.disk(), log.dir())?;
         let newest = checkpoints
             .into_iter()
             .find(|checkpoint| 0 < base.end_offset && checkpoint.end_offset == base.end_offset);
@@ -188,7 +188,9 @@ impl RaftStateMachine<TypeConfig> for State {
     }
 
     /// Checkpoints of other voters are received before Raft hears of them.
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Checkpoint>, StorageError<NodeId>> {
+    async fn begin_receiving_snapshot(
+        &mut self,
+    ) -> Result<Box<SnapshotFile>, StorageError<NodeId>> {
         let err = std::io::Error::from(std::io::ErrorKind::Unsupported);
         Err(StorageIOError::write_snapshot(None, AnyError::new(&err)).into())
     }
@@ -196,7 +198,7 @@ impl RaftStateMachine<TypeConfig> for State {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta<NodeId, openraft::BasicNode>,
-        checkpoint: Box<Checkpoint>,
+        checkpoint: Box<SnapshotFile>,
     ) -> Result<(), StorageError<NodeId>> {
         let (log, raft_log) = (self.log.clone(), self.raft_log.clone());
         let cluster_id = self.image.cluster_id.clone();
@@ -260,9 +262,9 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             membership: self.membership.clone(),
             end_offset: image.offset + 1,
         };
-        let written = task::spawn_blocking(move || -> Result<Checkpoint, Error> {
+        let written = task::spawn_blocking(move || -> Result<SnapshotFile, Error> {
             log.flush()?;
-            let checkpoint = Checkpoint::write(log.disk(), log.dir(), &image)?;
+            let checkpoint = SnapshotFile::write(log.disk(), log.dir(), &image)?;
             log.damage().repaired();
             raft_log.set_base(&base)?;
             log.retain(network::clock::now())?;
@@ -307,33 +309,33 @@ mod tests {
 
     use super::*;
     use crate::{
-        metadata::checkpoint::SnapshotId,
-        quorum::{fixture::Stage, types::log_id},
+        metadata::snapshot::SnapshotId,
+        quorum::{fixture::Fixture, types::log_id},
     };
 
     /// Raft cuts its log behind a checkpoint that it takes for installed, and does nothing else meanwhile.
     #[tokio::test]
     async fn a_checkpoint_that_cannot_be_taken_over_ends_raft_and_cuts_nothing() {
-        let mut stage = Stage::set();
+        let mut fixture = Fixture::new();
         let last = log_id(3, 40);
-        let log = stage.log.clone();
+        let log = fixture.log.clone();
         let id = SnapshotId {
             end_offset: 70,
             epoch: 3,
         };
-        let empty = Checkpoint::arriving(log.dir(), id);
+        let empty = SnapshotFile::arriving(log.dir(), id);
         empty.create(log.disk()).unwrap();
         let meta = SnapshotMeta {
             last_log_id: Some(last),
             last_membership: StoredMembership::default(),
             snapshot_id: empty.name(),
         };
-        let installed = stage.state.install_snapshot(&meta, Box::new(empty)).await;
+        let installed = fixture.state.install_snapshot(&meta, Box::new(empty)).await;
         assert!(installed.is_err());
-        let why = stage.raft_log.failure().borrow().clone();
+        let why = fixture.raft_log.failure().borrow().clone();
         let why = why.expect("whoever waits for the journal is told");
         assert!(why.contains("damaged checkpoint"), "{why}");
-        assert!(stage.raft_log.purge(last).await.is_err());
-        assert_eq!(stage.raft_log.last(), Some(LogId::default()));
+        assert!(fixture.raft_log.purge(last).await.is_err());
+        assert_eq!(fixture.raft_log.last(), Some(LogId::default()));
     }
 }

@@ -11,7 +11,7 @@ use openraft::{BasicNode, CommittedLeaderId};
 use protocol::batch::{Batch, BatchError};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::metadata::checkpoint::Checkpoint;
+use crate::metadata::snapshot::SnapshotFile;
 
 openraft::declare_raft_types!(
     pub(crate) TypeConfig:
@@ -19,7 +19,7 @@ openraft::declare_raft_types!(
         R = Applied,
         NodeId = i32,
         Node = BasicNode,
-        SnapshotData = Checkpoint,
+        SnapshotData = SnapshotFile,
 );
 
 pub(crate) type NodeId = i32;

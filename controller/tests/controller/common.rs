@@ -28,7 +28,11 @@ use controller::{
     },
     error::{Error, Refusal},
     metadata::log::History,
-    quorum::voters::{KEYS, Settings, Timeouts, Voters},
+    quorum::{
+        network::KEYS,
+        node::{Settings, Timeouts},
+        voters::Voters,
+    },
 };
 use network::stream::Security;
 use protocol::{frame::Inbox, records::control::VoterEndpoint};

@@ -18,9 +18,10 @@ use controller::{
     error::{Error, Refusal},
     metadata::log::History,
     quorum::{
+        node::Timeouts,
         opening::{Opening, opening},
         raft::Failed,
-        voters::{Timeouts, Voters},
+        voters::Voters,
     },
 };
 use network::stream::Security;

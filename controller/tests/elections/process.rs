@@ -12,7 +12,7 @@ use controller::{
     decisions::{configs::ConfigRules, topics::Defaults},
     error::{Error, Refusal},
     metadata::log::History,
-    quorum::voters::{Settings, Voters},
+    quorum::{node::Settings, voters::Voters},
 };
 use network::stream::Security;
 use protocol::records::control::VoterEndpoint;

@@ -19,7 +19,7 @@ use controller::{
         brokers::{Registration, SupportedFeature},
         topics::NewTopic,
     },
-    quorum::voters::Settings,
+    quorum::node::Settings,
 };
 use protocol::program::Part;
 use tokio::{

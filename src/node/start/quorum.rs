@@ -21,7 +21,8 @@ use controller::{
     metadata,
     quorum::{
         formatted::{formatted_voters, has_had_other_voters, initial_controllers},
-        voters::{Settings, Timeouts, Voters},
+        node::{Settings, Timeouts},
+        voters::Voters,
     },
 };
 use network::stream::Security;

@@ -1,6 +1,6 @@
 //! Raft's messages between controllers need what other requests need: a session that has not ended, and CLUSTER_ACTION.
 
-use controller::quorum::voters::KEYS;
+use controller::quorum::network::KEYS;
 use kafka_protocol::messages::{CreateAclsRequest, create_acls_request::AclCreation};
 
 use super::{log_in, login};

@@ -11,14 +11,14 @@ use protocol::records::control::VoterNode;
 
 use super::{Draft, Proposer};
 use crate::{
+    active::voter_records,
     blocking::blocking,
-    decisions::voters,
     error::Error,
     quorum::{
         formatted::note_other_voters,
+        membership::voter_set::address_of,
         migration::quorum_state::seal,
         types::{NodeId, nodes_at},
-        voters::address_of,
     },
 };
 
@@ -42,7 +42,7 @@ impl Proposer {
             self.config.voters.clone(),
             self.images.current().kraft_version(),
         );
-        let mut ids = voters.roster().voters();
+        let mut ids = voters.membership.voter_set().ids();
         match change {
             Change::AddLearner(node) => {
                 let (disk, home) = (self.config.disk.clone(), self.config.directory.clone());
@@ -56,7 +56,12 @@ impl Proposer {
             }
             Change::Promote(node) => {
                 // Leadership was lost and regained meanwhile.
-                if !voters.roster().addresses.contains_key(&node.voter_id) {
+                if !voters
+                    .membership
+                    .voter_set()
+                    .addresses
+                    .contains_key(&node.voter_id)
+                {
                     return Err(self.not_controller());
                 }
                 ids.insert(node.voter_id);
@@ -71,7 +76,7 @@ impl Proposer {
                 return self.record_voters(level, &[]).await;
             }
             Change::Update(node) => {
-                if voters.roster().is_dynamic {
+                if voters.membership.voter_set().is_dynamic {
                     self.set_address(Some(&node)).await?;
                 }
                 return self.record_voters(level, &[node]).await;
@@ -84,13 +89,13 @@ impl Proposer {
     /// Ends a change that an earlier leader has begun. It is taken back if it would remove this node.
     pub(super) async fn settle_membership(&mut self) -> Result<(), Error> {
         let voters = self.config.voters.clone();
-        voters.refresh_roster();
-        let roster = voters.roster();
-        if !roster.is_dynamic {
+        voters.membership.refresh();
+        let voter_set = voters.membership.voter_set();
+        if !voter_set.is_dynamic {
             return Ok(());
         }
-        if 1 < roster.sets.len()
-            && let Some(set) = roster
+        if 1 < voter_set.sets.len()
+            && let Some(set) = voter_set
                 .sets
                 .iter()
                 .rfind(|it| it.contains(&self.config.node_id))
@@ -103,15 +108,20 @@ impl Proposer {
 
     /// Gives the membership the addresses of all its nodes, and that of `node`. From then on the configuration does not count.
     async fn set_address(&self, node: Option<&VoterNode>) -> Result<(), Error> {
-        let (voters, own) = (&self.config.voters, voters::own_node(&self.config));
-        let roster = voters.roster();
+        let (voters, own) = (&self.config.voters, voter_records::own_node(&self.config));
+        let voter_set = voters.membership.voter_set();
         // The others have reached this node at its configured address, whatever it advertises.
-        let own = Some(&own).filter(|_| voters.settings().voters.len() < 2);
+        let own = Some(&own).filter(|_| voters.node.settings.voters.len() < 2);
         let told = own.into_iter().chain(node);
-        let told = told.filter_map(|it| Some((it.voter_id, address_of(it, voters.settings())?)));
-        let addresses: BTreeMap<NodeId, String> =
-            roster.addresses.clone().into_iter().chain(told).collect();
-        if roster.is_dynamic && addresses == roster.addresses {
+        let told =
+            told.filter_map(|it| Some((it.voter_id, address_of(it, &voters.node.settings)?)));
+        let addresses: BTreeMap<NodeId, String> = voter_set
+            .addresses
+            .clone()
+            .into_iter()
+            .chain(told)
+            .collect();
+        if voter_set.is_dynamic && addresses == voter_set.addresses {
             return Ok(());
         }
         self.change_membership(ChangeMembers::SetNodes(nodes_at(addresses)))
@@ -125,13 +135,15 @@ impl Proposer {
 
     async fn remove_learners(&self) -> Result<(), Error> {
         let voters = &self.config.voters;
-        let roster = voters.roster();
-        let ids = roster.addresses.keys().copied();
-        let learners: BTreeSet<NodeId> = ids.filter(|id| !roster.is_voter(*id)).collect();
+        let voter_set = voters.membership.voter_set();
+        let ids = voter_set.addresses.keys().copied();
+        let learners: BTreeSet<NodeId> = ids.filter(|id| !voter_set.is_voter(*id)).collect();
         if !learners.is_empty() {
             self.change_membership(ChangeMembers::RemoveNodes(learners.clone()))
                 .await?;
-            learners.into_iter().for_each(|id| voters.forget(id));
+            learners
+                .into_iter()
+                .for_each(|id| voters.membership.forget(id));
         }
         Ok(())
     }
@@ -142,14 +154,14 @@ impl Proposer {
     ) -> Result<(), Error> {
         self.commit(self.raft.change_membership(change, true))
             .await?;
-        self.config.voters.refresh_roster();
+        self.config.voters.membership.refresh();
         Ok(())
     }
 
     async fn record_voters(&mut self, level: i16, told: &[VoterNode]) -> Result<(), Error> {
         let image = self.images.current();
         let mut draft = Draft::new(&image, image.epoch, now());
-        if let Some(batch) = voters::news(&self.config, &image, level, told, draft.now)? {
+        if let Some(batch) = voter_records::news(&self.config, &image, level, told, draft.now)? {
             draft.add(&batch)?;
         }
         self.agree(draft).await

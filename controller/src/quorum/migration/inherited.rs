@@ -17,8 +17,8 @@ use crate::{
     error::Error,
     metadata::{
         batches::{abort_transaction, fold, leader_change},
-        checkpoint::Checkpoint,
         log::MetadataLog,
+        snapshot::SnapshotFile,
     },
     quorum::{
         log::{Base, Opened, RaftLog, Start, owner},
@@ -48,7 +48,7 @@ struct VoteState {
 
 /// The log of the node that has won the vote, as the others get it.
 pub(crate) struct Offer {
-    pub(crate) checkpoint: Checkpoint,
+    pub(crate) checkpoint: SnapshotFile,
     pub(crate) base: Base,
 }
 
@@ -126,7 +126,7 @@ impl Inherited {
         // Above every index of an earlier journal, which a voter may still have. Raft takes a lower one for an entry that it has.
         let applied = Some(log_id(term, (term << 32) + image.offset.unsigned_abs()));
         Ok(Some(Offer {
-            checkpoint: Checkpoint::write_unsettled(self.log.disk(), self.log.dir(), &image)?,
+            checkpoint: SnapshotFile::write_unsettled(self.log.disk(), self.log.dir(), &image)?,
             base: Base {
                 applied,
                 membership: StoredMembership::new(applied, self.membership.clone()),
@@ -136,7 +136,7 @@ impl Inherited {
     }
 
     /// Removes the file of an offer that no majority has accepted.
-    pub(crate) fn withdraw(&self, checkpoint: &Checkpoint) -> Result<(), Error> {
+    pub(crate) fn withdraw(&self, checkpoint: &SnapshotFile) -> Result<(), Error> {
         checkpoint.remove(self.log.disk())
     }
 
@@ -145,7 +145,7 @@ impl Inherited {
         &self,
         term: u64,
         leader: NodeId,
-        checkpoint: &Checkpoint,
+        checkpoint: &SnapshotFile,
     ) -> Result<bool, Error> {
         let mut vote_state = lock(&self.vote_state);
         let offered = position(checkpoint.epoch, checkpoint.end_offset);
@@ -174,7 +174,7 @@ impl Inherited {
     pub(crate) fn go_on_behind(
         &self,
         base: &Base,
-        checkpoint: Option<&Checkpoint>,
+        checkpoint: Option<&SnapshotFile>,
     ) -> Result<Option<Opened>, Error> {
         let mut vote_state = lock(&self.vote_state);
         let Some(own) = vote_state.filter(|it| Some(it.position) == position_of(base)) else {
@@ -245,7 +245,7 @@ impl Inherited {
             self.log.dir(),
             self.log.load(&self.cluster_id)?,
         );
-        let path = Checkpoint::write_copy(disk, dir, &image)?;
+        let path = SnapshotFile::write_copy(disk, dir, &image)?;
         info!(target: LOG, path = %path.display(), "a copy of the metadata that Apache Kafka has left here is kept");
         Ok(())
     }

@@ -187,7 +187,7 @@ fn check(
 ) -> Result<(), Error> {
     let refuse = |why: &str| Err(Error::Setup(format!("{why}. Nothing has been changed")));
     let catch_up = "Start sordini on this node again, wait until `sordini metadata-quorum describe --replication` shows no lag, and stop it";
-    if journal.missing().is_some() {
+    if journal.lost_end().is_some() {
         return refuse(&format!(
             "this controller has not got all metadata from the others yet, and Apache Kafka could vote for a node that lacks it. {catch_up}"
         ));

@@ -33,8 +33,10 @@ use crate::{
     error::Error,
     quorum::{
         log::{Base, Opened},
+        membership::voter_set::VoterSet,
+        network::message::ReportedState,
         types::{LogId, NodeId, Position, Vote},
-        voters::{Roster, State, Voters},
+        voters::Voters,
     },
 };
 
@@ -79,7 +81,7 @@ pub(crate) async fn run(
             sender.clone(),
         )
     };
-    let _polls: JoinSet<()> = voters.others().into_iter().map(poll).collect();
+    let _polls: JoinSet<()> = voters.membership.others().into_iter().map(poll).collect();
     let (mut gap, mut next_warning) = (EPOCH_GAP, Instant::now() + WARNING_INTERVAL);
     // This node's own vote state, and when another candidate has last changed it.
     let (mut known, mut followed_at) = (None, None::<Instant>);
@@ -95,7 +97,8 @@ pub(crate) async fn run(
         let committed = step(&inherited, |it| it.committed().save()).await?;
         // A leader of this program that serves all of it has proven its log. The states that were polled may lag behind the Fetch.
         let is_proven = voters
-            .watch_observed()
+            .observer
+            .watch_leader()
             .borrow()
             .as_ref()
             .is_some_and(|it| !it.is_kafka)
@@ -104,12 +107,12 @@ pub(crate) async fn run(
             true => Position::default(),
             false => committed,
         };
-        let own = (voters.node_id(), term, position);
-        let next = next_step(own, least, &voters.roster(), &others);
+        let own = (voters.node.id, term, position);
+        let next = next_step(own, least, &voters.membership.voter_set(), &others);
         // A node that waits writes nothing of ours into Apache Kafka's folder.
         if next != Step::Wait {
             let voters = voters.clone();
-            blocking(move || voters.prepare_identity_after(term)).await?;
+            blocking(move || voters.identities.prepare_renewal_after(term)).await?;
         }
         let journal = match next {
             Step::Wait => None,
@@ -137,11 +140,11 @@ pub(crate) async fn run(
             }
         };
         if let Some(journal) = journal {
-            voters.renew_identity_after(term).await?;
+            voters.identities.renew_after(term).await?;
             info!(target: LOG, "sordini has taken over the quorum, and this controller is one of its voters");
             return Ok(journal);
         }
-        if voters.watch_observed().borrow().is_some() {
+        if voters.observer.watch_leader().borrow().is_some() {
             next_warning = Instant::now() + WARNING_INTERVAL;
         } else if next_warning <= Instant::now() {
             next_warning += WARNING_INTERVAL;
@@ -157,14 +160,14 @@ async fn poll(
     voters: Voters,
     id: NodeId,
     directory: Option<Uuid>,
-    states: watch::Sender<BTreeMap<NodeId, State>>,
+    states: watch::Sender<BTreeMap<NodeId, ReportedState>>,
 ) {
     loop {
-        let described = voters.describe(id, true).await.ok();
+        let described = voters.client.describe(id, true).await.ok();
         let described = described.filter(|it| directory.is_none_or(|known| known == it.directory));
         let state = described.map(|it| it.state);
         // A member reads its journal to respond.
-        let is_costly = matches!(state, Some(State::Member { log: Some(_), .. }));
+        let is_costly = matches!(state, Some(ReportedState::Member { log: Some(_), .. }));
         states.send_if_modified(|states| {
             let before = match state {
                 Some(state) => states.insert(id, state),
@@ -181,31 +184,31 @@ async fn poll(
 fn next_step(
     own: (NodeId, u64, Position),
     committed: Position,
-    roster: &Roster,
-    others: &BTreeMap<NodeId, State>,
+    voter_set: &VoterSet,
+    others: &BTreeMap<NodeId, ReportedState>,
 ) -> Step {
     let (own_id, mut highest, own_position) = own;
     let mut is_newest = covers(own_position, committed);
     for (id, state) in others {
         match state {
-            State::Member { log: Some(log), .. } if !covers(log.position, committed) => (),
-            State::Member { log: Some(log), .. }
+            ReportedState::Member { log: Some(log), .. } if !covers(log.position, committed) => (),
+            ReportedState::Member { log: Some(log), .. }
                 if position_of(&log.base) == Some(own_position) =>
             {
                 return Step::GoOnBehind(log.base.clone());
             }
-            State::Member { log: Some(log), .. } if own_position <= log.position => {
+            ReportedState::Member { log: Some(log), .. } if own_position <= log.position => {
                 return Step::Replace(log.last, log.position);
             }
-            State::Waiting { term, position } => {
+            ReportedState::Waiting { term, position } => {
                 highest = highest.max(*term);
                 is_newest &= (*position, own_id) < (own_position, *id);
             }
             _ => (),
         }
     }
-    let waits = |id| id == own_id || matches!(others.get(&id), Some(State::Waiting { .. }));
-    match is_newest && roster.is_majority(waits) {
+    let waits = |id| id == own_id || matches!(others.get(&id), Some(ReportedState::Waiting { .. }));
+    match is_newest && voter_set.is_majority(waits) {
         true => Step::Claim(highest),
         false => Step::Wait,
     }
@@ -218,7 +221,7 @@ async fn claim(
     term: u64,
     position: Position,
 ) -> Result<Option<Opened>, Error> {
-    let own = voters.node_id();
+    let own = voters.node.id;
     if !step(inherited, move |it| it.vote(term, own, position)).await? {
         return Ok(None);
     }
@@ -228,7 +231,13 @@ async fn claim(
         end_offset = position.end_offset,
         "sordini runs a majority of the voters, and this one has the newest log: taking over"
     );
-    let vote = |voters: Voters, id| async move { voters.claim(id, term, position).await.is_ok() };
+    let vote = |voters: Voters, id| async move {
+        voters
+            .client
+            .request_takeover_vote(id, term, position)
+            .await
+            .is_ok()
+    };
     if !has_majority(voters, vote).await {
         return Ok(None);
     }
@@ -252,7 +261,8 @@ async fn claim(
         let snapshot = snapshot.clone();
         async move {
             voters
-                .send_checkpoint(id, Vote::new(term, own), &snapshot)
+                .client
+                .send_snapshot(id, Vote::new(term, own), &snapshot)
                 .await
                 .is_ok()
         }
@@ -274,9 +284,18 @@ where
         let agrees = agrees(voters.clone(), id);
         async move { agrees.await.then_some(id) }
     };
-    let mut requests: JoinSet<Option<NodeId>> = voters.others().into_iter().map(request).collect();
-    let mut agreed = vec![voters.node_id()];
-    while !voters.roster().is_majority(|id| agreed.contains(&id)) {
+    let mut requests: JoinSet<Option<NodeId>> = voters
+        .membership
+        .others()
+        .into_iter()
+        .map(request)
+        .collect();
+    let mut agreed = vec![voters.node.id];
+    while !voters
+        .membership
+        .voter_set()
+        .is_majority(|id| agreed.contains(&id))
+    {
         match requests.join_next().await {
             Some(id) => agreed.extend(id.ok().flatten()),
             None => return false,
@@ -295,21 +314,25 @@ async fn step<T: Send + 'static>(
 
 fn warn_of_standstill(
     voters: &Voters,
-    others: &BTreeMap<NodeId, State>,
+    others: &BTreeMap<NodeId, ReportedState>,
     own: Position,
     committed: Position,
 ) {
     let end_of = |id: &NodeId| match others.get(id) {
-        Some(State::Waiting { position, .. }) => Some(*position),
-        Some(State::Member { log: Some(log), .. }) => Some(log.position),
+        Some(ReportedState::Waiting { position, .. }) => Some(*position),
+        Some(ReportedState::Member { log: Some(log), .. }) => Some(log.position),
         _ => None,
     };
     let (present, absent): (Vec<NodeId>, Vec<NodeId>) = voters
+        .membership
         .others()
         .into_iter()
         .partition(|id| end_of(id).is_some());
     let ends: Vec<Position> = present.iter().filter_map(end_of).chain([own]).collect();
-    let is_majority = voters.roster().is_majority(|id| !absent.contains(&id));
+    let is_majority = voters
+        .membership
+        .voter_set()
+        .is_majority(|id| !absent.contains(&id));
     if is_majority && !ends.iter().any(|end| covers(*end, committed)) {
         let newest = ends.into_iter().max().unwrap_or(own);
         let advice = match absent.is_empty() {
@@ -326,21 +349,26 @@ fn warn_of_standstill(
         return;
     }
     let describe = |id: NodeId| match others.get(&id) {
-        Some(State::Waiting { .. }) => format!("node {id} waits too"),
-        Some(State::Member { log: Some(_), .. }) => {
+        Some(ReportedState::Waiting { .. }) => format!("node {id} waits too"),
+        Some(ReportedState::Member { log: Some(_), .. }) => {
             format!(
                 "node {id} has a journal that lacks records of this log (stop it, run `sordini migrate revert` there, and start it)"
             )
         }
         Some(_) => format!("node {id} runs sordini and cannot take part (its log says why)"),
-        None if voters.is_kafka(id) => format!("node {id} runs Apache Kafka"),
+        None if voters.peers.is_kafka(id) => format!("node {id} runs Apache Kafka"),
         None => format!("node {id} does not respond"),
     };
-    let others: Vec<String> = voters.others().into_iter().map(describe).collect();
+    let others: Vec<String> = voters
+        .membership
+        .others()
+        .into_iter()
+        .map(describe)
+        .collect();
     warn!(
         target: LOG,
         "there is no active controller, and one program must run a majority of the voters {:?} to elect one: {}. Start the missing voters",
-        voters.roster().voters(),
+        voters.membership.voter_set().ids(),
         others.join(", ")
     );
 }
@@ -348,15 +376,21 @@ fn warn_of_standstill(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::quorum::{types::log_id, voters::MemberLog};
+    use crate::quorum::{network::message::MemberLog, types::log_id};
 
     const OWN: Position = at(7, 100);
 
     #[test]
     fn the_newest_log_of_a_majority_takes_over() {
-        let waiting = |term, position| State::Waiting { term, position };
+        let waiting = |term, position| ReportedState::Waiting { term, position };
         assert_eq!(
-            step_of(2, [(1, State::Unavailable), (3, State::Observer)]),
+            step_of(
+                2,
+                [
+                    (1, ReportedState::Unavailable),
+                    (3, ReportedState::Observer)
+                ]
+            ),
             Step::Wait
         );
         assert_eq!(step_of(2, [(1, waiting(9, at(7, 99)))]), Step::Claim(9));
@@ -375,7 +409,7 @@ mod tests {
             end_offset: it.end_offset,
         };
         let last = log_id(7, 60);
-        let member = |begins, position| State::Member {
+        let member = |begins, position| ReportedState::Member {
             voters: None,
             log: Some(Box::new(MemberLog {
                 last,
@@ -397,28 +431,34 @@ mod tests {
     #[test]
     fn no_node_claims_with_a_log_below_what_it_has_seen_committed() {
         let (term, position) = (7, at(7, 50));
-        let step = |committed| step_after(committed, 2, [(1, State::Waiting { term, position })]);
+        let step = |committed| {
+            step_after(
+                committed,
+                2,
+                [(1, ReportedState::Waiting { term, position })],
+            )
+        };
         assert_eq!(step(OWN), Step::Claim(7));
         for committed in [at(7, 101), at(6, 101), at(8, 90)] {
             assert_eq!(step(committed), Step::Wait);
         }
     }
 
-    fn step_of<const N: usize>(id: NodeId, others: [(NodeId, State); N]) -> Step {
+    fn step_of<const N: usize>(id: NodeId, others: [(NodeId, ReportedState); N]) -> Step {
         step_after(Position::default(), id, others)
     }
 
     fn step_after<const N: usize>(
         committed: Position,
         id: NodeId,
-        others: [(NodeId, State); N],
+        others: [(NodeId, ReportedState); N],
     ) -> Step {
-        let roster = Roster {
+        let voter_set = VoterSet {
             sets: vec![[1, 2, 3].into()],
             addresses: BTreeMap::new(),
             is_dynamic: false,
         };
-        next_step((id, OWN.epoch, OWN), committed, &roster, &others.into())
+        next_step((id, OWN.epoch, OWN), committed, &voter_set, &others.into())
     }
 
     const fn at(epoch: u64, end_offset: i64) -> Position {

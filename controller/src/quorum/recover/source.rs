@@ -19,8 +19,8 @@ use crate::{
     error::Error,
     metadata::{
         batches::{LATEST_METADATA_VERSION, check_age, fold},
-        checkpoint::{Checkpoint, snapshot_image},
         log::LOG_NAME,
+        snapshot::{SnapshotFile, snapshot_image},
     },
     quorum::log::{JOURNAL, RaftLog},
 };
@@ -122,7 +122,7 @@ impl Source {
                 .strip_suffix(".replaced")
                 .filter(|_| file == self.path)
                 .unwrap_or(name);
-            Checkpoint::named(Path::new(""), name).map(|it| it.id())
+            SnapshotFile::named(Path::new(""), name).map(|it| it.id())
         };
         let named = files.iter().filter_map(|file| Some((id_of(file)?, file)));
         let mut named: Vec<_> = named.filter(|(id, _)| 0 < id.end_offset).collect();

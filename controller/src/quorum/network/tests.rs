@@ -14,21 +14,25 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{
-    Description, MemberLog, State, Timeouts, Voters,
     message::{
-        APPEND, ASK, Answer, Bid, ENTRIES_MAX, Echo, Letter, Piece, Reply, Request, SNAPSHOT,
-        VERSIONS, VOTE, VoterStatus, common_version, leader_that_sends,
+        APPEND_ENTRIES, CONTROL, Decoded, Description, ENTRIES_MAX, INSTALL_SNAPSHOT, MemberLog,
+        PreVoteRequest, ReportedState, Request, RequestBody, RequestHeader, Response, ResponseBody,
+        ResponseHeader, SnapshotChunk, VERSIONS, VOTE, VoterStatus, common_version, sending_leader,
     },
-    rules::{Beginning, agreed, beginning, is_within_reach},
-    waiting,
+    peers::Software,
+    validation::{check_request, commit_within, is_plausible_term},
 };
 use crate::quorum::{
+    bootstrap::rules::{InitialState, initial_state},
+    election::diagnosis,
     identity::{Identities, Identity},
     log::Base,
+    node::Timeouts,
     types::{
         Batches, Entry, LogId, Position, StoredMembership, Vote, dynamic_membership, log_id,
         membership_of,
     },
+    voters::Voters,
 };
 
 const NEWEST: i16 = *VERSIONS.end();
@@ -42,60 +46,53 @@ const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 
 #[test]
 fn what_is_sent_is_what_arrives() {
-    for letter in letters() {
-        let body = letter.encode(NEWEST);
-        let arrived = Letter::decode(letter.key(), NEWEST, body).unwrap();
-        assert_eq!(format!("{arrived:?}"), format!("{letter:?}"));
-        arrived.check().unwrap();
+    for request in requests() {
+        let body = request.encode(NEWEST);
+        let arrived = Request::decode(request.key(), NEWEST, body).unwrap();
+        assert_eq!(format!("{arrived:?}"), format!("{request:?}"));
+        check_request(&arrived).unwrap();
     }
-    for (key, answer) in answers() {
-        let reply = reply(answer);
-        let arrived = Echo::decode(key, *VERSIONS.end(), reply.encode(NEWEST));
-        assert_eq!(arrived, Ok(Echo::Reply(reply)));
+    for (key, body) in responses() {
+        let response = response(body);
+        let arrived = Decoded::decode(key, *VERSIONS.end(), response.encode(NEWEST));
+        assert_eq!(arrived, Ok(Decoded::Response(response)));
     }
 }
 
 /// A released controller gets the bytes that it knows, and nothing that it would misread.
 #[test]
 fn version_1_has_only_a_quorum_that_never_changes() {
-    let ask = letter(Request::Ask(None));
+    let status = request(RequestBody::Status);
     let head = [&[0, 0, 0, 1, 0, 0, 0, 2, 0, 22], CLUSTER.as_bytes()].concat();
     let voters = [0, 0, 0, 3, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3];
-    assert_eq!(ask.encode(1), [&head[..], &voters, &[0]].concat());
-    let snapshot = Letter {
-        identities: None,
-        ..letter(Request::Snapshot(piece()))
-    };
-    let arrived = Letter::decode(SNAPSHOT, 1, snapshot.encode(1)).unwrap();
+    assert_eq!(status.encode(1), [&head[..], &voters, &[0]].concat());
+    let snapshot = with_header(request(RequestBody::InstallSnapshot(chunk())), |it| {
+        it.identities = None
+    });
+    let arrived = Request::decode(INSTALL_SNAPSHOT, 1, snapshot.encode(1)).unwrap();
     assert_eq!(format!("{arrived:?}"), format!("{snapshot:?}"));
-    assert!(
-        !Letter {
-            is_dynamic: true,
-            ..ask
-        }
-        .fits(1)
-    );
-    assert!(!letter(Request::Resign { term: 7 }).fits(1));
+    assert!(!with_header(status, |it| it.is_dynamic = true).fits(1));
+    assert!(!request(RequestBody::Resign { term: 7 }).fits(1));
 }
 
 #[test]
 fn what_is_cut_or_goes_on_is_no_message() {
-    for letter in letters() {
-        let body = letter.encode(NEWEST);
+    for request in requests() {
+        let body = request.encode(NEWEST);
         for size in 0..body.len() {
             assert!(
-                Letter::decode(letter.key(), NEWEST, body.slice(..size)).is_err(),
-                "{letter:?} cut to {size}"
+                Request::decode(request.key(), NEWEST, body.slice(..size)).is_err(),
+                "{request:?} cut to {size}"
             );
         }
         let longer = [&body[..], &[0]].concat();
-        assert!(Letter::decode(letter.key(), NEWEST, longer.into()).is_err());
-        assert!(Letter::decode(18, NEWEST, body).is_err(), "another key");
+        assert!(Request::decode(request.key(), NEWEST, longer.into()).is_err());
+        assert!(Request::decode(18, NEWEST, body).is_err(), "another key");
     }
-    for (key, answer) in answers() {
-        let body = reply(answer).encode(NEWEST);
+    for (key, body) in responses() {
+        let body = response(body).encode(NEWEST);
         for size in 0..body.len() {
-            assert!(Echo::decode(key, *VERSIONS.end(), body.slice(..size)).is_err());
+            assert!(Decoded::decode(key, *VERSIONS.end(), body.slice(..size)).is_err());
         }
     }
 }
@@ -103,15 +100,15 @@ fn what_is_cut_or_goes_on_is_no_message() {
 /// Any byte may be anything: it is understood or refused, and what is understood can be sent again.
 #[test]
 fn no_byte_makes_it_panic() {
-    for letter in letters() {
-        let body = letter.encode(NEWEST);
+    for request in requests() {
+        let body = request.encode(NEWEST);
         for at in 0..body.len() {
             for value in [0, 1, 2, 0x7f, 0x80, 0xff] {
                 let mut changed = BytesMut::from(&body[..]);
                 changed[at] = value;
-                if let Ok(letter) = Letter::decode(letter.key(), NEWEST, changed.freeze()) {
-                    let _ = letter.check();
-                    letter.encode(NEWEST);
+                if let Ok(request) = Request::decode(request.key(), NEWEST, changed.freeze()) {
+                    let _ = check_request(&request);
+                    request.encode(NEWEST);
                 }
             }
         }
@@ -125,14 +122,11 @@ fn a_size_is_a_claim_and_not_a_reservation() {
     body.put_i32(2);
     body.put_u16(0);
     body.put_u32(u32::MAX);
-    assert!(Letter::decode(ASK, NEWEST, body.freeze()).is_err());
+    assert!(Request::decode(CONTROL, NEWEST, body.freeze()).is_err());
 
     let voters: Vec<i32> = (0..100).collect();
-    let letter = Letter {
-        voters,
-        ..letter(Request::Ask(None))
-    };
-    let err = Letter::decode(ASK, NEWEST, letter.encode(NEWEST)).unwrap_err();
+    let request = with_header(request(RequestBody::Status), |it| it.voters = voters);
+    let err = Request::decode(CONTROL, NEWEST, request.encode(NEWEST)).unwrap_err();
     assert!(err.to_string().contains("more voters"), "{err}");
 }
 
@@ -144,7 +138,7 @@ fn what_no_voter_can_say_is_refused() {
         ..Vote::new(term, node)
     };
     let append = |vote, prev, entries| {
-        Request::Append(AppendEntriesRequest {
+        RequestBody::AppendEntries(AppendEntriesRequest {
             vote,
             prev_log_id: prev,
             leader_commit: None,
@@ -195,23 +189,23 @@ fn what_no_voter_can_say_is_refused() {
         row(ENTRIES_MAX + 1).collect()
     )));
 
-    let ask = |vote, last| Request::Vote(VoteRequest::new(vote, last));
-    assert!(is_refused(ask(vote(7, 2, false), None)));
-    assert!(is_refused(ask(vote(7, 1, true), None)));
+    let status = |vote, last| RequestBody::Vote(VoteRequest::new(vote, last));
+    assert!(is_refused(status(vote(7, 2, false), None)));
+    assert!(is_refused(status(vote(7, 1, true), None)));
     assert!(
-        is_refused(ask(vote(7, 1, false), Some(log_id(7, 3)))),
+        is_refused(status(vote(7, 1, false), Some(log_id(7, 3)))),
         "its own term"
     );
 
-    let piece = |position, size| {
-        Request::Snapshot(Piece {
+    let chunk = |position, size| {
+        RequestBody::InstallSnapshot(SnapshotChunk {
             position,
             size,
-            ..piece()
+            ..chunk()
         })
     };
-    assert!(is_refused(piece(0, 4)), "larger than all");
-    assert!(is_refused(piece(u64::MAX, u64::MAX)));
+    assert!(is_refused(chunk(0, 4)), "larger than all");
+    assert!(is_refused(chunk(u64::MAX, u64::MAX)));
 }
 
 /// Raft would apply entries that are not there.
@@ -234,102 +228,96 @@ fn a_request_says_nothing_about_what_is_behind_its_entries() {
         (Some(log_id(5, 99)), Some(last)),
         (None, None),
     ] {
-        assert_eq!(agreed(&request(commit, Some(prev), &[last])), known);
+        assert_eq!(commit_within(&request(commit, Some(prev), &[last])), known);
     }
     let beyond = Some(log_id(5, 99));
-    assert_eq!(agreed(&request(beyond, Some(prev), &[])), Some(prev));
-    assert_eq!(agreed(&request(beyond, None, &[])), None);
+    assert_eq!(commit_within(&request(beyond, Some(prev), &[])), Some(prev));
+    assert_eq!(commit_within(&request(beyond, None, &[])), None);
 }
 
 /// There is none after the highest.
 #[test]
 fn nobody_jumps_to_the_last_of_all_terms() {
-    assert!(is_within_reach(0, 1));
-    assert!(is_within_reach(7, 100_000));
-    assert!(is_within_reach(7, 3));
-    assert!(!is_within_reach(7, 0x7fff_ffff));
-    assert!(!is_within_reach(7, u64::MAX));
+    assert!(is_plausible_term(0, 1));
+    assert!(is_plausible_term(7, 100_000));
+    assert!(is_plausible_term(7, 3));
+    assert!(!is_plausible_term(7, 0x7fff_ffff));
+    assert!(!is_plausible_term(7, u64::MAX));
 }
 
 /// A large append fills a slow link, so that nothing else of the leader may come through.
 #[test]
 fn a_part_of_an_append_says_who_sends_it() {
-    let frame = |letter: &Letter| {
+    let frame = |request: &Request| {
         let mut frame = BytesMut::new();
         frame.put_i32(1 << 20);
-        frame.put_i16(letter.key());
+        frame.put_i16(request.key());
         frame.put_i16(*VERSIONS.end());
         frame.put_i32(7);
         frame.put_i16(3);
         frame.put_slice(b"abc");
-        frame.put(letter.encode(NEWEST));
+        frame.put(request.encode(NEWEST));
         frame
     };
-    let append = frame(&letter(heartbeat()));
-    assert_eq!(leader_that_sends(&append), Some(1));
-    assert_eq!(leader_that_sends(&append[..21]), Some(1));
+    let append = frame(&request(heartbeat()));
+    assert_eq!(sending_leader(&append), Some(1));
+    assert_eq!(sending_leader(&append[..21]), Some(1));
     for size in 0..21 {
-        assert_eq!(leader_that_sends(&append[..size]), None, "{size}");
+        assert_eq!(sending_leader(&append[..size]), None, "{size}");
     }
-    assert_eq!(leader_that_sends(&frame(&letter(Request::Ask(None)))), None);
+    assert_eq!(sending_leader(&frame(&request(RequestBody::Status))), None);
 }
 
-/// Else one process could answer for two voters, and be a majority with the sender.
+/// Else one process could respond for two voters, and be a majority with the sender.
 #[test]
-fn a_letter_to_another_voter_is_refused() {
+fn a_request_for_another_voter_is_refused() {
     let voters = second_of_three(None);
-    let to = |recipient| Letter {
-        recipient,
-        ..letter(Request::Ask(None))
-    };
-    assert_eq!(voters.refusal(&to(2)), None);
-    let why = voters.refusal(&to(3)).expect("it is for node 3");
+    let to = |recipient| with_header(request(RequestBody::Status), |it| it.recipient = recipient);
+    assert_eq!(voters.server.check_header(&to(2)), Ok(()));
+    let why = voters.server.check_header(&to(3)).unwrap_err();
     assert!(why.contains("this is node 2, and not node 3"), "{why}");
     assert!(why.contains("controller.quorum.voters"), "{why}");
 }
 
-/// A node of another cluster that asks all the time must not keep this one from beginning.
+/// A node of another cluster that sends requests all the time must not keep this one from beginning.
 #[test]
-fn a_voter_stays_known_while_a_stranger_with_its_id_asks_too() {
+fn a_voter_stays_known_while_a_stranger_with_its_id_sends_requests_too() {
     let voters = second_of_three(None);
-    let from = |cluster_id: &str| Letter {
-        cluster_id: cluster_id.to_owned(),
-        ..letter(Request::Ask(None))
-    };
-    assert!(!voters.has_heard(1, CLUSTER));
-    voters.note_request(&from(CLUSTER));
-    voters.note_request(&from(""));
-    assert!(voters.has_heard(1, CLUSTER) && voters.has_heard(1, ""));
+    assert!(!voters.peers.has_sent_request(1, CLUSTER));
+    voters.peers.note_request(1, CLUSTER);
+    voters.peers.note_request(1, "");
+    assert!(voters.peers.has_sent_request(1, CLUSTER) && voters.peers.has_sent_request(1, ""));
 
     // What it keeps is limited.
     for other in 0..100 {
-        voters.note_request(&from(&other.to_string()));
+        voters.peers.note_request(1, &other.to_string());
     }
-    assert!(!voters.has_heard(1, CLUSTER));
-    assert!(voters.has_heard(1, "99"));
+    assert!(!voters.peers.has_sent_request(1, CLUSTER));
+    assert!(voters.peers.has_sent_request(1, "99"));
 }
 
 /// A leader steps down when a voter knows a newer epoch, and only then.
 #[test]
-fn what_another_process_answers_counts_for_nothing() {
+fn a_response_from_another_process_is_ignored() {
     let voters = second_of_three(Some(CLUSTER));
-    let newer = |vote| Answer::Append(AppendEntriesResponse::HigherVote(vote));
-    let fault = |reply: &Reply| voters.fault(1, &heartbeat(), reply).unwrap_or_default();
+    let newer = |vote| ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote));
+    let fault = |response: &Response| {
+        voters
+            .client
+            .check_response(1, &heartbeat(), response)
+            .err()
+            .unwrap_or_default()
+    };
 
-    assert_eq!(fault(&reply(newer(Vote::new(8, 3)))), "");
-    let of_another_node = Reply {
-        sender: 3,
-        ..reply(newer(Vote::new(8, 3)))
-    };
-    assert!(fault(&of_another_node).contains("node 3 answers in its place"));
-    let of_another_cluster = |cluster_id: &str| Reply {
-        cluster_id: cluster_id.to_owned(),
-        ..reply(newer(Vote::new(8, 3)))
-    };
+    assert_eq!(fault(&response(newer(Vote::new(8, 3)))), "");
+    let of_another_node = response_from(3, CLUSTER, newer(Vote::new(8, 3)));
+    assert!(fault(&of_another_node).contains("node 3 responds at its address"));
+    let of_another_cluster =
+        |cluster_id: &str| response_from(1, cluster_id, newer(Vote::new(8, 3)));
     assert!(fault(&of_another_cluster("elsewhere")).contains("belongs to the cluster elsewhere"));
-    assert!(fault(&of_another_cluster("")).contains("does not say which cluster"));
+    assert!(fault(&of_another_cluster("")).contains("has no cluster id"));
     for vote in [Vote::new(8, 4), Vote::new(1 << 31, 3)] {
-        let fault = fault(&reply(newer(vote)));
+        let fault = fault(&response(newer(vote)));
         assert!(fault.contains("that no voter can give"), "{vote}: {fault}");
     }
 }
@@ -337,13 +325,10 @@ fn what_another_process_answers_counts_for_nothing() {
 #[tokio::test]
 async fn a_process_in_the_place_of_a_voter_is_not_believed() {
     let vote = Vote::new(8, 3);
-    let newer = Answer::Append(AppendEntriesResponse::HigherVote(vote));
-    let false_voter = Reply {
-        sender: 9,
-        ..reply(newer)
-    };
-    let why = answered_with(vec![false_voter.encode(NEWEST)]).await;
-    assert!(why.contains("node 9 answers in its place"), "{why}");
+    let newer = ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote));
+    let false_voter = response_from(9, CLUSTER, newer);
+    let why = error_after(vec![false_voter.encode(NEWEST)]).await;
+    assert!(why.contains("node 9 responds at its address"), "{why}");
 }
 
 /// Of two releases that know each other's versions, the newer one goes on in the older one's.
@@ -354,23 +339,23 @@ async fn a_voter_that_knows_no_common_version_is_told_from_a_silent_one() {
     assert_eq!(common_version(&(NEWEST + 1..=7)), None);
     assert_eq!(common_version(&(0..=0)), None);
     let versions = Bytes::from_static(&[0, 4, 0, 6]);
-    let why = answered_with(vec![versions]).await;
-    assert!(why.contains("it speaks the versions 4..=6"), "{why}");
+    let why = error_after(vec![versions]).await;
+    assert!(why.contains("it supports the versions 4..=6"), "{why}");
 
-    // What is asked in a version that is not known here gets the same.
+    // A request in an unsupported version gets the same response.
     let voters = second_of_three(None);
     let request = [
-        &ASK.to_be_bytes()[..],
+        &CONTROL.to_be_bytes()[..],
         &[0, 99, 0, 0, 0, 7, 0, 0],
         b"anything",
     ]
     .concat();
-    let answer = voters.handle(request.into()).await.unwrap();
-    assert_eq!(&answer[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 3]);
+    let body = voters.handle(request.into()).await.unwrap();
+    assert_eq!(&body[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 3]);
 }
 
-/// Why an append fails if the voter answers with these bytes.
-async fn answered_with(answers: Vec<Bytes>) -> String {
+/// Why an append fails if the voter responds with these bytes.
+async fn error_after(responses: Vec<Bytes>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let addresses = [(1, address), (2, String::new()), (3, String::new())];
@@ -383,25 +368,29 @@ async fn answered_with(answers: Vec<Bytes>) -> String {
         &Security::default(),
     )
     .unwrap();
-    voters.lane(1).unwrap().note_sordini();
+    voters
+        .peers
+        .get(1)
+        .unwrap()
+        .set_program(Some(Software::Sordini));
     let served = async {
         let (mut socket, _) = listener.accept().await.unwrap();
-        for answer in answers {
+        for body in responses {
             let size = socket.read_u32().await.unwrap();
             let mut request = vec![0; usize::try_from(size).unwrap()];
             socket.read_exact(&mut request).await.unwrap();
-            let size = u32::try_from(4 + answer.len()).unwrap();
-            let frame = [&size.to_be_bytes(), &request[4..8], &answer[..]].concat();
+            let size = u32::try_from(4 + body.len()).unwrap();
+            let frame = [&size.to_be_bytes(), &request[4..8], &body[..]].concat();
             socket.write_all(&frame).await.unwrap();
         }
     };
-    let patience = Duration::from_secs(60);
-    let (answer, ()) = tokio::join!(voters.ask(1, heartbeat(), patience), served);
-    answer.unwrap_err().to_string()
+    let timeout = Duration::from_secs(60);
+    let (body, ()) = tokio::join!(voters.client.send(1, heartbeat(), timeout), served);
+    body.unwrap_err().to_string()
 }
 
-fn heartbeat() -> Request {
-    Request::Append(AppendEntriesRequest {
+fn heartbeat() -> RequestBody {
+    RequestBody::AppendEntries(AppendEntriesRequest {
         vote: Vote::new_committed(7, 2),
         prev_log_id: None,
         leader_commit: None,
@@ -409,16 +398,16 @@ fn heartbeat() -> Request {
     })
 }
 
-/// See the head of `rules`.
+/// See the head of `bootstrap::rules`.
 #[test]
 fn a_voter_without_a_log_promises_what_a_lost_one_may_have_promised() {
-    let status = |term, last| VoterStatus {
+    let status = |term, last_log_id| VoterStatus {
         term,
-        last,
+        last_log_id,
         ..VoterStatus::default()
     };
     let first = Some(LogId::default());
-    for (others, term, lost) in [
+    for (others, term, lost_end) in [
         // A new cluster: nobody has anything, or an election of the first leader is under way.
         (vec![status(0, None), status(0, None)], 0, None),
         (vec![status(0, first), status(3, first)], 3, None),
@@ -438,32 +427,36 @@ fn a_voter_without_a_log_promises_what_a_lost_one_may_have_promised() {
             Some(log_id(5, 40)),
         ),
     ] {
-        assert_eq!(beginning(&others), Beginning { term, lost }, "{others:?}");
+        assert_eq!(
+            initial_state(&others),
+            InitialState { term, lost_end },
+            "{others:?}"
+        );
     }
 }
 
 #[test]
 fn the_log_says_whom_an_election_waits_for() {
     let full = |index| VoterStatus {
-        last: Some(log_id(4, index)),
+        last_log_id: Some(log_id(4, index)),
         ..VoterStatus::default()
     };
     let empty = VoterStatus {
-        missing: Some(log_id(4, 17)),
+        lost_end: Some(log_id(4, 17)),
         ..VoterStatus::default()
     };
     let why = |own: &VoterStatus, others: [Option<&VoterStatus>; 2]| {
         let others = others.map(|it| it.cloned());
-        waiting::reason(1, own.clone(), BTreeMap::from_iter((2..).zip(others)))
+        diagnosis::obstacle(1, own.clone(), BTreeMap::from_iter((2..).zip(others)))
     };
     let alone = why(&full(17), [None, None]).unwrap();
-    assert!(alone.contains("[2, 3] do not answer"), "{alone}");
+    assert!(alone.contains("[2, 3] do not respond"), "{alone}");
     assert_eq!(why(&full(17), [None, Some(&full(9))]), None);
     assert_eq!(why(&full(17), [None, Some(&empty)]), None);
     let lacking = why(&full(16), [None, Some(&empty)]).unwrap();
     assert!(lacking.contains("the controllers [3] are new"), "{lacking}");
     assert!(lacking.contains("up to entry 17 of epoch 4"), "{lacking}");
-    assert!(lacking.contains("[2] do not answer"), "{lacking}");
+    assert!(lacking.contains("[2] do not respond"), "{lacking}");
     assert!(why(&empty, [None, Some(&empty)]).is_some());
 }
 
@@ -474,10 +467,10 @@ fn second_of_three(cluster_id: Option<&str>) -> Voters {
     Voters::new(2, cluster_id, addresses.collect(), timeouts, &security).unwrap()
 }
 
-fn is_refused(request: Request) -> bool {
-    let letter = letter(request);
-    let arrived = Letter::decode(letter.key(), NEWEST, letter.encode(NEWEST));
-    arrived.and_then(|letter| letter.check()).is_err()
+fn is_refused(body: RequestBody) -> bool {
+    let request = request(body);
+    let arrived = Request::decode(request.key(), NEWEST, request.encode(NEWEST));
+    arrived.and_then(|request| check_request(&request)).is_err()
 }
 
 fn identities() -> Arc<Identities> {
@@ -491,30 +484,39 @@ fn identities() -> Arc<Identities> {
     })
 }
 
-fn letter(request: Request) -> Letter {
-    Letter {
+fn request(body: RequestBody) -> Request {
+    let header = RequestHeader {
         identities: Some(identities()),
         sender: 1,
         recipient: 2,
         cluster_id: CLUSTER.to_owned(),
         voters: vec![1, 2, 3],
         is_dynamic: false,
-        request,
-    }
+    };
+    Request { header, body }
 }
 
 /// As node 1 of the same cluster gives it.
-fn reply(answer: Answer) -> Reply {
-    Reply {
-        identities: Some(identities()),
-        sender: 1,
-        cluster_id: CLUSTER.to_owned(),
-        answer,
-    }
+fn response(body: ResponseBody) -> Response {
+    response_from(1, CLUSTER, body)
 }
 
-fn piece() -> Piece {
-    Piece {
+fn response_from(sender: i32, cluster_id: &str, body: ResponseBody) -> Response {
+    let header = ResponseHeader {
+        identities: Some(identities()),
+        sender,
+        cluster_id: cluster_id.to_owned(),
+    };
+    Response { header, body }
+}
+
+fn with_header(mut request: Request, change: impl FnOnce(&mut RequestHeader)) -> Request {
+    change(&mut request.header);
+    request
+}
+
+fn chunk() -> SnapshotChunk {
+    SnapshotChunk {
         vote: Vote::new_committed(7, 1),
         last: log_id(6, 41),
         membership: StoredMembership::new(Some(LogId::default()), membership_of([1, 2, 3])),
@@ -526,7 +528,7 @@ fn piece() -> Piece {
     }
 }
 
-fn letters() -> Vec<Letter> {
+fn requests() -> Vec<Request> {
     let mut batch = Builder::new();
     batch.push(0, None, Some(b"record"), &[]);
     let batch = batch.build().expect("one record").bytes().clone();
@@ -546,40 +548,40 @@ fn letters() -> Vec<Letter> {
         ),
     ];
     let requests = [
-        Request::Ask(None),
-        Request::Ask(Some(Bid { last: None })),
-        Request::Ask(Some(Bid {
-            last: Some(log_id(6, 41)),
-        })),
-        Request::Vote(VoteRequest::new(Vote::new(7, 1), Some(log_id(6, 41)))),
-        Request::Append(AppendEntriesRequest {
+        RequestBody::Status,
+        RequestBody::PreVote(PreVoteRequest { last_log_id: None }),
+        RequestBody::PreVote(PreVoteRequest {
+            last_log_id: Some(log_id(6, 41)),
+        }),
+        RequestBody::Vote(VoteRequest::new(Vote::new(7, 1), Some(log_id(6, 41)))),
+        RequestBody::AppendEntries(AppendEntriesRequest {
             vote: Vote::new_committed(7, 1),
             prev_log_id: None,
             leader_commit: Some(log_id(7, 2)),
             entries,
         }),
-        Request::Append(AppendEntriesRequest {
+        RequestBody::AppendEntries(AppendEntriesRequest {
             vote: Vote::new_committed(7, 1),
             prev_log_id: Some(log_id(7, 3)),
             leader_commit: None,
             entries: Vec::new(),
         }),
-        Request::Snapshot(piece()),
-        Request::Describe { with_log: true },
-        Request::Claim {
+        RequestBody::InstallSnapshot(chunk()),
+        RequestBody::Describe { with_log: true },
+        RequestBody::TakeoverVote {
             term: 1007,
             position: POSITION,
         },
-        Request::Resign { term: 7 },
+        RequestBody::Resign { term: 7 },
     ];
-    requests.into_iter().map(letter).collect()
+    requests.into_iter().map(request).collect()
 }
 
-fn answers() -> Vec<(i16, Answer)> {
+fn responses() -> Vec<(i16, ResponseBody)> {
     let described = |state| {
         (
-            ASK,
-            Answer::Describe(Description {
+            CONTROL,
+            ResponseBody::Describe(Description {
                 directory: Uuid::from_u128(9),
                 state,
             }),
@@ -590,56 +592,68 @@ fn answers() -> Vec<(i16, Answer)> {
         position: POSITION,
         base: Base {
             applied: Some(log_id(6, 41)),
-            membership: piece().membership,
+            membership: chunk().membership,
             end_offset: 100,
         },
     };
     vec![
-        (ASK, Answer::Done),
-        described(State::Observer),
-        described(State::Waiting {
+        (CONTROL, ResponseBody::Accepted),
+        described(ReportedState::Observer),
+        described(ReportedState::Waiting {
             term: 7,
             position: POSITION,
         }),
-        described(State::Member {
+        described(ReportedState::Member {
             voters: None,
             log: None,
         }),
-        described(State::Member {
+        described(ReportedState::Member {
             voters: Some(vec![1, 4]),
             log: Some(Box::new(log)),
         }),
-        (VOTE, Answer::Refused("node 1 belongs elsewhere".to_owned())),
-        (ASK, Answer::Ask(VoterStatus::default())),
         (
-            ASK,
-            Answer::Ask(VoterStatus {
-                knows_log: true,
+            VOTE,
+            ResponseBody::Refused("node 1 belongs elsewhere".to_owned()),
+        ),
+        (CONTROL, ResponseBody::Status(VoterStatus::default())),
+        (
+            CONTROL,
+            ResponseBody::Status(VoterStatus {
+                has_opened_log: true,
                 term: 7,
-                last: Some(log_id(6, 41)),
-                missing: Some(log_id(6, 43)),
+                last_log_id: Some(log_id(6, 41)),
+                lost_end: Some(log_id(6, 43)),
                 leader: Some(2),
-                yields: true,
+                is_pre_vote_granted: true,
             }),
         ),
         (
             VOTE,
-            Answer::Vote(VoteResponse::new(
+            ResponseBody::Vote(VoteResponse::new(
                 Vote::new(7, 1),
                 Some(log_id(6, 41)),
                 true,
             )),
         ),
-        (APPEND, Answer::Append(AppendEntriesResponse::Success)),
         (
-            APPEND,
-            Answer::Append(AppendEntriesResponse::PartialSuccess(Some(log_id(6, 41)))),
+            APPEND_ENTRIES,
+            ResponseBody::AppendEntries(AppendEntriesResponse::Success),
         ),
-        (APPEND, Answer::Append(AppendEntriesResponse::Conflict)),
         (
-            APPEND,
-            Answer::Append(AppendEntriesResponse::HigherVote(Vote::new(8, 3))),
+            APPEND_ENTRIES,
+            ResponseBody::AppendEntries(AppendEntriesResponse::PartialSuccess(Some(log_id(6, 41)))),
         ),
-        (SNAPSHOT, Answer::Snapshot(Vote::new_committed(7, 1))),
+        (
+            APPEND_ENTRIES,
+            ResponseBody::AppendEntries(AppendEntriesResponse::Conflict),
+        ),
+        (
+            APPEND_ENTRIES,
+            ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(Vote::new(8, 3))),
+        ),
+        (
+            INSTALL_SNAPSHOT,
+            ResponseBody::InstallSnapshot(Vote::new_committed(7, 1)),
+        ),
     ]
 }

@@ -12,15 +12,15 @@ use protocol::{
     },
 };
 
+use super::ControllerConfig;
 use crate::{
-    active::ControllerConfig,
     error::Error,
     metadata::split_address,
-    quorum::voters::{Roster, Settings, address_of},
+    quorum::{
+        membership::voter_set::{VoterSet, address_of},
+        node::Settings,
+    },
 };
-
-/// The name of the feature.
-pub const KRAFT_VERSION: &str = "kraft.version";
 
 /// The first metadata.version of an Apache Kafka that knows these records, 3.9-IV0.
 pub(crate) const SINCE: i16 = 21;
@@ -42,9 +42,12 @@ pub(crate) fn news(
     if level == 0 || config.endpoints.is_empty() {
         return Ok(None);
     }
-    let (roster, settings) = (config.voters.roster(), config.voters.settings());
+    let (voter_set, settings) = (
+        config.voters.membership.voter_set(),
+        &config.voters.node.settings,
+    );
     let own = own_node(config);
-    let voters = roster.voters().into_iter().map(|id| {
+    let voters = voter_set.ids().into_iter().map(|id| {
         let known = [&own]
             .into_iter()
             .chain(told)
@@ -53,7 +56,7 @@ pub(crate) fn news(
         voter(
             id,
             known.into_iter().find(|it| it.voter_id == id),
-            &roster,
+            &voter_set,
             settings,
             &config.endpoints[0].name,
         )
@@ -115,15 +118,15 @@ pub(crate) fn own_node(config: &ControllerConfig) -> VoterNode {
 }
 
 /// Does `controller.quorum.voters` say where the voters are? A single voter is where it says itself.
-pub(super) fn has_configured_addresses(roster: &Roster, settings: &Settings) -> bool {
-    !roster.is_dynamic && 1 < settings.voters.len()
+pub(super) fn has_configured_addresses(voter_set: &VoterSet, settings: &Settings) -> bool {
+    !voter_set.is_dynamic && 1 < settings.voters.len()
 }
 
 /// The entry of voter `id`. `listener` is the name for an address that has none.
 fn voter(
     id: i32,
     known: Option<&VoterNode>,
-    roster: &Roster,
+    voter_set: &VoterSet,
     settings: &Settings,
     listener: &str,
 ) -> VoterNode {
@@ -132,9 +135,9 @@ fn voter(
         k_raft_version_feature: SUPPORTED,
         ..VoterNode::default()
     });
-    let address = roster.addresses.get(&id).cloned();
+    let address = voter_set.addresses.get(&id).cloned();
     let is_overruled =
-        has_configured_addresses(roster, settings) && address_of(&voter, settings) != address;
+        has_configured_addresses(voter_set, settings) && address_of(&voter, settings) != address;
     if (voter.endpoints.is_empty() || is_overruled)
         && let Some((host, port)) = address.as_deref().and_then(split_address)
     {

@@ -1,6 +1,6 @@
-//! The nodes of the quorum and their addresses, by all that one node knows of them (pure).
+//! The voters and learners of the quorum, with their addresses (pure).
 //!
-//! Raft's membership says who votes. A node that has none yet goes by its configuration. An address comes from the first of these that
+//! The ids come from Raft's membership, or from the configuration until the node has one. An address comes from the first of these that
 //! has one: the membership, `controller.quorum.voters`, the metadata, the initial controllers.
 //!
 //! After the first change of the voters the membership has all addresses, and `controller.quorum.voters` no longer counts.
@@ -9,39 +9,41 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::records::control::VoterNode;
 
-use super::Settings;
 use crate::{
     metadata::host_and_port,
-    quorum::types::{Membership, NodeId, is_dynamic, membership_of},
+    quorum::{
+        node::Settings,
+        types::{Membership, NodeId, is_dynamic, membership_of},
+    },
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Roster {
-    /// The voters: two sets while they change, and none on a new observer. A majority is one of each set.
+pub(crate) struct VoterSet {
+    /// The voters: two sets while they change, and none on a new observer. A joint majority is a majority of each set.
     pub(crate) sets: Vec<BTreeSet<NodeId>>,
-    /// `host:port` of the voters and of the nodes that are about to vote. It is empty if it is not known.
+    /// `host:port` of the voters and of the learners. It is empty if it is not known.
     pub(crate) addresses: BTreeMap<NodeId, String>,
-    /// The voters are not bound to be those of the configuration.
+    /// The voters may differ from the configured ones.
     pub(crate) is_dynamic: bool,
 }
 
-impl Roster {
+impl VoterSet {
     /// By the configuration alone.
-    pub(super) fn configured(settings: &Settings) -> Roster {
+    pub(crate) fn configured(settings: &Settings) -> VoterSet {
         let ids: Vec<NodeId> = match settings.voters.is_empty() {
             true => settings.initial.iter().map(|it| it.voter_id).collect(),
             false => settings.voters.keys().copied().collect(),
         };
         let membership = (!ids.is_empty()).then(|| membership_of(ids));
-        Roster::new(settings, &membership.unwrap_or_default(), &[])
+        VoterSet::new(settings, &membership.unwrap_or_default(), &[])
     }
 
     /// `recorded` are the voters in the metadata.
-    pub(super) fn new(
+    pub(crate) fn new(
         settings: &Settings,
         membership: &Membership,
         recorded: &[VoterNode],
-    ) -> Roster {
+    ) -> VoterSet {
         let listed = |id: NodeId| {
             let mut voters = recorded.iter().chain(&settings.initial);
             address_of(voters.find(|it| it.voter_id == id)?, settings)
@@ -52,14 +54,14 @@ impl Roster {
             (*id, address.or_else(|| listed(*id)).unwrap_or_default())
         });
         let sets = membership.get_joint_config().clone();
-        Roster {
+        VoterSet {
             addresses: addresses.collect(),
             is_dynamic: sets.is_empty() || is_dynamic(membership),
             sets,
         }
     }
 
-    pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
+    pub(crate) fn ids(&self) -> BTreeSet<NodeId> {
         self.sets.iter().flatten().copied().collect()
     }
 
@@ -67,7 +69,7 @@ impl Roster {
         self.sets.iter().any(|set| set.contains(&id))
     }
 
-    /// Are the voters of which `counts` holds a majority?
+    /// Whether the voters for which `counts` holds are a majority.
     pub(crate) fn is_majority(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         let has_majority =
             |set: &BTreeSet<NodeId>| set.len() < 2 * set.iter().filter(|id| counts(**id)).count();
@@ -110,10 +112,10 @@ mod tests {
             ..VoterNode::default()
         });
         let addresses = |membership| {
-            let roster = Roster::new(&settings, &membership, &recorded);
+            let voter_set = VoterSet::new(&settings, &membership, &recorded);
             (
-                Vec::from_iter(roster.addresses.into_values()),
-                roster.is_dynamic,
+                Vec::from_iter(voter_set.addresses.into_values()),
+                voter_set.is_dynamic,
             )
         };
         assert_eq!(
@@ -126,10 +128,13 @@ mod tests {
 
     #[test]
     fn a_change_needs_a_majority_of_the_old_and_of_the_new_voters() {
-        let mut roster = Roster::configured(&Settings::default());
-        assert!(!roster.is_majority(|_| true), "an observer knows no voters");
-        roster.sets = vec![[1, 2, 3].into(), [1, 2].into()];
-        assert!(roster.is_majority(|id| id != 3));
-        assert!(!roster.is_majority(|id| id != 2));
+        let mut voter_set = VoterSet::configured(&Settings::default());
+        assert!(
+            !voter_set.is_majority(|_| true),
+            "an observer knows no voters"
+        );
+        voter_set.sets = vec![[1, 2, 3].into(), [1, 2].into()];
+        assert!(voter_set.is_majority(|id| id != 3));
+        assert!(!voter_set.is_majority(|id| id != 2));
     }
 }

@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use openraft::EntryPayload;
 use uuid::Uuid;
 
-use super::{DYNAMIC, Description, IDENTIFIED, Malformed, MemberLog, State, VOTERS_MAX, malformed};
+use super::{DYNAMIC, Description, IDENTIFIED, Malformed, MemberLog, ReportedState, VOTERS_MAX};
 use crate::quorum::{
     identity::Identities,
     log::Base,
@@ -38,7 +38,8 @@ pub(super) fn put_entry(out: &mut BytesMut, entry: &Entry, version: i16) {
 }
 
 pub(super) fn entry(body: &mut Bytes, only: Option<&Membership>) -> Result<Entry, Malformed> {
-    let log_id = optional_log_id(body)?.ok_or_else(|| malformed("an entry without its place"))?;
+    let log_id =
+        optional_log_id(body)?.ok_or_else(|| Malformed::new("an entry without its place"))?;
     let payload = match body.try_get_u8()? {
         BLANK => EntryPayload::Blank,
         NORMAL => EntryPayload::Normal(Batches(bytes(body)?)),
@@ -46,7 +47,7 @@ pub(super) fn entry(body: &mut Bytes, only: Option<&Membership>) -> Result<Entry
             Some(only) => only.clone(),
             None => membership(body)?,
         }),
-        _ => return Err(malformed("an unknown kind of entry")),
+        _ => return Err(Malformed::new("an unknown kind of entry")),
     };
     Ok(Entry { log_id, payload })
 }
@@ -54,14 +55,14 @@ pub(super) fn entry(body: &mut Bytes, only: Option<&Membership>) -> Result<Entry
 pub(super) fn put_description(out: &mut BytesMut, description: &Description) {
     out.put_u128(description.directory.as_u128());
     match &description.state {
-        State::Unavailable => out.put_u8(0),
-        State::Observer => out.put_u8(1),
-        State::Waiting { term, position } => {
+        ReportedState::Unavailable => out.put_u8(0),
+        ReportedState::Observer => out.put_u8(1),
+        ReportedState::Waiting { term, position } => {
             out.put_u8(2);
             out.put_u64(*term);
             put_position(out, *position);
         }
-        State::Member { voters, log } => {
+        ReportedState::Member { voters, log } => {
             out.put_slice(&[3, voters.is_some().into()]);
             voters.iter().for_each(|voters| put_ids(out, voters));
             put_log_id(out, log.as_ref().map(|log| log.last));
@@ -78,13 +79,13 @@ pub(super) fn put_description(out: &mut BytesMut, description: &Description) {
 pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
     let directory = Uuid::from_u128(body.try_get_u128()?);
     let state = match body.try_get_u8()? {
-        0 => State::Unavailable,
-        1 => State::Observer,
-        2 => State::Waiting {
+        0 => ReportedState::Unavailable,
+        1 => ReportedState::Observer,
+        2 => ReportedState::Waiting {
             term: body.try_get_u64()?,
             position: position(body)?,
         },
-        3 => State::Member {
+        3 => ReportedState::Member {
             voters: flag(body)?.then(|| ids(body)).transpose()?,
             log: match optional_log_id(body)? {
                 None => None,
@@ -99,7 +100,7 @@ pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
                 })),
             },
         },
-        _ => return Err(malformed("an unknown state")),
+        _ => return Err(Malformed::new("an unknown state")),
     };
     Ok(Description { directory, state })
 }
@@ -114,7 +115,8 @@ pub(super) fn identities(
     body: &mut Bytes,
     version: i16,
 ) -> Result<Option<Arc<Identities>>, Malformed> {
-    let read = || Identities::decode(body).ok_or_else(|| malformed("identities that are none"));
+    let read =
+        || Identities::decode(body).ok_or_else(|| Malformed::new("identities that are none"));
     (IDENTIFIED <= version)
         .then(read)
         .map(|it| it.map(Arc::new))
@@ -158,7 +160,7 @@ pub(super) fn put_membership(out: &mut BytesMut, membership: &Membership) {
 
 pub(super) fn membership(body: &mut Bytes) -> Result<Membership, Malformed> {
     let configs = list(body, 2, "sets of voters", |body| match ids(body)? {
-        ids if ids.is_empty() => Err(malformed("a quorum without voters")),
+        ids if ids.is_empty() => Err(Malformed::new("a quorum without voters")),
         ids => Ok(BTreeSet::from_iter(ids)),
     })?;
     let node = |body: &mut Bytes| Ok((body.try_get_i32()?, text(body)?));
@@ -222,7 +224,7 @@ pub(super) fn flag(body: &mut Bytes) -> Result<bool, Malformed> {
     match body.try_get_u8()? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(malformed("neither yes nor no")),
+        _ => Err(Malformed::new("neither yes nor no")),
     }
 }
 
@@ -239,7 +241,7 @@ pub(super) fn put_text(out: &mut BytesMut, text: &str) {
 pub(super) fn text(body: &mut Bytes) -> Result<String, Malformed> {
     let size = usize::from(body.try_get_u16()?);
     let text = take(body, size)?;
-    let text = str::from_utf8(&text).map_err(|_| malformed("a text that is none"))?;
+    let text = str::from_utf8(&text).map_err(|_| Malformed::new("a text that is none"))?;
     Ok(text.to_owned())
 }
 
@@ -259,7 +261,7 @@ pub(super) fn put_count(out: &mut BytesMut, count: usize) {
 }
 
 pub(super) fn count(body: &mut Bytes) -> Result<usize, Malformed> {
-    usize::try_from(body.try_get_u32()?).map_err(|_| malformed("an impossible size"))
+    usize::try_from(body.try_get_u32()?).map_err(|_| Malformed::new("an impossible size"))
 }
 
 pub(super) fn list<T>(
@@ -270,7 +272,7 @@ pub(super) fn list<T>(
 ) -> Result<Vec<T>, Malformed> {
     let count = count(body)?;
     if max < count {
-        return Err(malformed(&format!("more {what} than there can be")));
+        return Err(Malformed::new(&format!("more {what} than there can be")));
     }
     let mut items = Vec::new();
     for _ in 0..count {
@@ -281,7 +283,7 @@ pub(super) fn list<T>(
 
 pub(super) fn take(body: &mut Bytes, size: usize) -> Result<Bytes, Malformed> {
     if body.len() < size {
-        return Err(malformed("it ends too early"));
+        return Err(Malformed::new("it ends too early"));
     }
     Ok(body.split_to(size))
 }
@@ -289,6 +291,6 @@ pub(super) fn take(body: &mut Bytes, size: usize) -> Result<Bytes, Malformed> {
 pub(super) fn end(body: &Bytes) -> Result<(), Malformed> {
     match body.is_empty() {
         true => Ok(()),
-        false => Err(malformed("there is something behind its end")),
+        false => Err(Malformed::new("there is something behind its end")),
     }
 }

@@ -51,33 +51,36 @@ pub struct SnapshotId {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Checkpoint {
+pub(crate) struct SnapshotFile {
     pub(crate) end_offset: i64,
     pub(crate) epoch: i32,
     path: PathBuf,
 }
 
-impl Checkpoint {
+impl SnapshotFile {
     /// Those in `dir`, the oldest first.
-    pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<Checkpoint>, Error> {
+    pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotFile>, Error> {
         let entries = disk
             .list(dir)
             .map_err(|source| Error::io("list", dir, source))?;
-        let mut found: Vec<Checkpoint> = entries
+        let mut found: Vec<SnapshotFile> = entries
             .iter()
-            .filter_map(|entry| Checkpoint::named(dir, &entry.name))
+            .filter_map(|entry| SnapshotFile::named(dir, &entry.name))
             .collect();
         found.sort_by_key(|checkpoint| (checkpoint.end_offset, checkpoint.epoch));
         Ok(found)
     }
 
     /// What `kafka-storage format` left in a log directory beside the metadata log's own.
-    pub(crate) fn bootstrap(disk: &dyn Disk, log_dir: &Path) -> Result<Option<Checkpoint>, Error> {
+    pub(crate) fn bootstrap(
+        disk: &dyn Disk,
+        log_dir: &Path,
+    ) -> Result<Option<SnapshotFile>, Error> {
         let entries = disk
             .list(log_dir)
             .map_err(|source| Error::io("list", log_dir, source))?;
         let is_there = entries.iter().any(|entry| entry.name == BOOTSTRAP);
-        Ok(is_there.then(|| Checkpoint {
+        Ok(is_there.then(|| SnapshotFile {
             end_offset: 0,
             epoch: 0,
             path: log_dir.join(BOOTSTRAP),
@@ -85,9 +88,9 @@ impl Checkpoint {
     }
 
     /// One that comes from another voter. It is in a file of its own until it has [settled](Checkpoint::settle).
-    pub(crate) fn arriving(dir: &Path, id: SnapshotId) -> Checkpoint {
+    pub(crate) fn arriving(dir: &Path, id: SnapshotId) -> SnapshotFile {
         let SnapshotId { end_offset, epoch } = id;
-        Checkpoint {
+        SnapshotFile {
             end_offset,
             epoch,
             path: dir.join(format!("{end_offset:020}-{epoch:010}.arriving{UNFINISHED}")),
@@ -101,24 +104,24 @@ impl Checkpoint {
     }
 
     /// Gives one that is whole, and on disk, its name.
-    pub(crate) fn settle(&self, disk: &dyn Disk, dir: &Path) -> Result<Checkpoint, Error> {
+    pub(crate) fn settle(&self, disk: &dyn Disk, dir: &Path) -> Result<SnapshotFile, Error> {
         let path = dir.join(self.name());
         let renamed = disk.rename(&self.path, &path);
         renamed
             .and_then(|()| disk.sync_dir(dir))
             .map_err(|err| self.failed("rename", err))?;
-        Ok(Checkpoint {
+        Ok(SnapshotFile {
             path,
             ..self.clone()
         })
     }
 
-    pub(crate) fn named(dir: &Path, name: &str) -> Option<Checkpoint> {
+    pub(crate) fn named(dir: &Path, name: &str) -> Option<SnapshotFile> {
         let (end_offset, epoch) = name.strip_suffix(SUFFIX)?.split_once('-')?;
         if end_offset.len() != 20 || epoch.len() != 10 {
             return None;
         }
-        Some(Checkpoint {
+        Some(SnapshotFile {
             end_offset: end_offset.parse().ok()?,
             epoch: epoch.parse().ok()?,
             path: dir.join(name),
@@ -133,12 +136,12 @@ impl Checkpoint {
         disk: &dyn Disk,
         dir: &Path,
         image: &ClusterImage,
-    ) -> Result<Checkpoint, Error> {
+    ) -> Result<SnapshotFile, Error> {
         let (end_offset, epoch) = (image.offset + 1, image.epoch);
         let path = dir.join(file_name(end_offset, epoch));
         storage::checkpoint::replace(disk, &path, &encode(image)?)
             .map_err(|source| Error::io("write", &path, source))?;
-        Ok(Checkpoint {
+        Ok(SnapshotFile {
             end_offset,
             epoch,
             path,
@@ -150,12 +153,12 @@ impl Checkpoint {
         disk: &dyn Disk,
         dir: &Path,
         image: &ClusterImage,
-    ) -> Result<Checkpoint, Error> {
+    ) -> Result<SnapshotFile, Error> {
         let id = SnapshotId {
             end_offset: image.offset + 1,
             epoch: image.epoch,
         };
-        let checkpoint = Checkpoint::arriving(dir, id);
+        let checkpoint = SnapshotFile::arriving(dir, id);
         let written = storage::checkpoint::replace(disk, &checkpoint.path, &encode(image)?);
         written.map_err(|err| checkpoint.failed("write", err))?;
         Ok(checkpoint)
@@ -195,7 +198,7 @@ impl Checkpoint {
         Ok(self.read(disk, "")?.is_some())
     }
 
-    /// Can a broker load this file? Cheaper than [`Checkpoint::is_whole`], because no record is decoded.
+    /// Can a broker load this file? Cheaper than [`SnapshotFile::is_whole`], because no record is decoded.
     pub(crate) fn check(&self, disk: &dyn Disk) -> Result<(), Error> {
         match snapshot_damage(&self.bytes(disk)?) {
             None => Ok(()),

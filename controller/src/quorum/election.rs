@@ -1,0 +1,289 @@
+//! Leader election. openraft counts the votes, but its timers are off: this module decides when an election starts.
+//!
+//! It adds three extensions from the Raft thesis:
+//!
+//! - **PreVote.** A term begins only if a majority has lost the leader too. A node that returns from a partition disrupts nobody.
+//! - **CheckQuorum.** A leader that no majority acknowledges, or whose disk stalls, stops its heartbeats, so that the others elect a
+//!   new one.
+//! - **Resignation.** A leader that steps down tells the others, which start an election at once.
+//!
+//! openraft grants no vote for a while after it has heard from a leader. A voter ends that lease with a term in which it votes for itself
+//! and requests no votes. Its pre-vote response names that term, and the candidate chooses a later one.
+//!
+//! ```text
+//! state        the timers, and the terms in which this node campaigns or leads   (pure)
+//! campaign     the task of a follower and a candidate
+//! heartbeats   the task of a leader
+//! diagnosis    logs why there is no leader
+//! ```
+
+pub(super) mod campaign;
+pub(super) mod diagnosis;
+pub(super) mod heartbeats;
+mod state;
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use network::{mutex::lock, task};
+use openraft::raft::{VoteRequest, VoteResponse};
+use tokio::{sync::watch, time::Instant};
+
+use self::state::ElectionState;
+use super::{
+    identity::store::IdentityStore,
+    membership::MembershipState,
+    network::{
+        client::Client,
+        message::{PreVoteRequest, RequestBody, VoterStatus},
+        peers::Peers,
+    },
+    node::{LocalNode, Member},
+    types::{NodeId, Vote},
+};
+
+/// A disk counts as stalled after this many fetch timeouts.
+pub(super) const DISK_STALL_FACTOR: u32 = 5;
+
+pub(crate) struct Election {
+    node: Arc<LocalNode>,
+    peers: Arc<Peers>,
+    membership: Arc<MembershipState>,
+    identities: Arc<IdentityStore>,
+    client: Arc<Client>,
+    state: Mutex<ElectionState>,
+    /// The zero of the times in `state`.
+    started_at: Instant,
+    rejections: watch::Sender<Rejections>,
+    are_probes_enabled: AtomicBool,
+}
+
+/// The voters that have rejected this node's vote request in a term, or have not responded to it.
+#[derive(Debug, Default)]
+struct Rejections {
+    term: u64,
+    ids: BTreeSet<NodeId>,
+}
+
+impl Election {
+    pub(super) fn new(
+        node: &Arc<LocalNode>,
+        peers: &Arc<Peers>,
+        membership: &Arc<MembershipState>,
+        identities: &Arc<IdentityStore>,
+        client: &Arc<Client>,
+    ) -> Self {
+        Self {
+            node: node.clone(),
+            peers: peers.clone(),
+            membership: membership.clone(),
+            identities: identities.clone(),
+            client: client.clone(),
+            state: Mutex::new(ElectionState::new(node.timeouts())),
+            started_at: Instant::now(),
+            rejections: watch::Sender::default(),
+            are_probes_enabled: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn enable_probes(&self) {
+        self.are_probes_enabled.store(true, Relaxed);
+    }
+
+    /// The leader, if it is another node that counts as alive, or this node with a majority.
+    pub(super) fn leader(&self, member: &Member) -> Option<NodeId> {
+        let vote = member.vote();
+        let leader = vote.leader_id.voted_for.filter(|_| vote.committed)?;
+        let is_alive = match leader == self.node.id {
+            true => self.has_quorum() && !self.is_disk_stalled(member),
+            false => self.state().is_leader_alive(vote.leader_id.term),
+        };
+        is_alive.then_some(leader)
+    }
+
+    /// The response to a status request, or to a pre-vote. A pre-vote changes nothing on this node.
+    pub(super) async fn status(
+        &self,
+        member: &Member,
+        pre_vote: Option<PreVoteRequest>,
+    ) -> VoterStatus {
+        let (last_log_id, lost_end) = (member.log.last(), member.log.lost_end());
+        let is_granted = pre_vote
+            .is_some_and(|it| self.may_vote(member) && last_log_id.max(lost_end) <= it.last_log_id);
+        // The vote itself costs a term if it has to end a leader's lease first.
+        let term = member.term() + u64::from(is_granted && member.vote().committed);
+        if self.is_elected(member) {
+            // The sender may have been away. It learns now that this node leads.
+            let _ = member.raft.trigger().heartbeat().await;
+        }
+        VoterStatus {
+            has_opened_log: true,
+            term,
+            last_log_id,
+            lost_end,
+            leader: self.leader(member),
+            is_pre_vote_granted: is_granted,
+        }
+    }
+
+    /// Handles RequestVote. An error is the reason for a refusal.
+    pub(super) async fn vote(
+        &self,
+        member: &Member,
+        request: VoteRequest<NodeId>,
+    ) -> Result<VoteResponse<NodeId>, String> {
+        if request.last_log_id < member.log.lost_end() {
+            return Err(
+                "its log was lost, and it votes only for a controller that has all of it"
+                    .to_owned(),
+            );
+        }
+        // The candidate has a majority of pre-votes, and has left a term free for this.
+        let ends_lease = member.vote().committed
+            && !self.is_elected(member)
+            && member.term() + 1 < request.vote.leader_id.term
+            && member.log.last() <= request.last_log_id;
+        if ends_lease {
+            self.vote_for_self(member).await;
+        }
+        let response = member.raft.vote(request).await;
+        let response = response.map_err(|_| "it has stopped")?;
+        if response.vote_granted {
+            self.state().note_vote(self.now());
+        }
+        Ok(response)
+    }
+
+    /// A request of the leader with this vote has arrived.
+    pub(super) fn note_leader_contact(&self, vote: &Vote) {
+        let is_back = self
+            .state()
+            .note_leader_contact(vote.leader_id.term, self.now());
+        if is_back {
+            self.node.wake_leader_watchers();
+        }
+    }
+
+    pub(super) fn note_resignation(&self, member: &Member, sender: NodeId, term: u64) {
+        if member.vote() == Vote::new_committed(term, sender) {
+            self.state().note_leader_resigned(term);
+            self.node.wake_leader_watchers();
+        }
+    }
+
+    pub(super) fn note_rejection(&self, term: u64, id: NodeId) {
+        self.rejections.send_modify(|it| {
+            if std::mem::replace(&mut it.term, term) != term {
+                it.ids.clear();
+            }
+            it.ids.insert(id);
+        });
+    }
+
+    /// Apache Kafka's controllers have elected a leader after sordini's last one. Returns whether that is new.
+    pub(super) fn note_superseded(&self) -> bool {
+        !std::mem::replace(&mut self.state().is_superseded, true)
+    }
+
+    pub(super) fn is_superseded(&self) -> bool {
+        self.state().is_superseded
+    }
+
+    /// Whether this node requests votes in `term`. It does not in a term that only ends a lease.
+    pub(super) fn is_candidate_in(&self, term: u64) -> bool {
+        self.state()
+            .candidate_term_min
+            .is_some_and(|min| min <= term)
+    }
+
+    /// This node has stepped down from all earlier terms.
+    pub(super) fn leader_term_min(&self) -> u64 {
+        self.state().leader_term_min
+    }
+
+    /// Whether this leader may contact node `id` now. Without a majority it contacts only the nodes that do not respond. Its remaining
+    /// followers then hear from it so seldom that they vote for another node.
+    pub(super) fn may_send_as_leader(&self, member: &Member, id: NodeId) -> bool {
+        !self.is_disk_stalled(member) && (self.has_quorum() || !self.has_acknowledged(id))
+    }
+
+    /// Steps down, and stays out of the next election.
+    pub(crate) async fn resign(&self) {
+        if let Some(member) = self.node.member() {
+            self.state().note_own_resignation(self.now());
+            self.step_down(&member, member.term() + 1).await;
+        }
+    }
+
+    /// Moves Raft to `next_term` as a follower, and tells the other nodes.
+    async fn step_down(&self, member: &Member, next_term: u64) {
+        let (term, timeout) = (member.term(), self.node.timeouts().election);
+        let mut changes = member.raft.server_metrics();
+        self.state().step_down(next_term);
+        // Raft learns of the term from the response to its next request.
+        let _ = member.raft.trigger().heartbeat().await;
+        let stepped_down =
+            async { while member.term() < next_term && changes.changed().await.is_ok() {} };
+        let _ = tokio::time::timeout(timeout, stepped_down).await;
+        for id in self.membership.others() {
+            let client = self.client.clone();
+            // A voter that misses it times out.
+            task::spawn(
+                async move { client.send(id, RequestBody::Resign { term }, timeout).await },
+            );
+        }
+    }
+
+    /// Begins the next term with a vote for this node. Returns whether Raft has done so in time.
+    async fn vote_for_self(&self, member: &Member) -> bool {
+        let (mut changes, before) = (member.raft.server_metrics(), member.term());
+        if member.raft.trigger().elect().await.is_err() {
+            return false;
+        }
+        let voted = async { while member.term() == before && changes.changed().await.is_ok() {} };
+        let timeout = self.node.timeouts().election;
+        tokio::time::timeout(timeout, voted).await.is_ok() && before < member.term()
+    }
+
+    /// Raft takes this node for the leader. The other nodes may not.
+    fn is_elected(&self, member: &Member) -> bool {
+        member.elected() == Some(self.node.id)
+    }
+
+    fn may_vote(&self, member: &Member) -> bool {
+        self.leader(member).is_none()
+            && !self.is_elected(member)
+            && !self.state().awaits_candidate(self.now())
+    }
+
+    /// CheckQuorum: whether a majority has lately voted for this node or followed it.
+    fn has_quorum(&self) -> bool {
+        let voter_set = self.membership.voter_set();
+        voter_set.is_majority(|id| id == self.node.id || self.has_acknowledged(id))
+    }
+
+    /// The window is longer than a follower waits for a silent leader.
+    fn has_acknowledged(&self, id: NodeId) -> bool {
+        let acknowledged_at = self.peers.progress(id).acknowledged_at;
+        acknowledged_at.is_some_and(|at| at.elapsed() < self.node.timeouts().fetch.mul_f32(1.5))
+    }
+
+    fn is_disk_stalled(&self, member: &Member) -> bool {
+        self.node.is_disk_hung()
+            || self.node.timeouts().fetch * DISK_STALL_FACTOR <= member.log.waited()
+    }
+
+    fn state(&self) -> MutexGuard<'_, ElectionState> {
+        lock(&self.state)
+    }
+
+    fn now(&self) -> Duration {
+        self.started_at.elapsed()
+    }
+}

@@ -1,0 +1,344 @@
+//! The task of a follower and a candidate: it detects the loss of the leader, and runs pre-votes and elections.
+//!
+//! A leader is lost in one of three ways:
+//!
+//! - Its process exits. Each follower holds a connection to it, and reconnects when that closes. If the connection is refused, or the
+//!   new process does not lead, the election starts at once.
+//! - It is silent for `controller.quorum.fetch.timeout.ms`.
+//! - Its heartbeat is overdue, and it does not respond to a probe. Probes are on unless the operator has set a timeout.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use network::clock;
+use tokio::{
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
+
+use super::{Election, Rejections};
+use crate::{
+    quorum::{
+        network::{
+            message::{PreVoteRequest, RequestBody},
+            validation,
+        },
+        node::Member,
+        observer::Observer,
+        types::NodeId,
+    },
+    wait::{LOOK_INTERVAL_MS, Wait},
+};
+
+const LOG: &str = "sordini_replication::controller::voters::campaign";
+
+/// The timeout of a new connection to the leader, with its first request, and the pause before the next attempt.
+const RECONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(20);
+
+/// A leader's heartbeat is overdue after this time. By default there is one every 200 ms.
+const HEARTBEAT_OVERDUE: Duration = Duration::from_millis(275);
+
+/// It outlasts a pause of the leader of half a second.
+const PROBE_TIMEOUT_MS: i64 = 700;
+
+/// After so many failed pre-votes, a voter fetches the metadata from a leader that the others know. That leader may have removed it, or
+/// may not have its address.
+const ATTEMPTS_UNTIL_OBSERVING: u32 = 3;
+
+/// How long the first pre-vote waits for the lost leader. It doubles with each attempt.
+const LOST_LEADER_TIMEOUT: Duration = Duration::from_millis(100);
+
+pub(crate) struct Campaign {
+    election: Arc<Election>,
+    observer: Arc<Observer>,
+    member: Member,
+    /// The failed elections since the last leader.
+    attempts: u32,
+}
+
+/// The outcome of a wait for a leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Leader,
+    NoLeader,
+    RaftStopped,
+}
+
+impl Campaign {
+    pub(crate) fn new(election: &Arc<Election>, observer: &Arc<Observer>, member: Member) -> Self {
+        Self {
+            election: election.clone(),
+            observer: observer.clone(),
+            member,
+            attempts: 0,
+        }
+    }
+
+    /// Runs for as long as Raft does.
+    pub(crate) async fn run(mut self) {
+        let election = self.election.clone();
+        let Election {
+            node,
+            peers,
+            membership,
+            identities,
+            ..
+        } = &*election;
+        let mut changes = self.member.raft.server_metrics();
+        let (mut leaders, mut voter_sets) = (node.watch_leader(), membership.watch());
+        while node.member().is_some() {
+            changes.borrow_and_update();
+            voter_sets.mark_unchanged();
+            let is_voter = identities.has_vote();
+            let (term, leader) = (self.member.term(), election.leader(&self.member));
+            if node.set_leader(leader, term)
+                && let Some(id) = leader
+            {
+                info!(target: LOG, epoch = term, "node {id} is the active controller");
+            }
+            leaders.borrow_and_update();
+            if leader.is_none() && !election.is_elected(&self.member) && is_voter {
+                if self.campaign().await == Outcome::RaftStopped {
+                    return;
+                }
+                self.attempts = self.attempts.saturating_add(1);
+                continue;
+            }
+            self.attempts = 0;
+            let voter_set = membership.voter_set();
+            // The leader may be a voter that this node does not know yet.
+            let is_unknown = leader.is_some_and(|id| !voter_set.addresses.contains_key(&id));
+            // A leader that has lost its majority to Apache Kafka never learns of its successor from Raft.
+            let is_outnumbered =
+                leader.is_none() && voter_set.ids().into_iter().any(|id| peers.is_kafka(id));
+            self.observer
+                .set_enabled(!is_voter || is_unknown || is_outnumbered);
+            election.state().end_election();
+            let timer = async {
+                match leader.filter(|id| *id != node.id) {
+                    Some(leader) => self.follow(leader, term, is_voter).await,
+                    // The next turn checks whether this node still has a majority.
+                    None => sleep(node.timeouts().fetch / 4).await,
+                }
+            };
+            tokio::select! {
+                changed = changes.changed() => if changed.is_err() { return },
+                _ = leaders.changed() => (),
+                _ = voter_sets.changed() => (),
+                () = timer => (),
+            }
+        }
+    }
+
+    /// Returns when the leader is lost.
+    async fn follow(&self, leader: NodeId, term: u64, is_voter: bool) {
+        let why = tokio::select! {
+            () = self.silence(self.election.node.timeouts().fetch) => "is silent",
+            () = self.failed_probe(leader) => "is silent, and does not respond to a probe",
+            () = self.leader_exit(leader) => "has exited or stepped down",
+        };
+        self.election.state().note_leader_lost(term);
+        // The leader sends nothing to a node that was removed.
+        if let Some(address) = self
+            .election
+            .membership
+            .address_of(leader)
+            .filter(|_| is_voter)
+        {
+            warn!(target: LOG, leader, epoch = term, "the active controller, at {address}, {why}");
+        }
+    }
+
+    /// Returns when no leader has sent anything for `time`.
+    async fn silence(&self, time: Duration) {
+        loop {
+            let silence = self.election.now().saturating_sub(self.leader_contact_at());
+            if time <= silence {
+                return;
+            }
+            sleep(time - silence).await;
+        }
+    }
+
+    /// Returns when the leader is overdue and has not responded to a probe in time. Any response will do: a leader that has a longer
+    /// heartbeat interval, or that waits for its disk, gets the whole fetch timeout.
+    async fn failed_probe(&self, leader: NodeId) {
+        let Election {
+            node,
+            client,
+            are_probes_enabled,
+            ..
+        } = &*self.election;
+        if !are_probes_enabled.load(Relaxed) {
+            return std::future::pending().await;
+        }
+        loop {
+            self.silence(HEARTBEAT_OVERDUE).await;
+            let contact_at = self.leader_contact_at();
+            let stays_silent = async {
+                let mut wait = Wait::begin(clock::steady_now());
+                while wait.look(clock::steady_now()) < PROBE_TIMEOUT_MS
+                    && self.leader_contact_at() == contact_at
+                {
+                    sleep(Duration::from_millis(LOOK_INTERVAL_MS)).await;
+                }
+                self.leader_contact_at() == contact_at
+            };
+            tokio::select! {
+                biased;
+                Ok(_) = client.send(leader, RequestBody::Status, node.timeouts().fetch) => sleep(HEARTBEAT_OVERDUE).await,
+                is_silent = stays_silent => if is_silent { return },
+            }
+        }
+    }
+
+    /// Returns when the leader's process has exited, or does not lead any more. A timeout proves neither.
+    async fn leader_exit(&self, leader: NodeId) {
+        use io::ErrorKind::{ConnectionRefused, InvalidData};
+        let Ok(peer) = self.election.peers.get(leader) else {
+            return std::future::pending().await;
+        };
+        loop {
+            let exchange = async {
+                let mut connection = peer.connect(RECONNECT_TIMEOUT).await?;
+                let response =
+                    (self.election.client).send_on(&mut connection, leader, RequestBody::Status);
+                let status = response.await?.body.into_status();
+                io::Result::Ok((connection, status.and_then(|it| it.leader)))
+            };
+            match timeout(RECONNECT_TIMEOUT, exchange).await {
+                Ok(Ok((mut connection, Some(id)))) if id == leader => connection.closed().await,
+                Ok(Ok(_)) => return,
+                // No process listens at the address, or another node does.
+                Ok(Err(err)) if matches!(err.kind(), ConnectionRefused | InvalidData) => return,
+                _ => sleep(RECONNECT_BACKOFF).await,
+            }
+        }
+    }
+
+    fn leader_contact_at(&self) -> Duration {
+        self.election.state().leader_contact_at
+    }
+
+    /// One attempt to be elected: a delay, the pre-vote, and the vote.
+    async fn campaign(&self) -> Outcome {
+        let (election, member) = (&*self.election, &self.member);
+        let Election {
+            node, membership, ..
+        } = election;
+        let rank = membership.voter_set().ids().range(..node.id).count();
+        let rank = u32::try_from(rank).unwrap_or(u32::MAX);
+        let delay = election
+            .state()
+            .campaign_delay(rank, self.attempts, election.now());
+        match self.wait_for_leader(delay).await {
+            Outcome::NoLeader => (),
+            outcome => return outcome,
+        }
+        let highest_term = tokio::select! {
+            highest_term = self.pre_vote() => highest_term,
+            // Another candidate is quicker, or the pre-vote has made a leader send its heartbeat.
+            outcome = self.wait_for_leader(node.timeouts().election) => return outcome,
+        };
+        let Some(highest_term) = highest_term.filter(|_| member.log.lost_end().is_none()) else {
+            return Outcome::NoLeader;
+        };
+        election.state().candidate_term_min = Some(highest_term + 1);
+        election.state().note_vote(election.now());
+        while member.term() <= highest_term && election.vote_for_self(member).await {}
+
+        let (term, mut rejections) = (member.term(), election.rejections.subscribe());
+        let is_lost = |rejections: &Rejections| {
+            term <= rejections.term
+                && !membership
+                    .voter_set()
+                    .is_majority(|id| !rejections.ids.contains(&id))
+        };
+        let outcome = tokio::select! {
+            outcome = self.wait_for_leader(node.timeouts().election) => outcome,
+            _ = rejections.wait_for(is_lost) => Outcome::NoLeader,
+        };
+        election.state().candidate_term_min = None;
+        if outcome == Outcome::NoLeader {
+            election.state().end_election();
+        }
+        outcome
+    }
+
+    /// If a majority grants the pre-vote, returns the highest term among them.
+    async fn pre_vote(&self) -> Option<u64> {
+        let Election {
+            node,
+            peers,
+            membership,
+            client,
+            ..
+        } = &*self.election;
+        let request = PreVoteRequest {
+            last_log_id: self.member.log.last(),
+        };
+        let (lost_leader, mut responses) = (self.member.elected(), JoinSet::new());
+        for id in membership.others() {
+            let (client, mut timeout) = (client.clone(), node.timeouts().election);
+            // The others may refuse because they notice the silence a moment later. The next attempt must not wait for the silent node.
+            if lost_leader == Some(id) {
+                timeout = timeout
+                    .min(LOST_LEADER_TIMEOUT.saturating_mul(2u32.saturating_pow(self.attempts)));
+            }
+            responses.spawn(async move {
+                (
+                    id,
+                    client
+                        .send(id, RequestBody::PreVote(request), timeout)
+                        .await,
+                )
+            });
+        }
+        let (mut granted, mut highest_term) = (BTreeSet::from([node.id]), self.member.term());
+        while !membership
+            .voter_set()
+            .is_majority(|id| granted.contains(&id))
+        {
+            let Ok((id, response)) = responses.join_next().await? else {
+                continue;
+            };
+            let status = response
+                .ok()
+                .and_then(|it| it.body.into_status())
+                .unwrap_or_default();
+            if peers.is_kafka(id)
+                || status.leader.is_some() && ATTEMPTS_UNTIL_OBSERVING <= self.attempts
+            {
+                self.observer.set_enabled(true);
+            }
+            if status.is_pre_vote_granted
+                && validation::is_plausible_term(self.member.term(), status.term)
+            {
+                granted.insert(id);
+                highest_term = highest_term.max(status.term);
+            }
+        }
+        Some(highest_term)
+    }
+
+    async fn wait_for_leader(&self, time: Duration) -> Outcome {
+        let mut changes = self.member.raft.server_metrics();
+        let mut leaders = self.election.node.watch_leader();
+        let elected = async {
+            while self.election.leader(&self.member).is_none() {
+                tokio::select! {
+                    changed = changes.changed() => if changed.is_err() { return Outcome::RaftStopped },
+                    _ = leaders.changed() => (),
+                }
+            }
+            Outcome::Leader
+        };
+        timeout(time, elected).await.unwrap_or(Outcome::NoLeader)
+    }
+}

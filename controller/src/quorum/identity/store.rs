@@ -1,0 +1,273 @@
+//! The identities that this node knows, in memory and in `raft.identities`. They keep replaced disks out of the quorum.
+//!
+//! Every message carries its sender's identity and table. The receiver writes any change to disk before it acts on the message. So a node
+//! that has an entry or a vote in which a new Raft log took part knows that log too.
+//!
+//! A new Raft log is registered in the tables at the moment from which it may vote:
+//!
+//! - A voter without a log sends its identity to all others before it requests the ends of their logs.
+//! - The leader registers a learner before it promotes it.
+//! - A log that an earlier release has begun or promoted registers itself, once it votes and has caught up.
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, Mutex},
+};
+
+use network::mutex::lock;
+use storage::{disk::Disk, properties::encode_uuid};
+use tracing::warn;
+use uuid::Uuid;
+
+use super::{Identities, Identity, generation_in};
+use crate::{
+    blocking::blocking,
+    error::Error,
+    quorum::{
+        log::chain, membership::MembershipState, network::peers::Peers, node::LocalNode,
+        types::NodeId,
+    },
+};
+
+const LOG: &str = "sordini_replication::quorum::voters::credentials";
+
+pub(crate) struct IdentityStore {
+    node: Arc<LocalNode>,
+    peers: Arc<Peers>,
+    membership: Arc<MembershipState>,
+    /// Once the node has a Raft log, nothing is here before it is on disk.
+    current: Mutex<Arc<Identities>>,
+    /// The folder of the metadata log. The lock is held during a change.
+    folder: Mutex<Option<(Arc<dyn Disk>, PathBuf)>>,
+}
+
+impl IdentityStore {
+    pub(crate) fn new(
+        node: &Arc<LocalNode>,
+        peers: &Arc<Peers>,
+        membership: &Arc<MembershipState>,
+    ) -> Self {
+        Self {
+            node: node.clone(),
+            peers: peers.clone(),
+            membership: membership.clone(),
+            current: Mutex::default(),
+            folder: Mutex::default(),
+        }
+    }
+
+    /// Reads the file in `dir`. Without a Raft log the file does not count. Blocks.
+    pub(crate) fn open(
+        &self,
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        has_log: bool,
+    ) -> Result<(), Error> {
+        let mut folder = lock(&self.folder);
+        let mut known = Identities::default();
+        if has_log {
+            known = Identities::read(&*disk, &dir)?;
+            known.own.get_or_insert(self.first_identity());
+        }
+        *folder = Some((disk, dir));
+        self.publish(known);
+        Ok(())
+    }
+
+    pub(crate) fn current(&self) -> Arc<Identities> {
+        lock(&self.current).clone()
+    }
+
+    /// Whether another Raft log has taken the place of this node's. This one then never votes again.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.current().successor(self.node.id).is_some()
+    }
+
+    /// Whether this node is a voter, with the Raft log that the others count on.
+    pub(crate) fn has_vote(&self) -> bool {
+        self.membership.voter_set().is_voter(self.node.id) && !self.is_replaced()
+    }
+
+    /// Takes generation 0 unless the node has an identity. A single voter needs no file until there are others.
+    pub(crate) fn init_own(&self) {
+        let mut known = lock(&self.current);
+        Arc::make_mut(&mut known)
+            .own
+            .get_or_insert(self.first_identity());
+    }
+
+    /// Gives a voter's new Raft log its identity, which replaces the earlier ones at once.
+    pub(crate) async fn renew(self: &Arc<Self>) -> Result<(), Error> {
+        self.update(|store, known| store.choose_own(known, true, 0))
+            .await
+    }
+
+    /// For the new Raft log of a learner in `term`. An earlier leader may have registered another log, and told no other node.
+    pub(crate) async fn renew_as_learner(self: &Arc<Self>, term: u64) -> Result<(), Error> {
+        self.update(move |store, known| store.choose_own(known, false, generation_in(term)))
+            .await
+    }
+
+    /// For a Raft log that was made from a log of Apache Kafka, on a node that had reached `term`.
+    pub(crate) async fn renew_after(self: &Arc<Self>, term: u64) -> Result<(), Error> {
+        let least = generation_in(term.saturating_add(1));
+        self.update(move |store, known| store.choose_own(known, true, least))
+            .await
+    }
+
+    /// Writes what [`Self::renew_after`] will, so that no crash leaves the Raft log without it. No message carries it yet. Blocks.
+    pub(crate) fn prepare_renewal_after(&self, term: u64) -> Result<(), Error> {
+        let folder = lock(&self.folder);
+        let mut known = Identities::clone(&self.current());
+        self.choose_own(&mut known, true, generation_in(term.saturating_add(1)));
+        folder
+            .iter()
+            .try_for_each(|(disk, dir)| known.write(&**disk, dir))
+    }
+
+    /// Registers the Raft log that has last responded for the learner `id`, if it is in `directory`. Returns whether the table has that
+    /// log, or `true` if the learner's release has no identities.
+    pub(crate) async fn register_learner(
+        self: &Arc<Self>,
+        id: NodeId,
+        directory: Uuid,
+    ) -> Result<bool, Error> {
+        let Some(identity) = self.peers.identity(id) else {
+            return Ok(true);
+        };
+        if identity.directory == directory {
+            self.update(move |store, known| known.register(id, identity, store.is_needed()))
+                .await?;
+        }
+        Ok(self.current().table.get(&id) == Some(&identity))
+    }
+
+    /// Registers this node's Raft log if no other node does. `has_older_leader`: the leader's release has no identities.
+    pub(crate) async fn register_own(
+        self: &Arc<Self>,
+        has_older_leader: bool,
+    ) -> Result<(), Error> {
+        let (id, known) = (self.node.id, self.current());
+        let is_due =
+            (known.table.get(&id)).is_none_or(|it| has_older_leader && Some(*it) != known.own);
+        let has_caught_up = || {
+            self.node
+                .member()
+                .is_some_and(|it| it.log.lost_end().is_none())
+        };
+        match known.own {
+            Some(own) if is_due && self.has_vote() && has_caught_up() => {
+                self.update(move |store, known| known.register(id, own, store.is_needed()))
+                    .await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Merges the identities of a message from this cluster. Fails with the reason if the message must be ignored.
+    pub(crate) async fn verify(
+        self: &Arc<Self>,
+        sender: NodeId,
+        theirs: Option<&Arc<Identities>>,
+    ) -> Result<(), String> {
+        let id = self.node.id;
+        if let Some(theirs) = theirs
+            .filter(|it| it.table != self.current().table)
+            .cloned()
+        {
+            let merged = self
+                .update(move |store, known| known.merge(id, (sender, &theirs), store.is_needed()));
+            merged.await.map_err(|err| chain(&err))?;
+        }
+        let known = self.current();
+        // A node that is still bootstrapping chooses another identity instead.
+        if known.successor(id).is_some() && self.node.member().is_some() {
+            return Err(format!("the metadata of node {id} has been replaced"));
+        }
+        let is_voter = self.membership.voter_set().is_voter(sender);
+        match known.admits(sender, theirs.and_then(|it| it.own), is_voter) {
+            true => Ok(()),
+            false => Err(format!(
+                "node {sender} runs on other metadata than the voter with that id, and has no vote"
+            )),
+        }
+    }
+
+    fn first_identity(&self) -> Identity {
+        Identity {
+            generation: 0,
+            directory: self.node.directory_id(),
+        }
+    }
+
+    fn choose_own(&self, known: &mut Identities, is_voter: bool, generation_min: u64) {
+        let own = known.next(self.node.id, self.node.directory_id(), generation_min);
+        known.own = Some(own);
+        if is_voter {
+            known.register(self.node.id, own, self.is_needed());
+        }
+    }
+
+    /// The ids that a full table keeps.
+    fn is_needed(&self) -> impl Fn(NodeId) -> bool {
+        let (own, voter_set) = (self.node.id, self.membership.voter_set());
+        move |id| id == own || voter_set.addresses.contains_key(&id)
+    }
+
+    /// An update that changes nothing does not wait for the disk. One that cannot be written stops the controller.
+    async fn update(
+        self: &Arc<Self>,
+        update: impl Fn(&Self, &mut Identities) + Send + 'static,
+    ) -> Result<(), Error> {
+        let updated = move |store: &Self| {
+            let before = store.current();
+            let mut after = Identities::clone(&before);
+            update(store, &mut after);
+            (after != *before).then_some(after)
+        };
+        if updated(self).is_none() {
+            return Ok(());
+        }
+        let store = self.clone();
+        let written = blocking(move || {
+            let folder = lock(&store.folder);
+            // The next process may have the folder.
+            if store.node.has_stopped() {
+                return Err(Error::Stopped);
+            }
+            if let (Some((disk, dir)), Some(known)) = (&*folder, updated(&store)) {
+                // A node without a Raft log has no vote, and learns the table again after a restart.
+                if known.own.is_some() {
+                    known.write(&**disk, dir)?;
+                }
+                store.publish(known);
+            }
+            Ok(())
+        });
+        written.await.inspect_err(|err| {
+            self.node.fail(format!(
+                "the voters' identities cannot be written: {}",
+                chain(err)
+            ));
+        })
+    }
+
+    fn publish(&self, known: Identities) {
+        let (id, was_replaced) = (self.node.id, self.is_replaced());
+        let successor = known.successor(id);
+        *lock(&self.current) = Arc::new(known);
+        if let Some(successor) = successor.filter(|_| !was_replaced) {
+            warn!(
+                target: LOG,
+                "this metadata of node {id} has been replaced by a newer one, in the directory {}: this controller is only an observer. \
+                 To give it a vote again, start it on that disk. If that disk is lost and the other voters have a leader, stop this \
+                 node, move its folder __cluster_metadata-0 out of the log directory and keep it, and start the node again. In a \
+                 dynamic quorum, then run `sordini metadata-quorum remove-controller` and `add-controller`",
+                encode_uuid(successor.directory)
+            );
+            // This node's role has changed.
+            self.node.wake_leader_watchers();
+            self.membership.wake_watchers();
+        }
+    }
+}

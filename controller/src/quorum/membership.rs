@@ -1,0 +1,150 @@
+//! The current [`VoterSet`], which follows the newest membership entry of the Raft log.
+
+pub(crate) mod voter_set;
+
+use std::sync::{Arc, Mutex};
+
+use cluster::ClusterImage;
+use network::mutex::lock;
+use tokio::sync::watch;
+
+use self::voter_set::VoterSet;
+use super::{
+    network::{message::VOTERS_MAX, peers::Peers},
+    node::{LocalNode, Member},
+    types::{Membership, NodeId},
+};
+use crate::error::Error;
+
+pub(crate) struct MembershipState {
+    node: Arc<LocalNode>,
+    peers: Arc<Peers>,
+    voter_set: watch::Sender<Arc<VoterSet>>,
+    /// The quorum has other nodes, or has had some since this process started.
+    has_peers: watch::Sender<bool>,
+    /// Keeps an older voter set from replacing a newer one.
+    refreshing: Mutex<()>,
+}
+
+impl MembershipState {
+    /// Starts with the configured voters. Fails if this node is not among them, or if they are too many.
+    pub(super) fn new(node: &Arc<LocalNode>, peers: &Arc<Peers>) -> Result<Self, Error> {
+        let voter_set = VoterSet::configured(&node.settings);
+        let ids = voter_set.ids();
+        if !ids.is_empty() && !ids.contains(&node.id) {
+            return Err(Error::Setup(format!(
+                "controller.quorum.voters names the nodes {ids:?}, and this controller is node {}",
+                node.id
+            )));
+        }
+        if VOTERS_MAX < ids.len() {
+            return Err(Error::Setup(format!(
+                "controller.quorum.voters names {} nodes, and the limit is {VOTERS_MAX}",
+                ids.len()
+            )));
+        }
+        let state = Self {
+            node: node.clone(),
+            peers: peers.clone(),
+            voter_set: watch::Sender::new(Arc::new(voter_set.clone())),
+            has_peers: watch::Sender::new(ids.len() != 1),
+            refreshing: Mutex::default(),
+        };
+        state.set(voter_set);
+        Ok(state)
+    }
+
+    pub(crate) fn voter_set(&self) -> Arc<VoterSet> {
+        self.voter_set.borrow().clone()
+    }
+
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<VoterSet>> {
+        self.voter_set.subscribe()
+    }
+
+    /// Makes the tasks that watch the voter set check their conditions again.
+    pub(super) fn wake_watchers(&self) {
+        self.voter_set.send_modify(|_| ());
+    }
+
+    /// The ids of the other voters and learners.
+    pub(crate) fn others(&self) -> Vec<NodeId> {
+        let voter_set = self.voter_set();
+        let ids = voter_set.addresses.keys().copied();
+        ids.filter(|id| *id != self.node.id).collect()
+    }
+
+    /// `host:port` of another voter or learner.
+    pub(crate) fn address_of(&self, id: NodeId) -> Option<String> {
+        let address = self.voter_set().addresses.get(&id)?.clone();
+        (id != self.node.id && !address.is_empty()).then_some(address)
+    }
+
+    /// Forgets the connections and the progress of node `id`, unless it is a voter or a learner.
+    pub(crate) fn forget(&self, id: NodeId) {
+        if !self.voter_set().addresses.contains_key(&id) {
+            self.peers.remove(id);
+        }
+    }
+
+    pub(super) fn has_peers(&self) -> bool {
+        *self.has_peers.borrow()
+    }
+
+    pub(super) async fn wait_for_peers(&self) {
+        // The sender is in `self`.
+        let _ = self.has_peers.subscribe().wait_for(|it| *it).await;
+    }
+
+    /// The quorum has other nodes from now on. Returns whether it had any before.
+    pub(super) fn note_peers(&self) -> bool {
+        self.has_peers.send_replace(true)
+    }
+
+    /// Replaces the configured voters with those that were found on disk. Call it before Raft starts.
+    pub(super) fn init(&self, membership: &Membership) {
+        let voter_set = VoterSet::new(&self.node.settings, membership, &[]);
+        let is_alone = voter_set.addresses.keys().eq([&self.node.id]);
+        self.has_peers.send_replace(!is_alone);
+        self.set(voter_set);
+    }
+
+    /// Reads the newest membership from the Raft log, if Raft runs.
+    pub(crate) fn refresh(&self) {
+        if let Some(member) = self.node.member() {
+            let _alone = lock(&self.refreshing);
+            let (membership, image) = (member.log.membership(), member.images.current());
+            self.set(VoterSet::new(
+                &self.node.settings,
+                &membership,
+                image.voter_nodes(),
+            ));
+        }
+    }
+
+    /// Refreshes the voter set whenever it may have changed, for as long as Raft runs.
+    pub(super) async fn follow(&self, member: &Member) {
+        let (mut memberships, mut images) = (member.raft.server_metrics(), member.images.watch());
+        let mut known = None;
+        loop {
+            self.refresh();
+            // A snapshot brings a membership, and reaches the Raft log only after Raft has announced it.
+            let has_changed = |image: &Arc<ClusterImage>| {
+                let current = Some((image.quorum.clone(), member.log.base().applied));
+                std::mem::replace(&mut known, current.clone()) != current
+            };
+            tokio::select! {
+                changed = memberships.changed() => if changed.is_err() { return },
+                _ = images.wait_for(has_changed) => (),
+            }
+        }
+    }
+
+    fn set(&self, voter_set: VoterSet) {
+        for (id, address) in &voter_set.addresses {
+            self.peers.set_address(*id, address);
+        }
+        let new = Arc::new(voter_set);
+        (self.voter_set).send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
+    }
+}

@@ -1,0 +1,283 @@
+//! Sends requests to other controllers. A response counts only if it comes from the expected node, cluster and Raft log.
+
+use std::{io, sync::Arc, time::Duration};
+
+use openraft::{Snapshot, raft::AppendEntriesResponse};
+use tracing::{info, warn};
+
+use super::{
+    message::{
+        Description, Request, RequestBody, RequestHeader, Response, ResponseBody, VoterStatus,
+    },
+    peers::{PeerConnection, Peers, Software},
+    validation,
+};
+use crate::quorum::{
+    identity::store::IdentityStore,
+    membership::MembershipState,
+    node::{LocalNode, Member, NodeState, Waiting},
+    types::{NodeId, Position, TypeConfig, Vote},
+};
+
+const LOG: &str = "sordini_replication::controller::voters::lanes"; // A released name.
+
+pub(crate) struct Client {
+    node: Arc<LocalNode>,
+    peers: Arc<Peers>,
+    membership: Arc<MembershipState>,
+    identities: Arc<IdentityStore>,
+}
+
+impl Client {
+    pub(crate) fn new(
+        node: &Arc<LocalNode>,
+        peers: &Arc<Peers>,
+        membership: &Arc<MembershipState>,
+        identities: &Arc<IdentityStore>,
+    ) -> Self {
+        Self {
+            node: node.clone(),
+            peers: peers.clone(),
+            membership: membership.clone(),
+            identities: identities.clone(),
+        }
+    }
+
+    /// `None` if the node does not respond within the election timeout, or refuses.
+    pub(crate) async fn status(&self, id: NodeId) -> Option<VoterStatus> {
+        let response = self.send(id, RequestBody::Status, self.node.timeouts().election);
+        response.await.ok()?.body.into_status()
+    }
+
+    /// Fails with `Unsupported` if the node's release lacks this request.
+    pub(crate) async fn describe(&self, id: NodeId, with_log: bool) -> io::Result<Description> {
+        let request = RequestBody::Describe { with_log };
+        match self
+            .call(id, request, self.node.timeouts().election)
+            .await?
+        {
+            ResponseBody::Describe(description) => Ok(description),
+            _ => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    /// Requests the vote of a node that waits for a takeover. Fails unless it is granted.
+    pub(crate) async fn request_takeover_vote(
+        &self,
+        id: NodeId,
+        term: u64,
+        position: Position,
+    ) -> io::Result<()> {
+        let request = RequestBody::TakeoverVote { term, position };
+        match self.call(id, request, self.node.timeouts().fetch).await? {
+            ResponseBody::Accepted => Ok(()),
+            _ => Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+
+    /// Sends a snapshot in chunks. Returns the recipient's vote, which is `vote` if it has installed the snapshot.
+    pub(crate) async fn send_snapshot(
+        &self,
+        id: NodeId,
+        vote: Vote,
+        snapshot: &Snapshot<TypeConfig>,
+    ) -> io::Result<Vote> {
+        let snapshots = match self.node.state() {
+            NodeState::Member(Member { snapshots, .. })
+            | NodeState::Waiting(Waiting { snapshots, .. }) => snapshots,
+            _ => return Err(io::ErrorKind::NotConnected.into()),
+        };
+        // The response to the last chunk comes after the installation.
+        let (timeout, mut position) = (self.node.timeouts().fetch * 10, 0);
+        loop {
+            let chunk = snapshots.read_chunk(vote, snapshot, position).await?;
+            let (size, end) = (chunk.size, chunk.position + chunk.bytes.len() as u64);
+            let response = self
+                .call(id, RequestBody::InstallSnapshot(chunk), timeout)
+                .await;
+            let is_refused =
+                (response.as_ref()).is_err_and(|err| err.kind() == io::ErrorKind::Other);
+            if is_refused
+                && size <= end
+                && let Some(member) = self.node.member()
+            {
+                snapshots.replace_if_damaged(&member.raft, snapshot).await;
+            }
+            match response? {
+                ResponseBody::InstallSnapshot(theirs) if theirs == vote && end < size => {
+                    position = end
+                }
+                ResponseBody::InstallSnapshot(theirs) => return Ok(theirs),
+                _ => return Err(io::ErrorKind::InvalidData.into()),
+            }
+        }
+    }
+
+    /// As [`Self::send`], but a refusal is an error of the kind `Other`.
+    pub(super) async fn call(
+        &self,
+        id: NodeId,
+        request: RequestBody,
+        timeout: Duration,
+    ) -> io::Result<ResponseBody> {
+        match self.send(id, request, timeout).await?.body {
+            ResponseBody::Refused(why) => Err(io::Error::other(why)),
+            body => Ok(body),
+        }
+    }
+
+    /// Sends a request on a pooled connection. Logs when the node stops responding, and when it responds again.
+    pub(crate) async fn send(
+        &self,
+        id: NodeId,
+        request: RequestBody,
+        timeout: Duration,
+    ) -> io::Result<Response> {
+        let peer = self.peers.get(id)?;
+        self.check_not_replaced()?;
+        let exchange = async {
+            let mut connection = peer.take_connection(timeout).await?;
+            let response = self.send_on(&mut connection, id, request).await?;
+            peer.return_connection(connection);
+            io::Result::Ok(response)
+        };
+        let response = tokio::select! {
+            response = tokio::time::timeout(timeout, exchange) => response.unwrap_or_else(|late| Err(late.into())),
+            () = self.node.stopped() => return Err(io::ErrorKind::NotConnected.into()),
+        };
+        match &response {
+            Ok(_) => peer.set_program(Some(Software::Sordini)),
+            Err(err) if err.kind() == io::ErrorKind::Unsupported || peer.is_kafka() => {
+                return response;
+            }
+            Err(_) => peer.set_program(None),
+        }
+        if peer.set_unreachable(response.is_err()) {
+            match &response {
+                Ok(_) => info!(target: LOG, "the controller {id} responds again"),
+                Err(err) => {
+                    warn!(target: LOG, %err, address = peer.address, "the controller {id} does not respond")
+                }
+            }
+        }
+        response
+    }
+
+    /// Sends a request on a connection of the caller's, without a timeout.
+    pub(crate) async fn send_on(
+        &self,
+        connection: &mut PeerConnection,
+        id: NodeId,
+        body: RequestBody,
+    ) -> io::Result<Response> {
+        let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+        self.check_not_replaced()?;
+        self.identities
+            .register_own(false)
+            .await
+            .map_err(io::Error::other)?;
+        let request = Request {
+            header: self.header(id),
+            body,
+        };
+        let response = connection.send(&request, &self.node.monitor).await?;
+        self.check_response(id, &request.body, &response)
+            .map_err(invalid)?;
+        let header = &response.header;
+        if header.sender == id
+            && !header.cluster_id.is_empty()
+            && header.cluster_id == request.header.cluster_id
+        {
+            let identities = header.identities.as_ref();
+            self.identities
+                .verify(id, identities)
+                .await
+                .map_err(invalid)?;
+            if let Ok(peer) = self.peers.get(id) {
+                peer.set_identity(identities.and_then(|it| it.own));
+            }
+        }
+        // A node also refuses Raft's own requests whenever it starts or stops.
+        if let (
+            ResponseBody::Refused(why),
+            RequestBody::Status | RequestBody::PreVote(_) | RequestBody::Describe { .. },
+        ) = (&response.body, &request.body)
+            && self.node.is_new_warning(why)
+        {
+            let address = self.membership.address_of(id).unwrap_or_default();
+            warn!(target: LOG, "the controller {id} at {address} refuses the requests of this one: {why}");
+        }
+        Ok(response)
+    }
+
+    fn header(&self, recipient: NodeId) -> RequestHeader {
+        let voter_set = self.membership.voter_set();
+        RequestHeader {
+            sender: self.node.id,
+            recipient,
+            cluster_id: self.node.cluster_id().to_owned(),
+            voters: voter_set.ids().into_iter().collect(),
+            is_dynamic: voter_set.is_dynamic,
+            identities: Some(self.identities.current()),
+        }
+    }
+
+    /// A replaced Raft log sends nothing, because voters of earlier releases would count it.
+    fn check_not_replaced(&self) -> io::Result<()> {
+        match self.identities.is_replaced() && self.node.member().is_some() {
+            true => Err(io::Error::new(
+                io::ErrorKind::NotConnected,
+                "this node has no vote",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Fails if node `id` of this cluster cannot have sent the response. Another process may have its address.
+    pub(super) fn check_response(
+        &self,
+        id: NodeId,
+        request: &RequestBody,
+        response: &Response,
+    ) -> Result<(), String> {
+        let (ours, theirs) = (self.node.cluster_id(), &response.header.cluster_id);
+        let vote = match &response.body {
+            // A refusal changes nothing.
+            ResponseBody::Refused(_) => return Ok(()),
+            ResponseBody::Vote(response) => Some(response.vote),
+            ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote))
+            | ResponseBody::InstallSnapshot(vote) => Some(*vote),
+            ResponseBody::Status(_)
+            | ResponseBody::Describe(_)
+            | ResponseBody::Accepted
+            | ResponseBody::AppendEntries(_) => None,
+        };
+        if response.header.sender != id {
+            return Err(format!(
+                "node {} responds at its address",
+                response.header.sender
+            ));
+        }
+        if !ours.is_empty() && !theirs.is_empty() && ours != theirs {
+            return Err(format!(
+                "it belongs to the cluster {theirs}, and this node to {ours}"
+            ));
+        }
+        if request.needs_cluster_id() && theirs.is_empty() {
+            return Err("its response has no cluster id".to_owned());
+        }
+        let (member, voter_set) = (self.node.member(), self.membership.voter_set());
+        // A node without a Raft log only gets back the vote that it has sent.
+        let own_term = member
+            .as_ref()
+            .map_or(request.term().unwrap_or(0), Member::term);
+        // At `kraft.version` 1 the others may have added a voter that this node does not know yet.
+        let may_change = voter_set.is_dynamic
+            || member.is_some_and(|it| 0 < it.images.current().kraft_version());
+        let is_voter = |id| may_change || voter_set.is_voter(id);
+        match vote.is_none_or(|vote| validation::is_possible_vote(&vote, is_voter, own_term)) {
+            true => Ok(()),
+            false => Err("its response has a vote that no voter can give".to_owned()),
+        }
+    }
+}

@@ -1,0 +1,566 @@
+//! The requests and responses between controllers, and their encoding (pure).
+//!
+//! ```text
+//! request    sender i32, recipient i32, cluster id,
+//!            voters [i32], is dynamic (2+), identities (3+),
+//!            body                                               under an API key of sordini's, in Kafka's frame
+//! response   oldest i16, newest i16                             the versions that its sender supports
+//!            sender i32, cluster id, identities (3+)
+//!            0, body                                            the result for this key
+//!            1, text                                            refused, and why
+//!            2                                                  accepted, without a result
+//!            3, description
+//! ```
+//!
+//! - **Versions.** A response has the version in its request's header. A new connection tries the newest version first. A node that
+//!   does not support it responds with only the two numbers that begin every response, and gets the request again in the newest common
+//!   version. So controllers can be upgraded one at a time, in any order. Any change of these bytes needs a new version, and the old one
+//!   stays until no supported release needs it.
+//! - Version 1 supports only a static quorum. Version 2 adds memberships, and more kinds of requests under the first key. Version 3 adds
+//!   the [identities](crate::quorum::identity).
+//! - Everything is big-endian. A string has its size before it as an i16, and a list its count.
+//! - No memory is reserved for a size that is only announced. Records are slices of the frame.
+
+mod fields;
+
+use std::{fmt, ops::RangeInclusive, sync::Arc};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use uuid::Uuid;
+
+use self::fields::*;
+use crate::quorum::{
+    identity::Identities,
+    log::Base,
+    types::{LogId, NodeId, Position, StoredMembership, TypeConfig, Vote, membership_of},
+};
+
+/// Requests that Raft does not see, such as pre-votes.
+pub(super) const CONTROL: i16 = 20_000;
+pub(super) const VOTE: i16 = 20_001;
+pub(super) const APPEND_ENTRIES: i16 = 20_002;
+pub(super) const INSTALL_SNAPSHOT: i16 = 20_003;
+
+/// The supported versions, which are the same for all keys.
+pub(super) const VERSIONS: RangeInclusive<i16> = 1..=3;
+
+/// The first version in which voters can change, and take over from Apache Kafka.
+const DYNAMIC: i16 = 2;
+
+/// The first version with the identities of Raft logs.
+const IDENTIFIED: i16 = 3;
+
+/// The most voters that a quorum can have.
+pub(crate) const VOTERS_MAX: usize = 99;
+
+/// The most entries that Raft sends at once.
+pub(crate) const ENTRIES_MAX: usize = 300;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Request {
+    pub(super) header: RequestHeader,
+    pub(super) body: RequestBody,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct RequestHeader {
+    pub(super) sender: NodeId,
+    /// The node that the sender expects at this address. Any other node refuses the request, so a stale DNS entry cannot cast a vote.
+    pub(super) recipient: NodeId,
+    /// Empty if the sender does not know it yet.
+    pub(super) cluster_id: String,
+    /// The sender's voter set, ascending.
+    pub(super) voters: Vec<NodeId>,
+    /// The voter set can change, so it may differ from the recipient's.
+    pub(super) is_dynamic: bool,
+    /// `None` before version 3.
+    pub(super) identities: Option<Arc<Identities>>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) enum RequestBody {
+    Status,
+    /// Its response is a status too.
+    PreVote(PreVoteRequest),
+    /// The end of a member's log is costly to find, so it is optional.
+    Describe {
+        with_log: bool,
+    },
+    /// The sender wants to take over from Apache Kafka in `term`, with a log that ends at `position`.
+    TakeoverVote {
+        term: u64,
+        position: Position,
+    },
+    /// The leader of `term` steps down, as in KRaft's EndQuorumEpoch.
+    Resign {
+        term: u64,
+    },
+    Vote(VoteRequest<NodeId>),
+    AppendEntries(AppendEntriesRequest<TypeConfig>),
+    InstallSnapshot(SnapshotChunk),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct PreVoteRequest {
+    pub(crate) last_log_id: Option<LogId>,
+}
+
+/// A part of a snapshot file. If the vote is not committed, the snapshot is the offer of a takeover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SnapshotChunk {
+    pub(crate) vote: Vote,
+    /// The last entry that the snapshot includes.
+    pub(crate) last: LogId,
+    pub(crate) membership: StoredMembership,
+    /// The offset at which the metadata log continues after the snapshot.
+    pub(crate) end_offset: i64,
+    pub(crate) epoch: i32,
+    /// Of the whole file, in bytes.
+    pub(crate) size: u64,
+    pub(crate) position: u64,
+    pub(crate) bytes: Bytes,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Decoded {
+    Response(Response),
+    /// The recipient does not support the request's version, but these.
+    UnsupportedVersion(RangeInclusive<i16>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Response {
+    pub(crate) header: ResponseHeader,
+    pub(crate) body: ResponseBody,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ResponseHeader {
+    pub(crate) sender: NodeId,
+    /// Empty if the sender does not know it yet.
+    pub(crate) cluster_id: String,
+    /// `None` before version 3.
+    pub(crate) identities: Option<Arc<Identities>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ResponseBody {
+    Refused(String),
+    Status(VoterStatus),
+    Describe(Description),
+    /// The response to a takeover vote that is granted, and to a resignation.
+    Accepted,
+    Vote(VoteResponse<NodeId>),
+    AppendEntries(AppendEntriesResponse<NodeId>),
+    /// The recipient's vote.
+    InstallSnapshot(Vote),
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct VoterStatus {
+    /// The voter has looked for its log. Until then the other fields mean nothing.
+    pub(crate) has_opened_log: bool,
+    /// Its term. With a granted pre-vote, the last term in which it cannot vote for the candidate.
+    pub(crate) term: u64,
+    pub(crate) last_log_id: Option<LogId>,
+    /// Its log is new or was lost, and it votes only for a candidate whose log reaches this entry.
+    pub(crate) lost_end: Option<LogId>,
+    /// The leader, if the voter is in contact with it or is the leader.
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) is_pre_vote_granted: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Description {
+    /// The id of the node's metadata directory.
+    pub(crate) directory: Uuid,
+    pub(crate) state: ReportedState,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ReportedState {
+    /// The node is starting, stopping or superseded.
+    Unavailable,
+    /// It has no Raft log, and can be added.
+    Observer,
+    /// It has Apache Kafka's log, and has voted in no term after `term`.
+    Waiting { term: u64, position: Position },
+    /// It has a Raft log.
+    Member {
+        /// `None` in a static quorum.
+        voters: Option<Vec<NodeId>>,
+        /// `None` unless it was requested, and the log has all that a lost one had.
+        log: Option<Box<MemberLog>>,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct MemberLog {
+    pub(crate) last: LogId,
+    pub(crate) position: Position,
+    /// Everything before it is committed.
+    pub(crate) base: Base,
+}
+
+/// The bytes are not a valid message between controllers.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Malformed(String);
+
+impl Malformed {
+    pub(super) fn new(why: &str) -> Self {
+        Self(why.to_owned())
+    }
+}
+
+impl fmt::Display for Malformed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "not a valid message between controllers: {}", self.0)
+    }
+}
+
+impl std::error::Error for Malformed {}
+
+impl From<TryGetError> for Malformed {
+    fn from(_: TryGetError) -> Malformed {
+        Malformed::new("it ends too early")
+    }
+}
+
+/// The sender of a frame that has arrived in part, if it is a request that only a leader sends.
+pub(super) fn sending_leader(mut part: &[u8]) -> Option<NodeId> {
+    let _size = part.try_get_i32().ok()?;
+    let (key, version) = (part.try_get_i16().ok()?, part.try_get_i16().ok()?);
+    let _correlation_id = part.try_get_i32().ok()?;
+    let name = usize::try_from(part.try_get_i16().ok()?).unwrap_or(0);
+    let sender = part.get(name..)?.try_get_i32().ok()?;
+    ([APPEND_ENTRIES, INSTALL_SNAPSHOT].contains(&key) && VERSIONS.contains(&version))
+        .then_some(sender)
+}
+
+impl RequestBody {
+    /// Whether it has an effect, so that both sides must know that they are in the same cluster.
+    pub(super) fn needs_cluster_id(&self) -> bool {
+        !matches!(self, RequestBody::Status | RequestBody::Describe { .. })
+    }
+
+    /// The term of the sender.
+    pub(super) fn term(&self) -> Option<u64> {
+        let vote = match self {
+            RequestBody::Status | RequestBody::PreVote(_) | RequestBody::Describe { .. } => {
+                return None;
+            }
+            RequestBody::TakeoverVote { term, .. } | RequestBody::Resign { term } => {
+                return Some(*term);
+            }
+            RequestBody::Vote(request) => &request.vote,
+            RequestBody::AppendEntries(request) => &request.vote,
+            RequestBody::InstallSnapshot(chunk) => &chunk.vote,
+        };
+        Some(vote.leader_id.term)
+    }
+}
+
+impl Request {
+    pub(super) fn key(&self) -> i16 {
+        match self.body {
+            RequestBody::Status
+            | RequestBody::PreVote(_)
+            | RequestBody::Describe { .. }
+            | RequestBody::TakeoverVote { .. }
+            | RequestBody::Resign { .. } => CONTROL,
+            RequestBody::Vote(_) => VOTE,
+            RequestBody::AppendEntries(_) => APPEND_ENTRIES,
+            RequestBody::InstallSnapshot(_) => INSTALL_SNAPSHOT,
+        }
+    }
+
+    /// Whether `version` can express it.
+    pub(super) fn fits(&self, version: i16) -> bool {
+        let is_static = match &self.body {
+            RequestBody::Describe { .. }
+            | RequestBody::TakeoverVote { .. }
+            | RequestBody::Resign { .. } => false,
+            RequestBody::InstallSnapshot(chunk) => chunk.vote.committed,
+            RequestBody::Status
+            | RequestBody::PreVote(_)
+            | RequestBody::Vote(_)
+            | RequestBody::AppendEntries(_) => true,
+        };
+        DYNAMIC <= version || is_static && !self.header.is_dynamic
+    }
+
+    pub(super) fn encode(&self, version: i16) -> Bytes {
+        let mut out = BytesMut::new();
+        out.put_i32(self.header.sender);
+        out.put_i32(self.header.recipient);
+        put_text(&mut out, &self.header.cluster_id);
+        put_ids(&mut out, &self.header.voters);
+        if DYNAMIC <= version {
+            out.put_u8(self.header.is_dynamic.into());
+        }
+        put_identities(&mut out, self.header.identities.as_deref(), version);
+        match &self.body {
+            RequestBody::Status => out.put_u8(0),
+            RequestBody::PreVote(request) => {
+                out.put_u8(1);
+                put_log_id(&mut out, request.last_log_id);
+            }
+            RequestBody::Describe { with_log } => out.put_slice(&[2, (*with_log).into()]),
+            RequestBody::TakeoverVote { term, position } => {
+                out.put_u8(3);
+                out.put_u64(*term);
+                put_position(&mut out, *position);
+            }
+            RequestBody::Resign { term } => {
+                out.put_u8(4);
+                out.put_u64(*term);
+            }
+            RequestBody::Vote(request) => {
+                put_vote(&mut out, &request.vote);
+                put_log_id(&mut out, request.last_log_id);
+            }
+            RequestBody::AppendEntries(request) => {
+                put_vote(&mut out, &request.vote);
+                put_log_id(&mut out, request.prev_log_id);
+                put_log_id(&mut out, request.leader_commit);
+                put_count(&mut out, request.entries.len());
+                for entry in &request.entries {
+                    put_entry(&mut out, entry, version);
+                }
+            }
+            RequestBody::InstallSnapshot(chunk) => {
+                put_vote(&mut out, &chunk.vote);
+                put_log_id(&mut out, Some(chunk.last));
+                if DYNAMIC <= version {
+                    put_stored_membership(&mut out, &chunk.membership);
+                }
+                out.put_i64(chunk.end_offset);
+                out.put_i32(chunk.epoch);
+                out.put_u64(chunk.size);
+                out.put_u64(chunk.position);
+                put_bytes(&mut out, &chunk.bytes);
+            }
+        }
+        out.freeze()
+    }
+
+    pub(super) fn decode(key: i16, version: i16, mut body: Bytes) -> Result<Request, Malformed> {
+        let body = &mut body;
+        let (sender, recipient) = (body.try_get_i32()?, body.try_get_i32()?);
+        let cluster_id = text(body)?;
+        let voters = ids(body)?;
+        let is_dynamic = DYNAMIC <= version && flag(body)?;
+        let identities = identities(body, version)?;
+        // Before version 2 the only membership is that of the first entry.
+        let only = (version < DYNAMIC).then(|| membership_of(voters.iter().copied()));
+        let request = match key {
+            CONTROL => match body.try_get_u8()? {
+                0 => RequestBody::Status,
+                1 => RequestBody::PreVote(PreVoteRequest {
+                    last_log_id: optional_log_id(body)?,
+                }),
+                2 => RequestBody::Describe {
+                    with_log: flag(body)?,
+                },
+                3 => RequestBody::TakeoverVote {
+                    term: body.try_get_u64()?,
+                    position: position(body)?,
+                },
+                4 => RequestBody::Resign {
+                    term: body.try_get_u64()?,
+                },
+                _ => return Err(Malformed::new("an unknown kind of request")),
+            },
+            VOTE => RequestBody::Vote(VoteRequest {
+                vote: vote(body)?,
+                last_log_id: optional_log_id(body)?,
+            }),
+            APPEND_ENTRIES => {
+                let (vote, prev_log_id) = (vote(body)?, optional_log_id(body)?);
+                let leader_commit = optional_log_id(body)?;
+                let mut next = prev_log_id.map_or(Some(0), |id| id.index.checked_add(1));
+                let entries = list(body, ENTRIES_MAX, "entries", |body| {
+                    let entry = entry(body, only.as_ref())?;
+                    if next != Some(entry.log_id.index) {
+                        return Err(Malformed::new("entries that are not consecutive"));
+                    }
+                    next = entry.log_id.index.checked_add(1);
+                    Ok(entry)
+                })?;
+                RequestBody::AppendEntries(AppendEntriesRequest {
+                    vote,
+                    prev_log_id,
+                    leader_commit,
+                    entries,
+                })
+            }
+            INSTALL_SNAPSHOT => RequestBody::InstallSnapshot(SnapshotChunk {
+                vote: vote(body)?,
+                last: optional_log_id(body)?
+                    .ok_or_else(|| Malformed::new("a snapshot without a last entry"))?,
+                membership: match only {
+                    Some(only) => StoredMembership::new(Some(LogId::default()), only),
+                    None => stored_membership(body)?,
+                },
+                end_offset: body.try_get_i64()?,
+                epoch: body.try_get_i32()?,
+                size: body.try_get_u64()?,
+                position: body.try_get_u64()?,
+                bytes: bytes(body)?,
+            }),
+            _ => return Err(Malformed::new("an unknown API key")),
+        };
+        end(body)?;
+        let header = RequestHeader {
+            sender,
+            recipient,
+            cluster_id,
+            voters,
+            is_dynamic,
+            identities,
+        };
+        let request = Request {
+            header,
+            body: request,
+        };
+        match request.fits(version) {
+            true => Ok(request),
+            false => Err(Malformed::new("a request of a later version")),
+        }
+    }
+}
+
+/// The newest version that both sides support.
+pub(super) fn common_version(theirs: &RangeInclusive<i16>) -> Option<i16> {
+    let newest = *theirs.end().min(VERSIONS.end());
+    (VERSIONS.contains(&newest) && theirs.contains(&newest)).then_some(newest)
+}
+
+/// The beginning of every response of every version. It is the whole response to a request of an unsupported version.
+pub(super) fn supported_versions() -> BytesMut {
+    let mut out = BytesMut::new();
+    out.put_i16(*VERSIONS.start());
+    out.put_i16(*VERSIONS.end());
+    out
+}
+
+impl Response {
+    pub(super) fn encode(&self, version: i16) -> Bytes {
+        let mut out = supported_versions();
+        out.put_i32(self.header.sender);
+        put_text(&mut out, &self.header.cluster_id);
+        put_identities(&mut out, self.header.identities.as_deref(), version);
+        out.put_u8(match self.body {
+            ResponseBody::Refused(_) => 1,
+            ResponseBody::Accepted => 2,
+            ResponseBody::Describe(_) => 3,
+            _ => 0,
+        });
+        match &self.body {
+            ResponseBody::Refused(why) => put_text(&mut out, why),
+            ResponseBody::Accepted => (),
+            ResponseBody::Describe(description) => put_description(&mut out, description),
+            ResponseBody::Status(status) => {
+                out.put_u8(status.has_opened_log.into());
+                out.put_u64(status.term);
+                put_log_id(&mut out, status.last_log_id);
+                put_log_id(&mut out, status.lost_end);
+                put_node(&mut out, status.leader);
+                out.put_u8(status.is_pre_vote_granted.into());
+            }
+            ResponseBody::Vote(response) => {
+                put_vote(&mut out, &response.vote);
+                out.put_u8(response.vote_granted.into());
+                put_log_id(&mut out, response.last_log_id);
+            }
+            ResponseBody::AppendEntries(response) => match response {
+                AppendEntriesResponse::Success => out.put_u8(0),
+                AppendEntriesResponse::PartialSuccess(matching) => {
+                    out.put_u8(1);
+                    put_log_id(&mut out, *matching);
+                }
+                AppendEntriesResponse::Conflict => out.put_u8(2),
+                AppendEntriesResponse::HigherVote(vote) => {
+                    out.put_u8(3);
+                    put_vote(&mut out, vote);
+                }
+            },
+            ResponseBody::InstallSnapshot(vote) => put_vote(&mut out, vote),
+        }
+        out.freeze()
+    }
+}
+
+impl Decoded {
+    /// Decodes the response to a request of this key and version.
+    pub(super) fn decode(key: i16, version: i16, mut body: Bytes) -> Result<Decoded, Malformed> {
+        let body = &mut body;
+        let known = body.try_get_i16()?..=body.try_get_i16()?;
+        if !known.contains(&version) {
+            return Ok(Decoded::UnsupportedVersion(known));
+        }
+        let (sender, cluster_id) = (body.try_get_i32()?, text(body)?);
+        let identities = identities(body, version)?;
+        let response = match body.try_get_u8()? {
+            0 => ResponseBody::decode(key, body)?,
+            1 => ResponseBody::Refused(text(body)?),
+            2 => ResponseBody::Accepted,
+            3 => ResponseBody::Describe(description(body)?),
+            _ => return Err(Malformed::new("an unknown kind of response")),
+        };
+        end(body)?;
+        let header = ResponseHeader {
+            sender,
+            cluster_id,
+            identities,
+        };
+        Ok(Decoded::Response(Response {
+            header,
+            body: response,
+        }))
+    }
+}
+
+impl VoterStatus {
+    /// The voter has found no log, and has not begun one yet.
+    pub(crate) fn has_no_log(&self) -> bool {
+        self.has_opened_log && self.last_log_id.is_none() && self.lost_end.is_none()
+    }
+}
+
+impl ResponseBody {
+    pub(crate) fn into_status(self) -> Option<VoterStatus> {
+        match self {
+            Self::Status(status) => Some(status),
+            _ => None,
+        }
+    }
+
+    fn decode(key: i16, body: &mut Bytes) -> Result<ResponseBody, Malformed> {
+        Ok(match key {
+            CONTROL => ResponseBody::Status(VoterStatus {
+                has_opened_log: flag(body)?,
+                term: body.try_get_u64()?,
+                last_log_id: optional_log_id(body)?,
+                lost_end: optional_log_id(body)?,
+                leader: node(body)?,
+                is_pre_vote_granted: flag(body)?,
+            }),
+            VOTE => ResponseBody::Vote(VoteResponse {
+                vote: vote(body)?,
+                vote_granted: flag(body)?,
+                last_log_id: optional_log_id(body)?,
+            }),
+            APPEND_ENTRIES => ResponseBody::AppendEntries(match body.try_get_u8()? {
+                0 => AppendEntriesResponse::Success,
+                1 => AppendEntriesResponse::PartialSuccess(optional_log_id(body)?),
+                2 => AppendEntriesResponse::Conflict,
+                3 => AppendEntriesResponse::HigherVote(vote(body)?),
+                _ => return Err(Malformed::new("an unknown outcome")),
+            }),
+            INSTALL_SNAPSHOT => ResponseBody::InstallSnapshot(vote(body)?),
+            _ => return Err(Malformed::new("an unknown API key")),
+        })
+    }
+}

@@ -1,0 +1,304 @@
+//! The other nodes of the quorum: the connections to each, the program that it runs, and its replication progress.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use network::{
+    mutex::lock,
+    peer::{self, Peer, wire::Wire},
+    stream::Caller,
+};
+use protocol::program::Program;
+use tokio::time::Instant;
+use tracing::info;
+
+use super::message::{Decoded, Request, Response, VERSIONS, common_version};
+use crate::{
+    metadata::Monitor,
+    quorum::{
+        identity::Identity,
+        node::LocalNode,
+        types::{LogId, NodeId},
+    },
+};
+
+const LOG: &str = "sordini_replication::quorum::voters::kafka";
+
+/// Idle connections that are kept to each node.
+const IDLE_MAX: usize = 4;
+
+/// Cluster ids that are remembered for each node. More than two mean that several nodes are misconfigured.
+const CLUSTER_IDS_MAX: usize = 8;
+
+/// How long a node's program counts as known. A JVM needs longer to start.
+const PROGRAM_TTL: Duration = Duration::from_secs(1);
+
+pub(crate) struct Peers {
+    node_id: NodeId,
+    caller: Caller,
+    nodes: Mutex<BTreeMap<NodeId, Arc<RemoteNode>>>,
+}
+
+pub(crate) struct RemoteNode {
+    /// `host:port`
+    pub(crate) address: String,
+    caller: Caller,
+    idle: Mutex<Vec<PeerConnection>>,
+    state: Mutex<RemoteState>,
+}
+
+#[derive(Default)]
+struct RemoteState {
+    /// The program at the address, and when it was seen.
+    program: Option<(Software, Instant)>,
+    /// Of the Raft log that has responded last.
+    identity: Option<Identity>,
+    progress: Progress,
+    is_unreachable: bool,
+    /// The cluster ids of the requests that have come with this node's id. A misconfigured node of another cluster can have that id too.
+    cluster_ids: Vec<String>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Software {
+    Sordini,
+    Kafka,
+}
+
+/// A connection, with the message version that both sides support.
+#[derive(Debug)]
+pub(crate) struct PeerConnection {
+    wire: Wire,
+    version: i16,
+}
+
+/// What a candidate or a leader knows of another node.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Progress {
+    /// When the last request was sent whose response accepted this node as the leader.
+    pub(crate) acknowledged_at: Option<Instant>,
+    /// The last entry that is known to be replicated there: Raft's `matchIndex`.
+    pub(crate) matched: Option<LogId>,
+    /// When it last had the leader's whole log.
+    pub(crate) caught_up_at: Option<Instant>,
+}
+
+impl Peers {
+    pub(crate) fn new(node: &LocalNode) -> Self {
+        Self {
+            node_id: node.id,
+            caller: node
+                .security
+                .caller(&format!("sordini-controller-{}", node.id)),
+            nodes: Mutex::default(),
+        }
+    }
+
+    /// A new address (`host:port`) discards all that is known of the node. An empty one is ignored.
+    pub(crate) fn set_address(&self, id: NodeId, address: &str) {
+        let mut nodes = lock(&self.nodes);
+        let is_known = nodes.get(&id).is_some_and(|it| it.address == address);
+        if !is_known && id != self.node_id && !address.is_empty() {
+            let node = RemoteNode {
+                address: address.to_owned(),
+                caller: self.caller.clone(),
+                idle: Mutex::default(),
+                state: Mutex::default(),
+            };
+            nodes.insert(id, Arc::new(node));
+        }
+    }
+
+    pub(crate) fn remove(&self, id: NodeId) {
+        lock(&self.nodes).remove(&id);
+    }
+
+    pub(crate) fn get(&self, id: NodeId) -> io::Result<Arc<RemoteNode>> {
+        let node = lock(&self.nodes).get(&id).cloned();
+        node.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "its address is not known"))
+    }
+
+    pub(crate) fn progress(&self, id: NodeId) -> Progress {
+        self.read(id, |it| it.progress)
+    }
+
+    /// The identity of the Raft log that has last responded for node `id`.
+    pub(crate) fn identity(&self, id: NodeId) -> Option<Identity> {
+        self.read(id, |it| it.identity)
+    }
+
+    pub(crate) fn is_kafka(&self, id: NodeId) -> bool {
+        self.read(id, RemoteState::is_kafka)
+    }
+
+    /// Whether node `id` has sent this node a request with this cluster id. That proves that it has this node's address.
+    pub(crate) fn has_sent_request(&self, id: NodeId, cluster_id: &str) -> bool {
+        self.read(id, |it| it.cluster_ids.iter().any(|it| it == cluster_id))
+    }
+
+    pub(super) fn note_request(&self, sender: NodeId, cluster_id: &str) {
+        let Ok(node) = self.get(sender) else { return };
+        let mut state = lock(&node.state);
+        // Apache Kafka sends none of these requests.
+        if state.is_kafka() {
+            state.program = None;
+        }
+        if !state.cluster_ids.iter().any(|it| it == cluster_id) {
+            if state.cluster_ids.len() == CLUSTER_IDS_MAX {
+                state.cluster_ids.remove(0);
+            }
+            state.cluster_ids.push(cluster_id.to_owned());
+        }
+    }
+
+    fn read<T: Default>(&self, id: NodeId, read: impl FnOnce(&RemoteState) -> T) -> T {
+        let node = self.get(id);
+        node.map(|it| read(&lock(&it.state))).unwrap_or_default()
+    }
+}
+
+impl RemoteNode {
+    /// Fails with `InvalidData` if the node runs Apache Kafka.
+    pub(crate) async fn connect(&self, timeout: Duration) -> io::Result<PeerConnection> {
+        self.check_program(timeout).await?;
+        let wire = Wire::connect(&self.address, &self.caller, timeout).await;
+        Ok(PeerConnection {
+            wire: wire.inspect_err(|_| self.set_program(None))?,
+            version: *VERSIONS.end(),
+        })
+    }
+
+    /// A connection for Kafka's requests.
+    pub(crate) async fn connect_as_kafka(&self, timeout: Duration) -> Result<Peer, peer::Error> {
+        Peer::connect(&self.address, &self.caller, timeout).await
+    }
+
+    /// An idle connection, or else a new one.
+    pub(super) async fn take_connection(&self, timeout: Duration) -> io::Result<PeerConnection> {
+        loop {
+            let idle = lock(&self.idle).pop();
+            let Some(mut connection) = idle else {
+                return self.connect(timeout).await;
+            };
+            if connection.is_usable() {
+                return Ok(connection);
+            }
+        }
+    }
+
+    pub(super) fn return_connection(&self, connection: PeerConnection) {
+        let mut idle = lock(&self.idle);
+        if idle.len() < IDLE_MAX {
+            idle.push(connection);
+        }
+    }
+
+    /// The node has accepted this one as the leader, in the response to a request from `sent_at`.
+    pub(crate) fn note_acknowledgement(&self, sent_at: Instant) {
+        self.update_progress(|it| it.acknowledged_at = it.acknowledged_at.max(Some(sent_at)));
+    }
+
+    pub(super) fn update_progress(&self, update: impl FnOnce(&mut Progress)) {
+        update(&mut lock(&self.state).progress);
+    }
+
+    pub(super) fn set_identity(&self, identity: Option<Identity>) {
+        lock(&self.state).identity = identity;
+    }
+
+    /// `None` after a failed request: the process may have exited, and another program may follow it.
+    pub(super) fn set_program(&self, program: Option<Software>) {
+        lock(&self.state).program = program.map(|it| (it, Instant::now()));
+    }
+
+    /// Returns whether that is a change.
+    pub(super) fn set_unreachable(&self, is_unreachable: bool) -> bool {
+        std::mem::replace(&mut lock(&self.state).is_unreachable, is_unreachable) != is_unreachable
+    }
+
+    pub(super) fn is_kafka(&self) -> bool {
+        lock(&self.state).is_kafka()
+    }
+
+    /// Fails if Apache Kafka runs at the address, or nothing does. ApiVersions comes first, because Apache Kafka logs an error for each
+    /// request with an unknown key.
+    async fn check_program(&self, timeout: Duration) -> io::Result<()> {
+        let is_kafka = || io::Error::new(io::ErrorKind::InvalidData, "it runs Apache Kafka");
+        let before = lock(&self.state).program;
+        match before.filter(|(_, seen_at)| seen_at.elapsed() < PROGRAM_TTL) {
+            Some((Software::Kafka, _)) => return Err(is_kafka()),
+            Some(_) => return Ok(()),
+            None => (),
+        }
+        let connected = self.connect_as_kafka(timeout).await;
+        if (connected.as_ref()).is_ok_and(|it| Program::of(it.versions()) == Program::Kafka) {
+            if !matches!(before, Some((Software::Kafka, _))) {
+                info!(target: LOG, "the controller at {} runs Apache Kafka", self.address);
+            }
+            self.set_program(Some(Software::Kafka));
+            return Err(is_kafka());
+        }
+        self.set_program(None);
+        match connected {
+            Err(peer::Error::Connect { source, .. }) => Err(source),
+            Err(peer::Error::Silent { .. }) => Err(io::ErrorKind::TimedOut.into()),
+            // While sordini starts, it serves only the requests of other controllers.
+            _ => Ok(()),
+        }
+    }
+}
+
+impl RemoteState {
+    fn is_kafka(&self) -> bool {
+        matches!(self.program, Some((Software::Kafka, _)))
+    }
+}
+
+impl PeerConnection {
+    pub(crate) fn is_usable(&mut self) -> bool {
+        self.wire.is_usable()
+    }
+
+    pub(crate) async fn closed(&mut self) {
+        self.wire.ended().await;
+    }
+
+    /// Sends a request in the newest version that both sides support.
+    pub(super) async fn send(
+        &mut self,
+        request: &Request,
+        monitor: &Monitor,
+    ) -> io::Result<Response> {
+        let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+        let (key, mut is_retry) = (request.key(), false);
+        loop {
+            if !request.fits(self.version) {
+                let why = "its release does not support changes of the quorum: upgrade it";
+                return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+            }
+            let body = request.encode(self.version);
+            monitor.sent_request(body.len());
+            let body = self.wire.call(key, self.version, &body).await?;
+            monitor.received_response(body.len());
+            match Decoded::decode(key, self.version, body)
+                .map_err(|err| invalid(err.to_string()))?
+            {
+                Decoded::Response(response) => return Ok(response),
+                Decoded::UnsupportedVersion(theirs) => match common_version(&theirs) {
+                    Some(version) if !is_retry => self.version = version,
+                    _ => {
+                        return Err(invalid(format!(
+                            "it supports the versions {theirs:?} of the controllers' protocol, and this node {VERSIONS:?}: first upgrade \
+                             the older of the two to a release in between"
+                        )));
+                    }
+                },
+            }
+            is_retry = true;
+        }
+    }
+}

@@ -1,0 +1,223 @@
+//! openraft's outgoing RPCs: AppendEntries, RequestVote and InstallSnapshot. Their responses update each follower's progress.
+
+use std::{io, sync::Arc, time::Duration};
+
+use openraft::{
+    BasicNode, EntryPayload, RaftNetwork, RaftNetworkFactory, Snapshot,
+    error::{
+        Fatal, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+    },
+    network::{Backoff, RPCOption},
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+    },
+};
+use tokio::time::Instant;
+
+use super::{
+    client::Client,
+    message::{RequestBody, ResponseBody},
+    peers::Peers,
+    validation,
+};
+use crate::quorum::{
+    election::{DISK_STALL_FACTOR, Election},
+    node::{LocalNode, Member},
+    types::{LogId, NodeId, TypeConfig, Vote},
+};
+
+/// Between Raft's attempts to reach a node that is down.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+/// The timeout of an append allows for a link or a disk that is this slow.
+const BYTES_PER_SECOND_MIN: usize = 64 << 10;
+
+#[derive(Clone)]
+pub(crate) struct Network {
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) client: Arc<Client>,
+    pub(crate) election: Arc<Election>,
+}
+
+/// The RPCs to one node.
+pub(crate) struct Target {
+    network: Network,
+    id: NodeId,
+}
+
+type RpcError = RPCError<NodeId, BasicNode, RaftError<NodeId>>;
+
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Target;
+
+    async fn new_client(&mut self, id: NodeId, node: &BasicNode) -> Target {
+        self.peers.set_address(id, &node.addr);
+        let network = self.clone();
+        Target { network, id }
+    }
+}
+
+impl RaftNetwork<TypeConfig> for Target {
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<TypeConfig>,
+        _: RPCOption,
+    ) -> Result<AppendEntriesResponse<NodeId>, RpcError> {
+        let Network {
+            node,
+            peers,
+            client,
+            election,
+        } = &self.network;
+        let (term, leader_term_min) = (request.vote.leader_id.term, election.leader_term_min());
+        if term < leader_term_min {
+            // openraft steps down only for a higher vote.
+            return Ok(AppendEntriesResponse::HigherVote(Vote::new(
+                leader_term_min,
+                self.id,
+            )));
+        }
+        let (member, prev) = (node.member(), request.prev_log_id);
+        let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        let is_whole_log = member.as_ref().is_some_and(|it| it.log.last() <= last);
+        if let Some(member) = member.as_ref().filter(|_| !request.entries.is_empty()) {
+            self.wait_until_sendable(member, last)
+                .await
+                .map_err(unreachable)?;
+        }
+        // openraft's replication task outlives the leadership, and may have read entries of the next leader.
+        if (member.as_ref())
+            .is_some_and(|it| term < it.term() || !election.may_send_as_leader(it, self.id))
+        {
+            return Err(unreachable(io::Error::other("this node cannot lead now")));
+        }
+        let peer = peers.get(self.id).map_err(unreachable)?;
+        let (sent_at, timeout) = (Instant::now(), self.append_timeout(&request));
+        let response = tokio::select! {
+            response = client.call(self.id, RequestBody::AppendEntries(request), timeout) => response,
+            () = self.heartbeats_time_out() => Err(io::ErrorKind::TimedOut.into()),
+        };
+        let response = match response.map_err(unreachable)? {
+            ResponseBody::AppendEntries(it)
+                if validation::is_possible_response(&it, prev, last) =>
+            {
+                it
+            }
+            _ => return Err(unexpected()),
+        };
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            let is_success = response == AppendEntriesResponse::Success;
+            peer.note_acknowledgement(sent_at);
+            peer.update_progress(|progress| {
+                // After a conflict it may have lost what it had.
+                progress.matched = last.filter(|_| is_success);
+                if is_success && is_whole_log {
+                    progress.caught_up_at = Some(sent_at);
+                }
+            });
+        }
+        Ok(response)
+    }
+
+    async fn vote(
+        &mut self,
+        request: VoteRequest<NodeId>,
+        option: RPCOption,
+    ) -> Result<VoteResponse<NodeId>, RpcError> {
+        let Network {
+            peers,
+            client,
+            election,
+            ..
+        } = &self.network;
+        let (term, sent_at) = (request.vote.leader_id.term, Instant::now());
+        if !election.is_candidate_in(term) {
+            return Err(unreachable(io::Error::other(
+                "this node is no candidate in this term",
+            )));
+        }
+        let response = client
+            .call(self.id, RequestBody::Vote(request), option.hard_ttl())
+            .await;
+        if !matches!(&response, Ok(ResponseBody::Vote(it)) if it.vote_granted) {
+            election.note_rejection(term, self.id);
+        } else if let Ok(peer) = peers.get(self.id) {
+            peer.note_acknowledgement(sent_at);
+        }
+        match response.map_err(unreachable)? {
+            ResponseBody::Vote(response) => Ok(response),
+            _ => Err(unexpected()),
+        }
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote,
+        snapshot: Snapshot<TypeConfig>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<NodeId>, StreamingError<TypeConfig, Fatal<NodeId>>> {
+        tokio::select! {
+            sent = self.network.client.send_snapshot(self.id, vote, &snapshot) => match sent {
+                Ok(theirs) => Ok(SnapshotResponse::new(theirs)),
+                Err(err) => Err(Unreachable::new(&err).into()),
+            },
+            closed = cancel => Err(closed.into()),
+        }
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(std::iter::repeat(BACKOFF))
+    }
+}
+
+impl Target {
+    /// A learner gets only committed entries. While the voters change, a candidate can need the vote of a node that takes itself for a
+    /// learner. With the longest log, that node would neither vote nor campaign, and nobody would be elected.
+    async fn wait_until_sendable(&self, member: &Member, last: Option<LogId>) -> io::Result<()> {
+        // The voter set follows the Raft log a moment later.
+        if member.log.membership().voter_ids().any(|id| id == self.id) {
+            return Ok(());
+        }
+        let mut metrics = member.raft.metrics();
+        let applied = metrics.wait_for(|it| last <= it.last_applied);
+        let applied = tokio::time::timeout(self.network.node.timeouts().fetch, applied).await?;
+        applied.map(drop).map_err(io::Error::other)
+    }
+
+    fn append_timeout(&self, request: &AppendEntriesRequest<TypeConfig>) -> Duration {
+        let fetch = self.network.node.timeouts().fetch;
+        if request.entries.is_empty() {
+            return fetch;
+        }
+        let sizes = request.entries.iter().map(|entry| match &entry.payload {
+            EntryPayload::Normal(batches) => batches.0.len(),
+            EntryPayload::Blank | EntryPayload::Membership(_) => 0,
+        });
+        let size: usize = sizes.sum();
+        fetch * DISK_STALL_FACTOR + Duration::from_secs((size / BYTES_PER_SECOND_MIN) as u64)
+    }
+
+    /// Returns when the node has acknowledged no heartbeat for two fetch timeouts. A long append is not worth waiting for then.
+    async fn heartbeats_time_out(&self) {
+        let (since, timeout) = (Instant::now(), self.network.node.timeouts().fetch * 2);
+        loop {
+            let acknowledged_at = self.network.peers.progress(self.id).acknowledged_at;
+            let silence = acknowledged_at.map_or(since, |at| at.max(since)).elapsed();
+            if timeout <= silence {
+                return;
+            }
+            tokio::time::sleep(timeout - silence).await;
+        }
+    }
+}
+
+/// openraft retries after [`BACKOFF`].
+fn unreachable(err: io::Error) -> RpcError {
+    Unreachable::new(&err).into()
+}
+
+fn unexpected() -> RpcError {
+    NetworkError::new(&io::Error::from(io::ErrorKind::InvalidData)).into()
+}

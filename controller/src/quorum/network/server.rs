@@ -1,0 +1,419 @@
+//! Handles the requests of other controllers: checks the sender, and responds as far as the node's state allows.
+
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use tracing::warn;
+
+use super::{
+    message::{
+        self, Description, Malformed, MemberLog, ReportedState, Request, RequestBody,
+        RequestHeader, Response, ResponseBody, ResponseHeader, SnapshotChunk, VoterStatus,
+    },
+    peers::Peers,
+    validation,
+};
+use crate::{
+    blocking::blocking,
+    error::Error,
+    quorum::{
+        election::Election,
+        identity::store::IdentityStore,
+        membership::MembershipState,
+        node::{LocalNode, Member, NodeState, Waiting},
+        observer::Observer,
+        types::{NodeId, TypeConfig, Vote},
+    },
+};
+
+const LOG: &str = "sordini_replication::controller::voters::lanes"; // A released name.
+
+pub(crate) struct Server {
+    node: Arc<LocalNode>,
+    peers: Arc<Peers>,
+    membership: Arc<MembershipState>,
+    identities: Arc<IdentityStore>,
+    election: Arc<Election>,
+    observer: Arc<Observer>,
+}
+
+/// An error is the reason for a refusal. Its subject "it" is this node, because the sender logs it.
+type Handled = Result<ResponseBody, String>;
+
+impl Server {
+    pub(crate) fn new(
+        node: &Arc<LocalNode>,
+        peers: &Arc<Peers>,
+        membership: &Arc<MembershipState>,
+        identities: &Arc<IdentityStore>,
+        election: &Arc<Election>,
+        observer: &Arc<Observer>,
+    ) -> Self {
+        Self {
+            node: node.clone(),
+            peers: peers.clone(),
+            membership: membership.clone(),
+            identities: identities.clone(),
+            election: election.clone(),
+            observer: observer.clone(),
+        }
+    }
+
+    /// Takes a request without its size, and returns the response with its size.
+    pub(crate) async fn handle(&self, mut frame: Bytes) -> Result<Bytes, Malformed> {
+        let (key, version) = (frame.try_get_i16()?, frame.try_get_i16()?);
+        let correlation_id = frame.try_get_i32()?;
+        let client_id_size = usize::try_from(frame.try_get_i16()?).unwrap_or(0);
+        if frame.len() < client_id_size {
+            return Err(Malformed::new("it ends within its header"));
+        }
+        frame.advance(client_id_size);
+        let request_size = frame.len();
+        let body = match message::VERSIONS.contains(&version) {
+            true => {
+                let request = Request::decode(key, version, frame)?;
+                validation::check_request(&request)?;
+                self.respond(request).await.encode(version)
+            }
+            // The sender repeats the request in one of these.
+            false => message::supported_versions().freeze(),
+        };
+        self.node.monitor.served(request_size, body.len());
+        let mut frame = BytesMut::with_capacity(8 + body.len());
+        frame.put_u32(u32::try_from(4 + body.len()).unwrap_or(u32::MAX));
+        frame.put_i32(correlation_id);
+        frame.put(body);
+        Ok(frame.freeze())
+    }
+
+    /// A large append can fill a slow link for longer than the fetch timeout, so its first bytes count as a heartbeat.
+    pub(crate) fn handle_partial_frame(&self, part: &[u8]) {
+        if let Some(member) = self.node.member().filter(|_| !self.node.is_disk_hung())
+            && let Some(sender) = message::sending_leader(part)
+            && let vote = member.vote()
+            && vote == Vote::new_committed(vote.leader_id.term, sender)
+        {
+            self.election.note_leader_contact(&vote);
+        }
+    }
+
+    async fn respond(&self, request: Request) -> Response {
+        let header = &request.header;
+        if header.recipient == self.node.id {
+            self.peers.note_request(header.sender, &header.cluster_id);
+        }
+        let handled = match self.admit(&request).await {
+            Ok(()) => self.dispatch(request).await,
+            Err(why) => {
+                self.log_refusal(&request, &why);
+                Err(why)
+            }
+        };
+        Response {
+            header: ResponseHeader {
+                sender: self.node.id,
+                cluster_id: self.node.cluster_id().to_owned(),
+                identities: Some(self.identities.current()),
+            },
+            body: handled.unwrap_or_else(ResponseBody::Refused),
+        }
+    }
+
+    /// Checks the header, and merges the sender's identities.
+    async fn admit(&self, request: &Request) -> Result<(), String> {
+        self.check_header(request)?;
+        let header = &request.header;
+        let identities = header.identities.as_ref();
+        let is_of_cluster =
+            !header.cluster_id.is_empty() && header.cluster_id == self.node.cluster_id();
+        self.identities
+            .verify(header.sender, identities.filter(|_| is_of_cluster))
+            .await?;
+        let is_from_older_leader =
+            identities.is_none() && matches!(request.body, RequestBody::AppendEntries(_));
+        let registered = self.identities.register_own(is_from_older_leader);
+        registered.await.map_err(|err| err.to_string())
+    }
+
+    /// Fails if the request is meant for another node, cluster or quorum.
+    pub(super) fn check_header(&self, request: &Request) -> Result<(), String> {
+        let RequestHeader {
+            sender,
+            recipient,
+            voters,
+            ..
+        } = &request.header;
+        let (ours, theirs) = (self.node.cluster_id(), &request.header.cluster_id);
+        let (id, voter_set) = (self.node.id, self.membership.voter_set());
+        let is_static = !request.header.is_dynamic && !voter_set.is_dynamic;
+        Err(if self.node.is_disk_hung() {
+            format!("the metadata directory of node {id} hangs")
+        } else if !ours.is_empty() && !theirs.is_empty() && ours != theirs {
+            format!("node {id} belongs to the cluster {ours}, and node {sender} to {theirs}")
+        } else if is_static && !voters.iter().eq(&voter_set.ids()) {
+            format!(
+                "controller.quorum.voters names the nodes {:?} on node {id}, and {voters:?} on node {sender}: it must be the same \
+                 everywhere",
+                voter_set.ids()
+            )
+        } else if *recipient != id {
+            format!(
+                "this is node {id}, and not node {recipient}: either its node.id is wrong, or the address of node {recipient} in \
+                 controller.quorum.voters on node {sender}"
+            )
+        } else if *sender == id || is_static && !voter_set.is_voter(*sender) {
+            format!(
+                "node {id} has got a request from node {sender}, which is not one of the other voters: each node of \
+                 controller.quorum.voters needs a node.id of its own"
+            )
+        } else if request.body.needs_cluster_id() && (ours.is_empty() || theirs.is_empty()) {
+            "the cluster id is not known yet".to_owned()
+        } else {
+            return Ok(());
+        })
+    }
+
+    /// The sender logs the refusal too. The operator may look at either node.
+    fn log_refusal(&self, request: &Request, why: &str) {
+        let header = &request.header;
+        let is_logged = match &request.body {
+            RequestBody::Status => true,
+            RequestBody::PreVote(_) => {
+                !self.node.cluster_id().is_empty() && !header.cluster_id.is_empty()
+            }
+            _ => false,
+        };
+        if is_logged && self.node.is_new_warning(why) {
+            warn!(target: LOG, "refused a request of the controller {}: {why}", header.sender);
+        }
+    }
+
+    async fn dispatch(&self, Request { header, body }: Request) -> Handled {
+        use RequestBody::{AppendEntries, Describe, PreVote, Status};
+        match (self.node.state(), body) {
+            (NodeState::Stopped, _) => Err("it is stopping".to_owned()),
+            (state, Describe { with_log }) => Ok(ResponseBody::Describe(Description {
+                state: self
+                    .describe(state, with_log)
+                    .await
+                    .map_err(|err| err.to_string())?,
+                directory: self.node.directory_id(),
+            })),
+            (NodeState::Member(member), body) => {
+                self.dispatch_to_raft(&member, header.sender, body).await
+            }
+            (NodeState::Expanding(status), Status | PreVote(_)) => Ok(ResponseBody::Status(status)),
+            (state, Status | PreVote(_)) => Ok(ResponseBody::Status(VoterStatus {
+                has_opened_log: matches!(state, NodeState::Bootstrapping),
+                ..VoterStatus::default()
+            })),
+            (NodeState::Waiting(waiting), body) => {
+                dispatch_to_takeover(waiting, header.sender, body).await
+            }
+            (NodeState::Observer, AppendEntries(request)) => {
+                // If this id is a voter, it has voted and acknowledged entries on another disk.
+                let is_voter = header.voters.contains(&self.node.id);
+                if let Some(committed) = request.leader_commit.filter(|_| !is_voter) {
+                    self.observer
+                        .note_added_as_learner(request.vote.leader_id.term, committed);
+                }
+                Err("it has no log yet".to_owned())
+            }
+            (NodeState::Bootstrapping | NodeState::Observer, _) => {
+                Err("it has no log yet".to_owned())
+            }
+            (NodeState::Starting | NodeState::Expanding(_), _) => Err("it is starting".to_owned()),
+        }
+    }
+
+    async fn describe(&self, state: NodeState, with_log: bool) -> Result<ReportedState, Error> {
+        Ok(match state {
+            NodeState::Observer => ReportedState::Observer,
+            NodeState::Waiting(waiting) => {
+                match blocking(move || Ok(waiting.inherited.vote_state())).await? {
+                    Some((term, position)) => ReportedState::Waiting { term, position },
+                    None => ReportedState::Unavailable,
+                }
+            }
+            NodeState::Member(Member { log, .. }) if !self.election.is_superseded() => {
+                let voter_set = self.membership.voter_set();
+                let last = log.last().filter(|_| with_log && log.lost_end().is_none());
+                let read = move |last| {
+                    blocking(move || {
+                        // The position is read first, because `last` must not be behind it.
+                        let (position, base) = (log.position()?, log.base());
+                        let last = log.last().unwrap_or(last);
+                        Ok(Box::new(MemberLog {
+                            last,
+                            position,
+                            base,
+                        }))
+                    })
+                };
+                ReportedState::Member {
+                    voters: voter_set
+                        .is_dynamic
+                        .then(|| Vec::from_iter(voter_set.ids())),
+                    log: match last {
+                        Some(last) => Some(read(last).await?),
+                        None => None,
+                    },
+                }
+            }
+            _ => ReportedState::Unavailable,
+        })
+    }
+
+    async fn dispatch_to_raft(
+        &self,
+        member: &Member,
+        sender: NodeId,
+        request: RequestBody,
+    ) -> Handled {
+        let (election, own) = (&self.election, member.term());
+        if let Some(term) = request.term()
+            && !validation::is_plausible_term(own, term)
+        {
+            return Err(format!(
+                "epoch {term} is too far ahead of its own epoch {own}"
+            ));
+        }
+        match request {
+            RequestBody::Status => Ok(ResponseBody::Status(election.status(member, None).await)),
+            RequestBody::PreVote(request) => Ok(ResponseBody::Status(
+                election.status(member, Some(request)).await,
+            )),
+            RequestBody::Vote(request) => {
+                election.vote(member, request).await.map(ResponseBody::Vote)
+            }
+            RequestBody::AppendEntries(request) => {
+                self.append_entries(member, sender, request).await
+            }
+            RequestBody::Resign { term } => {
+                election.note_resignation(member, sender, term);
+                Ok(ResponseBody::Accepted)
+            }
+            RequestBody::InstallSnapshot(chunk) if chunk.vote.committed => {
+                self.install_snapshot(member, sender, chunk).await
+            }
+            RequestBody::Describe { .. }
+            | RequestBody::TakeoverVote { .. }
+            | RequestBody::InstallSnapshot(_) => Err("it has taken over already".to_owned()),
+        }
+    }
+
+    async fn append_entries(
+        &self,
+        member: &Member,
+        sender: NodeId,
+        mut request: AppendEntriesRequest<TypeConfig>,
+    ) -> Handled {
+        request.leader_commit = validation::commit_within(&request);
+        let vote = request.vote;
+        self.accept_leader(member, sender, &vote)?;
+        let is_heartbeat = request.entries.is_empty() && request.prev_log_id.is_none();
+        if is_heartbeat && vote == member.vote() {
+            // Raft may be waiting for the disk.
+            return Ok(ResponseBody::AppendEntries(AppendEntriesResponse::Success));
+        }
+        // A leader of an earlier term may have other entries. Raft's response deposes it.
+        let ids = request.entries.iter().map(|entry| entry.log_id);
+        if member.term() <= vote.leader_id.term
+            && let Some(index) = member
+                .log
+                .first_conflict(request.prev_log_id.into_iter().chain(ids))
+            && let Ok(Some(committed)) = member.raft.with_raft_state(|it| it.committed).await
+            && index <= committed.index
+        {
+            return Err(fail_as_diverged(member, sender));
+        }
+        // Raft's Log Matching property fails if voters that were restored from backups have elected a second leader in a term.
+        if (request.entries.first()).is_some_and(|it| Some(it.log_id) <= member.log.last()) {
+            let (log, entries) = (member.log.clone(), request.entries.clone());
+            if let Ok(true) = blocking(move || log.has_other_records(&entries)).await {
+                return Err(fail_as_diverged(member, sender));
+            }
+        }
+        let response = member.raft.append_entries(request).await;
+        let response = response.map_err(|_| "it has stopped")?;
+        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+            // The time of a slow write does not count as the leader's silence.
+            self.election.note_leader_contact(&vote);
+        }
+        Ok(ResponseBody::AppendEntries(response))
+    }
+
+    async fn install_snapshot(
+        &self,
+        member: &Member,
+        sender: NodeId,
+        chunk: SnapshotChunk,
+    ) -> Handled {
+        self.accept_leader(member, sender, &chunk.vote)?;
+        let applied = member.last_applied();
+        if chunk.vote < member.vote() {
+            return Ok(ResponseBody::InstallSnapshot(member.vote()));
+        }
+        if applied.is_some_and(|it| chunk.last.index <= it.index && it < chunk.last) {
+            return Err(fail_as_diverged(member, sender));
+        }
+        let installed = member.snapshots.install(&member.raft, chunk);
+        installed.await.map(ResponseBody::InstallSnapshot)
+    }
+
+    /// Notes the contact with a leader. Refuses a second leader of the same term, at which openraft would panic.
+    fn accept_leader(&self, member: &Member, sender: NodeId, vote: &Vote) -> Result<(), String> {
+        let known = member.vote();
+        let (term, leader) = (known.leader_id.term, known.leader_id.voted_for);
+        if known.committed && term == vote.leader_id.term && leader != Some(sender) {
+            return Err(format!(
+                "node {} leads in epoch {term}",
+                leader.unwrap_or(-1)
+            ));
+        }
+        if term <= vote.leader_id.term {
+            self.election.note_leader_contact(vote);
+        }
+        Ok(())
+    }
+}
+
+/// Raft's requests are refused until this node has a Raft log.
+async fn dispatch_to_takeover(waiting: Waiting, sender: NodeId, request: RequestBody) -> Handled {
+    let inherited = waiting.inherited;
+    let (is_accepted, response) = match request {
+        RequestBody::TakeoverVote { term, position } => {
+            let is_granted = blocking(move || inherited.vote(term, sender, position));
+            (is_granted.await, ResponseBody::Accepted)
+        }
+        RequestBody::InstallSnapshot(chunk) if !chunk.vote.committed => {
+            let vote = chunk.vote;
+            let is_accepted = match waiting.snapshots.receive(chunk).await? {
+                Some(file) => {
+                    blocking(move || inherited.accept(vote.leader_id.term, sender, &file)).await
+                }
+                None => Ok(true),
+            };
+            (is_accepted, ResponseBody::InstallSnapshot(vote))
+        }
+        _ => (Ok(false), ResponseBody::Accepted),
+    };
+    match is_accepted.map_err(|err| err.to_string())? {
+        true => Ok(response),
+        false => Err(
+            "it has Apache Kafka's metadata log, and waits for a takeover that has all of it"
+                .to_owned(),
+        ),
+    }
+}
+
+/// Stops this node, because `leader` contradicts its committed entries. Returns the reason for the refusal.
+fn fail_as_diverged(member: &Member, leader: NodeId) -> String {
+    member.log.fail(format!(
+        "the cluster's metadata has gone backwards: the active controller {leader} lacks changes that this node has, as after a \
+         restore from older backups. This node stops, and has deleted nothing. Stop all controllers, keep their metadata folders, and \
+         run `sordini metadata recover`: see docs/recovery.md"
+    ));
+    "it has committed other entries".to_owned()
+}

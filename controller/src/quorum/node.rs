@@ -1,0 +1,268 @@
+//! The local node: its settings, its identity, and the stage that it has reached in the quorum.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        Arc, Mutex, OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use network::{mutex::lock, stream::Security};
+use protocol::records::control::VoterNode;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use super::{
+    log::RaftLog,
+    migration::inherited::Inherited,
+    network::message::VoterStatus,
+    snapshot::SnapshotTransfer,
+    types::{LogId, NodeId, Raft, Vote},
+};
+use crate::{
+    error::Error,
+    metadata::{Images, Monitor},
+};
+
+/// Peers choose the text of some warnings, so the number of different ones is bounded.
+const WARNINGS_MAX: usize = 100;
+
+/// How a controller finds its quorum.
+#[derive(Debug, Clone, Default)]
+pub struct Settings {
+    pub node_id: i32,
+    /// `None` until the node has learned it from the other controllers.
+    pub cluster_id: Option<String>,
+    /// `controller.quorum.voters`, as `host:port`. If there are any, this node is among them.
+    pub voters: BTreeMap<i32, String>,
+    /// The initial controllers of a dynamic quorum. Without these and `voters`, a node that has no metadata is an observer.
+    pub initial: Vec<VoterNode>,
+    /// `controller.quorum.bootstrap.servers`
+    pub bootstrap_servers: Vec<String>,
+    /// The first of `controller.listener.names`. Without one, the first endpoint of each voter is used.
+    pub listener: Option<String>,
+    /// `controller.quorum.auto.join.enable`
+    pub auto_join: bool,
+    pub timeouts: Timeouts,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct Timeouts {
+    /// `controller.quorum.election.timeout.ms`: how long an election may take before the next one starts.
+    pub election: Duration,
+    /// `controller.quorum.fetch.timeout.ms`: how long a leader may be silent before an election starts.
+    pub fetch: Duration,
+    /// `controller.quorum.election.backoff.max.ms`: the longest pause after a failed election.
+    pub backoff_max: Duration,
+}
+
+/// The leader of the quorum. Its epoch is Raft's term.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Leader {
+    pub id: Option<i32>,
+    pub epoch: i32,
+}
+
+pub(crate) struct LocalNode {
+    pub(crate) id: NodeId,
+    pub(crate) settings: Settings,
+    /// For connections to other controllers.
+    pub(crate) security: Security,
+    pub(crate) monitor: Monitor,
+    cluster_id: OnceLock<String>,
+    directory_id: OnceLock<Uuid>,
+    /// A thread may then be stuck with the lock of the Raft log.
+    is_disk_hung: AtomicBool,
+    state: Mutex<NodeState>,
+    leader: watch::Sender<Leader>,
+    has_stopped: watch::Sender<bool>,
+    warnings: Mutex<BTreeSet<String>>,
+}
+
+/// It decides which requests of other controllers this node serves.
+#[derive(Clone)]
+pub(super) enum NodeState {
+    /// It has not opened its directory yet.
+    Starting,
+    /// It is a configured voter without a log.
+    Bootstrapping,
+    /// It has no log and no vote.
+    Observer,
+    /// It was the only voter, and waits for the newly configured ones.
+    Expanding(VoterStatus),
+    /// It has Apache Kafka's log, and waits for a takeover.
+    Waiting(Waiting),
+    /// Raft runs, as a voter or a learner.
+    Member(Member),
+    Stopped,
+}
+
+#[derive(Clone)]
+pub(super) struct Waiting {
+    pub(super) inherited: Arc<Inherited>,
+    pub(super) snapshots: Arc<SnapshotTransfer>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Member {
+    pub(super) raft: Raft,
+    pub(super) images: Arc<Images>,
+    pub(super) snapshots: Arc<SnapshotTransfer>,
+    /// The last field, because a shutdown waits until it is dropped.
+    pub(crate) log: RaftLog,
+}
+
+impl LocalNode {
+    pub(super) fn new(settings: Settings, security: Security) -> Self {
+        Self {
+            id: settings.node_id,
+            cluster_id: (settings.cluster_id.clone()).map_or_else(OnceLock::new, OnceLock::from),
+            settings,
+            security,
+            monitor: Monitor::default(),
+            directory_id: OnceLock::new(),
+            is_disk_hung: AtomicBool::new(false),
+            state: Mutex::new(NodeState::Starting),
+            leader: watch::Sender::default(),
+            has_stopped: watch::Sender::default(),
+            warnings: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn timeouts(&self) -> Timeouts {
+        self.settings.timeouts
+    }
+
+    /// Empty while it is not known, as on the wire.
+    pub(super) fn cluster_id(&self) -> &str {
+        self.cluster_id.get().map_or("", String::as_str)
+    }
+
+    /// Sets the cluster id unless it is known, and returns the one that holds.
+    pub(super) fn init_cluster_id(&self, id: &str) -> &str {
+        self.cluster_id.get_or_init(|| id.to_owned())
+    }
+
+    /// The id of the metadata directory. It is zero until the controller starts.
+    pub(crate) fn directory_id(&self) -> Uuid {
+        self.directory_id.get().copied().unwrap_or_default()
+    }
+
+    /// Sets the ids from `meta.properties`. Fails if the quorum has another cluster id.
+    pub(crate) fn identify(&self, cluster_id: &str, directory_id: Uuid) -> Result<(), Error> {
+        self.directory_id.get_or_init(|| directory_id);
+        match self.init_cluster_id(cluster_id) {
+            known if known == cluster_id => Ok(()),
+            known => Err(Error::Setup(format!(
+                "the voters belong to the cluster {known}, and this node to {cluster_id}"
+            ))),
+        }
+    }
+
+    pub(super) fn is_disk_hung(&self) -> bool {
+        self.is_disk_hung.load(Relaxed)
+    }
+
+    pub(super) fn set_disk_hung(&self, is_hung: bool) {
+        self.is_disk_hung.store(is_hung, Relaxed);
+    }
+
+    pub(super) fn state(&self) -> NodeState {
+        lock(&self.state).clone()
+    }
+
+    pub(super) fn set_state(&self, state: NodeState) {
+        *lock(&self.state) = state;
+    }
+
+    /// `None` unless Raft runs.
+    pub(crate) fn member(&self) -> Option<Member> {
+        match &*lock(&self.state) {
+            NodeState::Member(member) => Some(member.clone()),
+            _ => None,
+        }
+    }
+
+    /// The candidate of the vote in the Raft log.
+    pub(crate) fn voted_for(&self) -> Option<NodeId> {
+        let vote = self.member()?.log.vote_unless(|| self.is_disk_hung());
+        vote?.leader_id.voted_for
+    }
+
+    pub(super) fn watch_leader(&self) -> watch::Receiver<Leader> {
+        self.leader.subscribe()
+    }
+
+    /// Returns whether the leader or the term has changed.
+    pub(super) fn set_leader(&self, id: Option<NodeId>, term: u64) -> bool {
+        let epoch = i32::try_from(term).unwrap_or(i32::MAX);
+        let new = Leader { id, epoch };
+        (self.leader).send_if_modified(|leader| std::mem::replace(leader, new) != new)
+    }
+
+    /// Makes the tasks that watch the leader check their conditions again.
+    pub(super) fn wake_leader_watchers(&self) {
+        self.leader.send_modify(|_| ());
+    }
+
+    /// From now on this node serves no request and leads nobody.
+    pub(crate) fn stop(&self) {
+        self.set_state(NodeState::Stopped);
+        self.leader.send_modify(|leader| leader.id = None);
+        self.has_stopped.send_replace(true);
+    }
+
+    pub(super) fn has_stopped(&self) -> bool {
+        *self.has_stopped.borrow()
+    }
+
+    pub(super) async fn stopped(&self) {
+        // The sender is in `self`.
+        let _ = self.has_stopped.subscribe().wait_for(|it| *it).await;
+    }
+
+    /// Stops the controller with an error, if Raft runs.
+    pub(crate) fn fail(&self, why: String) {
+        if let Some(member) = self.member() {
+            member.log.fail(why);
+        }
+    }
+
+    /// Whether to log a warning that each retry would repeat.
+    pub(super) fn is_new_warning(&self, text: &str) -> bool {
+        let mut warnings = lock(&self.warnings);
+        warnings.len() < WARNINGS_MAX && warnings.insert(text.to_owned())
+    }
+}
+
+impl Member {
+    pub(super) fn vote(&self) -> Vote {
+        self.log.vote().unwrap_or_default()
+    }
+
+    pub(super) fn term(&self) -> u64 {
+        self.vote().leader_id.term
+    }
+
+    /// The leader of the current term by Raft's state. It may be gone.
+    pub(super) fn elected(&self) -> Option<NodeId> {
+        let vote = self.vote();
+        vote.leader_id.voted_for.filter(|_| vote.committed)
+    }
+
+    pub(crate) fn last_applied(&self) -> Option<LogId> {
+        self.raft.metrics().borrow().last_applied
+    }
+}
+
+impl Default for Timeouts {
+    fn default() -> Self {
+        Self {
+            election: Duration::from_secs(1),
+            fetch: Duration::from_secs(2),
+            backoff_max: Duration::from_secs(1),
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! InstallSnapshot: the transfer of a snapshot from the leader to a node that is new, or too far behind.
+//!
+//! The file comes in chunks, in order. Only the leader sends one, so there is one transfer at a time.
+
+use std::{
+    io::{self, IoSlice},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use openraft::{Snapshot, SnapshotMeta};
+use storage::disk::{File, write_all};
+use tokio::sync::{Mutex, Semaphore};
+use tracing::{error, info};
+
+use super::{
+    network::message::SnapshotChunk,
+    types::{Raft, TypeConfig, Vote},
+};
+use crate::{
+    blocking::blocking,
+    error::Error,
+    metadata::{
+        log::MetadataLog,
+        snapshot::{SnapshotFile, SnapshotId},
+    },
+};
+
+const LOG: &str = "sordini_replication::controller::voters::reception";
+
+/// In bytes.
+const CHUNK_SIZE: usize = 1 << 20;
+
+pub(super) struct SnapshotTransfer {
+    metadata: Arc<MetadataLog>,
+    incoming: Mutex<Option<IncomingSnapshot>>,
+    /// A transfer that begins again must not replace the file while Raft installs it.
+    installing: Semaphore,
+}
+
+/// The chunks that have arrived so far.
+struct IncomingSnapshot {
+    snapshot_file: SnapshotFile,
+    file: Arc<dyn File>,
+    size: u64,
+}
+
+impl SnapshotTransfer {
+    pub(super) fn new(metadata: Arc<MetadataLog>) -> Self {
+        Self {
+            metadata,
+            incoming: Mutex::default(),
+            installing: Semaphore::new(1),
+        }
+    }
+
+    /// Writes a chunk, and returns the snapshot after the last one. An error is the reason for a refusal.
+    pub(super) async fn receive(
+        &self,
+        chunk: SnapshotChunk,
+    ) -> Result<Option<SnapshotFile>, String> {
+        let mut incoming = self.incoming.lock().await;
+        match self.add(incoming.take(), chunk).await {
+            Ok(Received::All(snapshot_file)) => Ok(Some(snapshot_file)),
+            Ok(Received::Part(so_far)) => {
+                *incoming = Some(so_far);
+                Ok(None)
+            }
+            Err(err) => Err(format!("it cannot receive a snapshot: {err}")),
+        }
+    }
+
+    /// Receives a chunk, and has Raft install the snapshot after the last one. Returns the vote for the response.
+    pub(super) async fn install(&self, raft: &Raft, chunk: SnapshotChunk) -> Result<Vote, String> {
+        let _alone = self.installing.acquire().await;
+        let (vote, last, last_membership) = (chunk.vote, chunk.last, chunk.membership.clone());
+        let Some(received) = self.receive(chunk).await? else {
+            return Ok(vote);
+        };
+        info!(target: LOG, end_offset = received.end_offset, "the metadata comes as a snapshot from the leader");
+        let snapshot = Snapshot {
+            meta: SnapshotMeta {
+                last_log_id: Some(last),
+                last_membership,
+                snapshot_id: received.name(),
+            },
+            snapshot: Box::new(received.clone()),
+        };
+        let installed = raft.install_full_snapshot(vote, snapshot).await;
+        // The installation has renamed the file, unless this node had more already.
+        let _ = received.remove(self.metadata.disk());
+        Ok(installed.map_err(|_| "it has stopped")?.vote)
+    }
+
+    async fn add(
+        &self,
+        mut so_far: Option<IncomingSnapshot>,
+        chunk: SnapshotChunk,
+    ) -> Result<Received, Error> {
+        let metadata = self.metadata.clone();
+        blocking(move || {
+            let id = SnapshotId {
+                end_offset: chunk.end_offset,
+                epoch: chunk.epoch,
+            };
+            let disk = metadata.disk();
+            let continued = so_far.take_if(|it| {
+                it.snapshot_file.id() == id && it.size == chunk.position && 0 < chunk.position
+            });
+            if let Some(abandoned) = so_far {
+                let _ = abandoned.snapshot_file.remove(disk);
+            }
+            let mut incoming = match continued {
+                Some(incoming) => incoming,
+                None if chunk.position == 0 => {
+                    let snapshot_file = SnapshotFile::arriving(metadata.dir(), id);
+                    let file = snapshot_file.create(disk)?;
+                    IncomingSnapshot {
+                        snapshot_file,
+                        file,
+                        size: 0,
+                    }
+                }
+                None => return Err(Error::Corrupt("a chunk of it is missing".to_owned())),
+            };
+            incoming.append(&chunk.bytes)?;
+            if incoming.size < chunk.size {
+                return Ok(Received::Part(incoming));
+            }
+            incoming.file.sync().map_err(|err| incoming.failed(err))?;
+            // Raft cannot recover from an installation that fails.
+            if !incoming.snapshot_file.is_whole(disk)? {
+                let _ = incoming.snapshot_file.remove(disk);
+                return Err(Error::Corrupt("it is damaged".to_owned()));
+            }
+            Ok(Received::All(incoming.snapshot_file))
+        })
+        .await
+    }
+
+    /// A node has refused this node's snapshot. If the file is damaged, a new one is written from the image in memory.
+    pub(super) async fn replace_if_damaged(&self, raft: &Raft, snapshot: &Snapshot<TypeConfig>) {
+        let (metadata, snapshot_file) = (self.metadata.clone(), snapshot.snapshot.clone());
+        if let Ok(false) = blocking(move || snapshot_file.is_whole(metadata.disk())).await {
+            error!(
+                target: LOG,
+                "the snapshot that another controller needs is damaged here: writing a new one"
+            );
+            // If Raft has stopped, another task reports that.
+            let _ = raft.trigger().snapshot().await;
+        }
+    }
+
+    pub(super) async fn read_chunk(
+        &self,
+        vote: Vote,
+        snapshot: &Snapshot<TypeConfig>,
+        position: u64,
+    ) -> io::Result<SnapshotChunk> {
+        let (metadata, snapshot_file) = (self.metadata.clone(), snapshot.snapshot.clone());
+        let id = snapshot_file.id();
+        let read = blocking(move || snapshot_file.part(metadata.disk(), position, CHUNK_SIZE));
+        let (bytes, size): (Bytes, u64) = read.await.map_err(io::Error::other)?;
+        Ok(SnapshotChunk {
+            vote,
+            last: snapshot.meta.last_log_id.unwrap_or_default(),
+            membership: snapshot.meta.last_membership.clone(),
+            end_offset: id.end_offset,
+            epoch: id.epoch,
+            size,
+            position,
+            bytes,
+        })
+    }
+}
+
+enum Received {
+    Part(IncomingSnapshot),
+    All(SnapshotFile),
+}
+
+impl IncomingSnapshot {
+    fn append(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        write_all(&*self.file, &mut [IoSlice::new(bytes)], self.size)
+            .map_err(|err| self.failed(err))?;
+        self.size += bytes.len() as u64;
+        Ok(())
+    }
+
+    fn failed(&self, source: io::Error) -> Error {
+        self.snapshot_file.failed("write", source)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::quorum::{fixture::Fixture, raft, types::log_id};
+
+    #[tokio::test]
+    async fn a_transfer_that_has_broken_off_leaves_no_file() {
+        let fixture = Fixture::new();
+        let metadata = fixture.log.clone();
+        let files = || metadata.disk().list(metadata.dir()).unwrap().len();
+        let transfer = SnapshotTransfer::new(metadata.clone());
+        let (before, mut so_far) = (files(), None);
+        for end_offset in [70, 80] {
+            let chunk = SnapshotChunk {
+                vote: Vote::new_committed(3, 2),
+                last: log_id(3, 40),
+                membership: Default::default(),
+                end_offset,
+                epoch: 3,
+                size: 100,
+                position: 0,
+                bytes: Bytes::from_static(b"beginning"),
+            };
+            let Ok(Received::Part(part)) = transfer.add(so_far, chunk).await else {
+                panic!("the chunk is not the last");
+            };
+            so_far = Some(part);
+            assert_eq!(files(), before + 1);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_damaged_snapshot_is_refused_before_raft_sees_it() {
+        let fixture = Fixture::new();
+        let metadata = fixture.log.clone();
+        let raft = raft::start(
+            &fixture.setup.voters,
+            fixture.raft_log.clone(),
+            fixture.state,
+        );
+        let raft = raft.await.unwrap();
+        let transfer = SnapshotTransfer::new(metadata);
+        let bytes = Bytes::from_static(b"damaged");
+        let chunk = SnapshotChunk {
+            vote: Vote::new_committed(3, 2),
+            last: log_id(3, 40),
+            membership: Default::default(),
+            end_offset: 70,
+            epoch: 3,
+            size: bytes.len() as u64,
+            position: 0,
+            bytes,
+        };
+        let installed =
+            tokio::time::timeout(Duration::from_secs(10), transfer.install(&raft, chunk));
+        let why = installed.await.expect("a response").unwrap_err();
+        assert!(why.contains("damaged"), "{why}");
+        assert!(fixture.raft_log.failure().borrow().is_none());
+        raft.shutdown().await.unwrap();
+    }
+}
