@@ -13,9 +13,6 @@ use crate::Key;
 /// In a broker's registration: the broker reports its load, and throttles the balancer's moves. No controller finalizes this feature.
 pub const FEATURE: &str = "sordini.balancer";
 
-/// The tagged field of a BrokerHeartbeat response that asks for a report, and of the AssignReplicasToDirs request that carries it.
-pub const TAG: i32 = 20_004;
-
 /// A write rate is the average over about this time.
 const WINDOW_MS: u32 = 5 * 60 * 1000;
 
@@ -87,7 +84,7 @@ impl Report {
         self.disks.iter().flat_map(|disk| &disk.replicas)
     }
 
-    /// The value of [`TAG`]. A later release may append to it.
+    /// The value of `tag::LOAD_REPORT`. A later release may append to it.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
         field.put_u64(self.disks.len() as u64);

@@ -5,12 +5,9 @@
 
 use balancer::status::{Call, Status};
 use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 
 use crate::{Client, Error, Refusal, refused};
-
-/// The tag of a call and of its status. It is far above Kafka's.
-pub const TAG: i32 = 20_104;
 
 impl Client {
     /// Returns the status after the call. UNSUPPORTED_VERSION means that the active controller has no balancer.
@@ -20,7 +17,7 @@ impl Client {
         let field = serde_json::to_vec(call).unwrap_or_default();
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.timeout_ms())
-            .with_unknown_tagged_field(TAG, field.into());
+            .with_unknown_tagged_field(tag::BALANCER, field.into());
         let response = loop {
             let response = self.any(0, &request).await?;
             if response.error_code != ErrorCode::NotController.code() || !self.pause().await {
@@ -28,7 +25,7 @@ impl Client {
             }
         };
         refused(response.error_code, response.error_message.as_ref())?;
-        let field = response.unknown_tagged_fields.get(&TAG);
+        let field = response.unknown_tagged_fields.get(&tag::BALANCER);
         field.and_then(|it| serde_json::from_slice(it).ok()).ok_or_else(|| {
             let message = "The active controller has no balancer: it is Apache Kafka, or an older sordini.";
             Refusal::new(ErrorCode::UnsupportedVersion, message).into()

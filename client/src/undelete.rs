@@ -7,14 +7,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use uuid::Uuid;
 
 use crate::{Client, Error, Refusal};
-
-/// The tag of a client's [`Call`], and of every outcome. It is far above Kafka's.
-pub const TAG: i32 = 20_102;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -88,7 +85,7 @@ impl Client {
     }
 
     async fn call_extension<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Error> {
-        let request = request(TAG, call).with_timeout_ms(self.timeout_ms());
+        let request = request(tag::UNDELETE, call).with_timeout_ms(self.timeout_ms());
         Ok(outcome(&self.any(7, &request).await?, "The broker")?)
     }
 }
@@ -99,7 +96,7 @@ pub fn request(tag: i32, call: &impl Serialize) -> CreateTopicsRequest {
 
 pub fn response<T: Serialize>(outcome: Result<T, Refusal>) -> CreateTopicsResponse {
     let outcome: Outcome<T> = outcome.map_err(|it| (it.code.code(), it.message));
-    CreateTopicsResponse::default().with_unknown_tagged_fields(field(TAG, &outcome))
+    CreateTopicsResponse::default().with_unknown_tagged_fields(field(tag::UNDELETE, &outcome))
 }
 
 /// `node` names the sender of the response at the start of a sentence. UNSUPPORTED_VERSION means that it does not know the call.
@@ -107,7 +104,7 @@ pub fn outcome<T: DeserializeOwned>(
     response: &CreateTopicsResponse,
     node: &str,
 ) -> Result<T, Refusal> {
-    let field = response.unknown_tagged_fields.get(&TAG);
+    let field = response.unknown_tagged_fields.get(&tag::UNDELETE);
     match field.and_then(|it| serde_json::from_slice::<Outcome<T>>(it).ok()) {
         Some(outcome) => outcome.map_err(|(code, message)| Refusal {
             code: ErrorCode::try_from_code(code).unwrap_or(ErrorCode::UnknownServerError),

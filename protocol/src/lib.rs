@@ -9,6 +9,8 @@ pub mod between_brokers;
 pub mod codec;
 pub mod compression;
 pub mod error;
+#[doc(hidden)]
+pub mod extensions;
 pub mod fetch;
 pub mod frame;
 pub mod json;

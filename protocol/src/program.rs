@@ -7,13 +7,10 @@
 use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsResponse;
 
-use crate::ApiKey;
+use crate::{ApiKey, extensions::tag};
 
 /// The `client_software_name` that gets the field.
 pub const NAME: &str = "sordini";
-
-/// Far above Apache Kafka's tags.
-const TAG: i32 = 20_000;
 
 const VOTERS: &str = "voters=";
 
@@ -56,7 +53,7 @@ impl Part {
 impl Program {
     /// Reads the response to a request of version 3 or later that had [`NAME`].
     pub fn of(response: &ApiVersionsResponse) -> Program {
-        let field = response.unknown_tagged_fields.get(&TAG);
+        let field = response.unknown_tagged_fields.get(&tag::PROGRAM);
         // Apache Kafka lists one of these on every listener since 3.9. Releases of sordini without the field list neither.
         let is_of_kraft = |key| key == ApiKey::Vote as i16 || key == ApiKey::AddRaftVoter as i16;
         if field.is_none() && response.api_keys.iter().any(|it| is_of_kraft(it.api_key)) {
@@ -78,14 +75,14 @@ pub fn tell(response: &mut ApiVersionsResponse, part: Option<Part>) {
     let text = words.into_iter().flatten().collect::<Vec<_>>().join(" ");
     response
         .unknown_tagged_fields
-        .insert(TAG, Bytes::from(text));
+        .insert(tag::PROGRAM, Bytes::from(text));
 }
 
 /// Adds the voters of a dynamic quorum to the field that [`tell`] has written.
 #[doc(hidden)]
 pub fn tell_voters(response: &mut ApiVersionsResponse, voters: impl Iterator<Item = i32>) {
     let ids: Vec<String> = voters.map(|id| id.to_string()).collect();
-    if let Some(field) = response.unknown_tagged_fields.get_mut(&TAG)
+    if let Some(field) = response.unknown_tagged_fields.get_mut(&tag::PROGRAM)
         && !ids.is_empty()
     {
         let word = format!(" {VOTERS}{}", ids.join(","));
@@ -96,7 +93,7 @@ pub fn tell_voters(response: &mut ApiVersionsResponse, voters: impl Iterator<Ite
 /// The voters in the node's metadata. `None` for a static quorum, and for a node that does not report them.
 #[doc(hidden)]
 pub fn voters(response: &ApiVersionsResponse) -> Option<Vec<i32>> {
-    let text = str::from_utf8(response.unknown_tagged_fields.get(&TAG)?).ok()?;
+    let text = str::from_utf8(response.unknown_tagged_fields.get(&tag::PROGRAM)?).ok()?;
     let ids = text.split(' ').find_map(|it| it.strip_prefix(VOTERS))?;
     ids.split(',').map(|id| id.parse().ok()).collect()
 }

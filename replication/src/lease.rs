@@ -16,9 +16,6 @@ use std::collections::BTreeMap;
 use bytes::{Buf, BufMut, Bytes};
 use controller::decisions::witnesses::SILENCE_MS;
 
-/// The tagged field of a BrokerHeartbeat response with a [`Grant`]. An empty one in the request asks for it.
-pub const TAG: i32 = 20_002;
-
 /// What the active controller adds to its response to a heartbeat. The default stands for a controller that adds nothing.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Grant {
@@ -121,7 +118,7 @@ impl Lease {
 }
 
 impl Grant {
-    /// The value of [`TAG`] in a response: both fields, big-endian.
+    /// The value of `tag::LEASE` in a response: both fields, big-endian.
     pub fn encode(self) -> Bytes {
         let mut field = Vec::new();
         field.put_i64(self.offset);

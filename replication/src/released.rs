@@ -149,8 +149,9 @@ pub mod controller {
     pub mod witnesses {
         pub use controller::decisions::witnesses::{
             Evidence, FEATURE, LOOK_INTERVAL_MS, OVERDUE_MS, PROBE_INTERVAL_MS, Report, SILENCE_MS,
-            TAG, Verdict, Wait, neighbours,
+            Verdict, Wait, neighbours,
         };
+        pub use protocol::extensions::tag::WITNESS_REPORTS as TAG;
     }
     pub mod voters {
         pub use controller::quorum::{

@@ -7,12 +7,13 @@
 
 use controller::decisions::{
     isr::{IsrProposal, LeaderAndIsr, Member},
-    leader_epochs::{self, Raise},
+    leader_epochs::Raise,
 };
 use kafka_protocol::messages::{
     AlterPartitionRequest, AlterPartitionResponse, BrokerId, alter_partition_request as asked,
     alter_partition_response::{PartitionData, TopicData},
 };
+use protocol::extensions::tag;
 use uuid::Uuid;
 
 use crate::{controller::ActiveController, request::Error};
@@ -66,7 +67,9 @@ pub(crate) async fn handle(
 fn raise(req: &AlterPartitionRequest) -> Option<Raise> {
     let topic = req.topics.first()?;
     let partition = topic.partitions.first()?;
-    let field = partition.unknown_tagged_fields.get(&leader_epochs::TAG)?;
+    let field = partition
+        .unknown_tagged_fields
+        .get(&tag::RAISE_LEADER_EPOCH)?;
     Some(Raise {
         broker_id: req.broker_id.0,
         broker_epoch: req.broker_epoch,

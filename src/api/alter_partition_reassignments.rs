@@ -5,7 +5,6 @@
 //! A request with a tagged field of sordini's own is a call to the balancer: see [`client::balancing`].
 
 use balancer::status::{Call, Status};
-use client::balancing::TAG;
 use controller::{decisions::reassignments::Reassignment, error::Refusal};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse,
@@ -13,6 +12,7 @@ use kafka_protocol::messages::{
         ReassignablePartitionResponse, ReassignableTopicResponse,
     },
 };
+use protocol::extensions::tag;
 use security::acl::Operation;
 use tracing::info;
 
@@ -32,7 +32,7 @@ pub(crate) async fn handle(
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(may_change_factor)
         .with_error_message(None);
-    if let Some(field) = req.unknown_tagged_fields.get(&TAG) {
+    if let Some(field) = req.unknown_tagged_fields.get(&tag::BALANCER) {
         return match ctx
             .within(req.timeout_ms, call_balancer(broker, ctx, field))
             .await
@@ -40,7 +40,7 @@ pub(crate) async fn handle(
         {
             // A status has only strings and numbers, so this does not fail.
             Ok(status) => response.with_unknown_tagged_field(
-                TAG,
+                tag::BALANCER,
                 serde_json::to_vec(&status).unwrap_or_default().into(),
             ),
             Err(err) => refused(response, &err),

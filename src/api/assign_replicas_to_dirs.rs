@@ -2,14 +2,14 @@
 //!
 //! A tagged field of sordini's own carries the broker's load for the balancer, in a request without directories.
 
-use balancer::load::{self, Report};
+use balancer::load::Report;
 use cluster::ClusterImage;
 use controller::decisions::directories::Assignment;
 use kafka_protocol::messages::{
     AssignReplicasToDirsRequest, AssignReplicasToDirsResponse,
     assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData},
 };
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 use uuid::Uuid;
 
 use crate::{controller::ActiveController, request::Error};
@@ -20,7 +20,7 @@ pub(crate) async fn handle(
 ) -> AssignReplicasToDirsResponse {
     let (id, epoch) = (req.broker_id.0, req.broker_epoch);
     let image = controller.image();
-    if let Some(field) = req.unknown_tagged_fields.get(&load::TAG) {
+    if let Some(field) = req.unknown_tagged_fields.get(&tag::LOAD_REPORT) {
         let is_registered = image.brokers.get(&id).is_some_and(|it| it.epoch == epoch);
         let code = match Report::decode(field) {
             None => ErrorCode::InvalidRequest.code(),

@@ -5,17 +5,13 @@
 //! In every version tagged fields of sordini's own carry the reports of a witness, the ends of logs without a leader, the states of
 //! directories, the lease, and the request for a report of the load.
 
-use balancer::load;
 use bytes::Bytes;
 use controller::decisions::{
-    disks,
-    recovery::BrokerReport,
-    sessions::Heartbeat,
-    witnesses::{self, Report},
+    disks, recovery::BrokerReport, sessions::Heartbeat, witnesses::Report,
 };
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
-use protocol::messages::cordoned_log_dirs;
-use replication::lease::{self, Grant};
+use protocol::{extensions::tag, messages::cordoned_log_dirs};
+use replication::lease::Grant;
 use uuid::Uuid;
 
 use crate::{
@@ -28,17 +24,17 @@ pub(crate) async fn handle(
     req: BrokerHeartbeatRequest,
 ) -> BrokerHeartbeatResponse {
     let mut response = BrokerHeartbeatResponse::default();
-    if let Some(field) = req.unknown_tagged_fields.get(&witnesses::TAG)
+    if let Some(field) = req.unknown_tagged_fields.get(&tag::WITNESS_REPORTS)
         && controller.take_reports(req.broker_id.0, req.broker_epoch, &Report::decode(field))
     {
-        response = response.with_unknown_tagged_field(witnesses::TAG, Bytes::new());
+        response = response.with_unknown_tagged_field(tag::WITNESS_REPORTS, Bytes::new());
     }
     let status = answer(controller, &req).await;
-    if req.unknown_tagged_fields.contains_key(&lease::TAG) {
-        response = response.with_unknown_tagged_field(lease::TAG, grant(controller).encode());
+    if req.unknown_tagged_fields.contains_key(&tag::LEASE) {
+        response = response.with_unknown_tagged_field(tag::LEASE, grant(controller).encode());
     }
     if controller.loads.wants(req.broker_id.0, req.broker_epoch) {
-        response = response.with_unknown_tagged_field(load::TAG, Bytes::new());
+        response = response.with_unknown_tagged_field(tag::LOAD_REPORT, Bytes::new());
     }
     match status {
         Ok(status) => response
@@ -76,7 +72,7 @@ async fn answer(
         wants_shutdown: req.want_shut_down,
     };
     let status = controller.heartbeat(heartbeat, epoch).await?;
-    let field = req.unknown_tagged_fields.get(&disks::TAG);
+    let field = req.unknown_tagged_fields.get(&tag::DISK_REPORT);
     let report = field.map(|it| disks::Report::decode(it));
     (controller.take_disk_report(id, epoch, report.unwrap_or_default())).await?;
     let is_starting = req.current_metadata_offset < epoch;

@@ -7,10 +7,10 @@
 use cluster::Endpoint;
 use controller::decisions::{
     brokers::{Registration, SupportedFeature},
-    recovery::{self, Intact},
+    recovery::Intact,
 };
 use kafka_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 use tracing::warn;
 
 use crate::controller::ActiveController;
@@ -20,7 +20,7 @@ pub(crate) async fn handle(
     req: BrokerRegistrationRequest,
 ) -> BrokerRegistrationResponse {
     let broker = req.broker_id.0;
-    let intact = req.unknown_tagged_fields.get(&recovery::TAG);
+    let intact = req.unknown_tagged_fields.get(&tag::LOG_REPORTS);
     let intact = intact.and_then(|field| Intact::decode(field));
     match controller.register(registration(req), intact).await {
         Ok(epoch) => BrokerRegistrationResponse::default().with_broker_epoch(epoch),

@@ -27,6 +27,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use protocol::extensions::tag;
 use security::acl::Operation;
 
 use crate::{
@@ -75,7 +76,7 @@ fn describe(
 fn described(image: &ClusterImage, reports: &Reports, topic: &Topic) -> ReplicaElectionResult {
     let partitions = topic.partitions.keys().filter_map(|index| {
         let field = Description::of(image, reports, topic, *index)?.encode();
-        Some(partition(*index, None).with_unknown_tagged_field(description::TAG, field))
+        Some(partition(*index, None).with_unknown_tagged_field(tag::UNCLEAN_ELECTION, field))
     });
     ReplicaElectionResult::default()
         .with_topic(TopicName(StrBytes::from(topic.name.to_string())))
@@ -88,7 +89,7 @@ async fn elect(
     req: &ElectLeadersRequest,
 ) -> Result<Vec<ReplicaElectionResult>, Error> {
     ctx.access.cluster(Operation::ALTER)?;
-    let named = req.unknown_tagged_fields.get(&description::TAG);
+    let named = req.unknown_tagged_fields.get(&tag::UNCLEAN_ELECTION);
     let named = named
         .and_then(|it| it.first_chunk())
         .map(|it| i32::from_be_bytes(*it));

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use client::{
     Refusal,
-    undelete::{Call, Decisions, DeletedTopic, TAG, Undeleted, response},
+    undelete::{Call, Decisions, DeletedTopic, Undeleted, response},
 };
 use cluster::ClusterImage;
 use controller::decisions::undelete::{
@@ -19,7 +19,7 @@ use controller::decisions::undelete::{
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 use network::clock;
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 use security::acl::Operation;
 use storage::properties::encode_uuid;
 use tiered::segment::PartitionId;
@@ -41,7 +41,7 @@ const NAMED_MAX: usize = 10;
 
 /// Whether the request is a call of a client or of another node. It is never forwarded.
 pub(crate) fn is_call(req: &CreateTopicsRequest) -> bool {
-    [TAG, nodes::TAG]
+    [tag::UNDELETE, tag::UNDELETE_BETWEEN_NODES]
         .iter()
         .any(|tag| req.unknown_tagged_fields.contains_key(tag))
 }
@@ -51,10 +51,10 @@ pub(super) async fn handle(
     ctx: &Context,
     req: CreateTopicsRequest,
 ) -> CreateTopicsResponse {
-    if let Some(call) = req.unknown_tagged_fields.get(&nodes::TAG) {
+    if let Some(call) = req.unknown_tagged_fields.get(&tag::UNDELETE_BETWEEN_NODES) {
         return nodes::handle(broker, ctx, call).await;
     }
-    let call = req.unknown_tagged_fields.get(&TAG);
+    let call = req.unknown_tagged_fields.get(&tag::UNDELETE);
     let call = call.filter(|it| it.len() <= CALL_SIZE_MAX && ctx.role == Role::Broker);
     match call.and_then(|it| serde_json::from_slice(it).ok()) {
         Some(Call::List) => response(Ok(list(broker, ctx).await)),

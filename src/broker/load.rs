@@ -8,10 +8,11 @@ use std::{
 
 use balancer::{
     Key, Mode,
-    load::{self, Disk, Replica, Report, WriteRate},
+    load::{Disk, Replica, Report, WriteRate},
 };
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, BrokerId};
 use network::{clock, task};
+use protocol::extensions::tag;
 use replication::partition::Partition;
 use storage::directory::Directory;
 use tracing::{debug, info};
@@ -104,7 +105,7 @@ impl Broker {
         let request = AssignReplicasToDirsRequest::default()
             .with_broker_id(BrokerId(self.node_id()))
             .with_broker_epoch(self.epoch())
-            .with_unknown_tagged_field(load::TAG, report.encode());
+            .with_unknown_tagged_field(tag::LOAD_REPORT, report.encode());
         if let Err(err) = self.link().call(request).await {
             debug!(target: LOG, %err, "cannot report the load");
         }

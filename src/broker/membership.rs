@@ -24,12 +24,7 @@ use bytes::Bytes;
 use cluster::{self, ClusterImage};
 use config::features;
 use controller::{
-    decisions::{
-        brokers::Registration,
-        disks,
-        recovery::{self, Intact},
-        witnesses,
-    },
+    decisions::{brokers::Registration, disks, recovery::Intact},
     error::{Error, Reason, Refusal},
 };
 use kafka_protocol::messages::{
@@ -37,8 +32,8 @@ use kafka_protocol::messages::{
     broker_registration_request::{Feature, Listener},
 };
 use network::{clock, stream::Security};
-use protocol::{error::ErrorCode, messages::cordon_log_dirs};
-use replication::lease::{self, Grant, Lease};
+use protocol::{error::ErrorCode, extensions::tag, messages::cordon_log_dirs};
+use replication::lease::{Grant, Lease};
 use storage::directory::Directory;
 use tracing::warn;
 
@@ -113,7 +108,7 @@ fn request(registration: &Registration, intact: Option<&Intact>) -> BrokerRegist
         .with_previous_broker_epoch(registration.previous_epoch)
         .with_unknown_tagged_fields(
             intact
-                .map(|it| (recovery::TAG, it.encode()))
+                .map(|it| (tag::LOG_REPORTS, it.encode()))
                 .into_iter()
                 .collect(),
         )
@@ -338,8 +333,8 @@ impl Broker {
                     let fields = &response.unknown_tagged_fields;
                     self.membership
                         .witness
-                        .set_wanted(fields.contains_key(&witnesses::TAG));
-                    if fields.contains_key(&balancer::load::TAG) {
+                        .set_wanted(fields.contains_key(&tag::WITNESS_REPORTS));
+                    if fields.contains_key(&tag::LOAD_REPORT) {
                         self.load_wanted.notify_one();
                     }
                     if response.is_fenced && !is_fenced {
@@ -382,7 +377,7 @@ impl Broker {
             self.contact().with_lease(Lease::revoke);
             return false;
         }
-        let field = response.unknown_tagged_fields.get(&lease::TAG);
+        let field = response.unknown_tagged_fields.get(&tag::LEASE);
         let grant = field.and_then(|it| Grant::decode(it)).unwrap_or_default();
         self.hangs.note_newest_offset(grant.offset);
         let applied = self.partitions().applied_image().map_or(-1, |it| it.offset);
@@ -540,14 +535,14 @@ impl Broker {
             cordon_log_dirs(&mut request, &cordoned);
         }
         let fields = &mut request.unknown_tagged_fields;
-        fields.insert(lease::TAG, Bytes::new());
+        fields.insert(tag::LEASE, Bytes::new());
         fields.extend(self.partitions().reports().encode());
         if self.fixed_config().uses_witnesses {
-            fields.insert(witnesses::TAG, self.membership.witness.reports());
+            fields.insert(tag::WITNESS_REPORTS, self.membership.witness.reports());
         }
         let report = self.hangs.report();
         if report.worst() != disks::State::Healthy {
-            fields.insert(disks::TAG, report.encode());
+            fields.insert(tag::DISK_REPORT, report.encode());
         }
         if disks::State::CannotLead <= report.worst() {
             // The controller may elect other leaders now. The response renews the lease once the broker has applied that.

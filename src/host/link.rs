@@ -14,10 +14,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use controller::{
     active::Controller,
     decisions::{
-        directories::Assignment,
-        leader_epochs::{self, Raise},
-        producer_ids::Block,
-        topics::NewTopic,
+        directories::Assignment, leader_epochs::Raise, producer_ids::Block, topics::NewTopic,
     },
     error::{Error, Reason, Refusal},
     metadata::Location,
@@ -30,7 +27,7 @@ use kafka_protocol::messages::{
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
     create_topics_response::CreatableTopicResult,
 };
-use protocol::{error::ErrorCode, principal};
+use protocol::{error::ErrorCode, extensions::tag, principal};
 use tracing::debug;
 
 use self::request::{ControllerRequest, HandOver};
@@ -191,7 +188,7 @@ impl Link {
         let partition = alter_partition_request::PartitionData::default()
             .with_partition_index(raise.index)
             .with_unknown_tagged_field(
-                leader_epochs::TAG,
+                tag::RAISE_LEADER_EPOCH,
                 raise.above.to_be_bytes().to_vec().into(),
             );
         let topic = alter_partition_request::TopicData::default()

@@ -23,7 +23,7 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
 };
-use protocol::{ApiKey, versions::SERVED};
+use protocol::{ApiKey, extensions::tag, versions::SERVED};
 use regex::regex;
 use requests::{GROUP, Row, TOPIC, TRANSACTIONAL_ID};
 use security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType};
@@ -401,7 +401,7 @@ fn essence(answer: &str) -> String {
 
 #[test]
 fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
-    use client::undelete::{Call, DeletedTopic, TAG, Undeleted, outcome, request};
+    use client::undelete::{Call, DeletedTopic, Undeleted, outcome, request};
     use protocol::error::ErrorCode;
 
     const ALTER: (ResourceType, Operation) = (ResourceType::CLUSTER, Operation::ALTER);
@@ -432,15 +432,15 @@ fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
             Operation::DESCRIBE,
         ];
         let listed: Vec<DeletedTopic> =
-            outcome(&call(TAG, &Call::List), "").expect("anybody may ask");
+            outcome(&call(tag::UNDELETE, &Call::List), "").expect("anybody may ask");
         assert_eq!(
             listed.len() == 1,
             kind == ResourceType::TOPIC && implying.contains(&operation),
             "{granted:?}"
         );
 
-        let of_nodes =
-            outcome::<()>(&call(TAG + 1, &Call::List), "").expect_err("it is no call of a node");
+        let of_nodes = outcome::<()>(&call(tag::UNDELETE_BETWEEN_NODES, &Call::List), "")
+            .expect_err("it is no call of a node");
         let is_admitted = of_nodes.code != ErrorCode::ClusterAuthorizationFailed;
         assert_eq!(
             is_admitted,
@@ -453,7 +453,7 @@ fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
             [(_, Operation::CREATE)] => Some(ErrorCode::ClusterAuthorizationFailed),
             _ => Some(ErrorCode::TopicAuthorizationFailed),
         };
-        let undeleted = outcome::<Undeleted>(&call(TAG, &undelete), "");
+        let undeleted = outcome::<Undeleted>(&call(tag::UNDELETE, &undelete), "");
         assert_eq!(undeleted.err().map(|it| it.code), expected, "{granted:?}");
         site.revoke();
     }

@@ -7,10 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use controller::decisions::witnesses::TAG;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
 use network::{peer::Peer, stream::Caller};
 use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
+use protocol::extensions::tag;
 use sordini::Config;
 use tokio::runtime::Builder;
 
@@ -141,11 +141,11 @@ fn a_controller_whose_session_timeout_is_set_takes_no_reports() {
         let mut client = broker.controller_client();
         let epoch = register(&mut client, &broker, 2, 1).broker_epoch;
         let response = heartbeat(&mut client, 2, epoch, -1, |it| {
-            it.with_unknown_tagged_field(TAG, Bytes::from_static(b"no report"))
+            it.with_unknown_tagged_field(tag::WITNESS_REPORTS, Bytes::from_static(b"no report"))
         });
         assert_eq!(response.error_code, 0);
         let fields = response.unknown_tagged_fields;
-        assert_eq!(fields.contains_key(&TAG), takes_reports);
+        assert_eq!(fields.contains_key(&tag::WITNESS_REPORTS), takes_reports);
         let of_kafka = heartbeat(&mut client, 2, epoch, -1, |it| it);
         assert!(of_kafka.unknown_tagged_fields.is_empty());
     }

@@ -9,7 +9,7 @@ use client::{Refusal, by_topic, refused};
 use controller::decisions::recovery::description;
 use kafka_protocol::messages::{ElectLeadersRequest, elect_leaders_request::TopicPartitions};
 use network::text_file;
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 use serde_json::Value;
 
 use crate::{Connection, Failure, console::Console, json_file};
@@ -93,7 +93,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         .with_timeout_ms(client.timeout_ms());
     if let Some(replica) = options.replica {
         let field = replica.to_be_bytes().to_vec().into();
-        request = request.with_unknown_tagged_field(description::TAG, field);
+        request = request.with_unknown_tagged_field(tag::UNCLEAN_ELECTION, field);
     }
     let response = client.any(2, &request).await?;
     if 1 < kind && response.error_code == ErrorCode::InvalidRequest.code() {

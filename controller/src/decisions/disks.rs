@@ -18,9 +18,6 @@ use uuid::Uuid;
 use super::{Context, Decision, brokers, partition_change::Change};
 use crate::error::Refusal;
 
-/// The tagged field of a BrokerHeartbeat request with a [`Report`].
-pub const TAG: i32 = 20_003;
-
 /// A report names at most this many directories.
 const DIRECTORIES_MAX: usize = 1024;
 
@@ -66,7 +63,7 @@ impl Report {
         states.any(|it| matches!(it, State::Full | State::CannotLead | State::Hung))
     }
 
-    /// The value of [`TAG`]: for each directory its id, and a byte for its state.
+    /// The value of `tag::DISK_REPORT`: for each directory its id, and a byte for its state.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
         for (id, state) in &self.0 {

@@ -10,10 +10,6 @@ use uuid::Uuid;
 use super::{Decision, brokers};
 use crate::error::{Reason, Refusal};
 
-/// The tagged field of a partition in AlterPartition with [`Raise::above`]. The ISR of such a request is empty, so a controller that does
-/// not know the field refuses it.
-pub const TAG: i32 = 20_007;
-
 /// Leaves room for the elections of a cluster's lifetime.
 const EPOCH_MAX: i32 = 1 << 30;
 

@@ -41,12 +41,6 @@ use super::{
 /// In a broker's registration: the broker reports its logs. No controller finalizes this feature.
 pub const FEATURE: &str = "sordini.unclean.recovery";
 
-/// The tagged field of BrokerRegistration with [`Intact`], and of BrokerHeartbeat with [`Report`]s.
-pub const TAG: i32 = 20_001;
-
-/// The tagged field of BrokerHeartbeat with [`BrokerReport::synced_after`].
-pub const SYNCED_TAG: i32 = 20_005;
-
 /// The logs in which a broker claims to have every record that it has acknowledged, or reported to a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Intact {
@@ -174,7 +168,7 @@ impl Intact {
         }
     }
 
-    /// The value of [`TAG`] in a registration: the broker epoch, a byte that is 1 for all logs, and the topics' ids.
+    /// The value of `tag::LOG_REPORTS` in a registration: the broker epoch, a byte that is 1 for all logs, and the topics' ids.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
         field.put_i64(self.broker_epoch);

@@ -32,10 +32,6 @@ pub use crate::wait::{LOOK_INTERVAL_MS, Wait};
 /// In a broker's registration: the broker has witnesses, and is one. No controller finalizes this feature.
 pub const FEATURE: &str = "sordini.witness";
 
-/// The tagged field of BrokerHeartbeat, far above Apache Kafka's tags. In a request it holds reports, possibly none. In a response it is
-/// empty, and says that the controller takes reports.
-pub const TAG: i32 = 20_000;
-
 /// The pause between a response and the next probe.
 pub const PROBE_INTERVAL_MS: u64 = 300;
 
@@ -122,7 +118,7 @@ pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
 }
 
 impl Report {
-    /// The value of [`TAG`] in a request: for each report its fields in their order, big-endian.
+    /// The value of `tag::WITNESS_REPORTS` in a request: for each report its fields in their order, big-endian.
     pub fn encode(reports: impl IntoIterator<Item = Report>) -> Bytes {
         let mut field = Vec::new();
         for report in reports {

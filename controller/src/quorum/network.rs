@@ -23,5 +23,7 @@ pub(super) mod validation;
 
 use std::ops::RangeInclusive;
 
+use protocol::extensions::key;
+
 /// The API keys of the RPCs between controllers. Apache Kafka's are far below.
-pub const KEYS: RangeInclusive<i16> = message::CONTROL..=message::INSTALL_SNAPSHOT;
+pub const KEYS: RangeInclusive<i16> = key::QUORUM_CONTROL..=key::QUORUM_INSTALL_SNAPSHOT;

@@ -17,7 +17,7 @@ use controller::{
 use futures_util::future::join_all;
 use kafka_protocol::messages::CreateTopicsResponse;
 use network::{clock, task};
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -28,8 +28,6 @@ use crate::{
     host::{BACKOFF, router::Route},
     request::{Context, Role},
 };
-
-pub(super) const TAG: i32 = 20_103;
 
 /// A broker that takes longer to report counts as not available.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -131,7 +129,7 @@ pub(super) async fn decide(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
         true => Call::Decide(plan.clone()),
         false => Call::DecideWithMarks(plan.clone()),
     };
-    let call = request(TAG, &call);
+    let call = request(tag::UNDELETE_BETWEEN_NODES, &call);
     let attempts = async {
         while let Ok(location) = broker.link().locate(deadline).await {
             let decided = match location {
@@ -185,7 +183,7 @@ async fn gather(
     query: &Query,
     limit: Duration,
 ) -> (Survey, Option<(i32, Refusal)>) {
-    let call = &request(TAG, &Call::Report(query.clone()));
+    let call = &request(tag::UNDELETE_BETWEEN_NODES, &Call::Report(query.clone()));
     let ask = |id: i32| async move {
         if id == broker.node_id() {
             return report(broker, query.clone()).await;

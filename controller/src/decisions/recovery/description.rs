@@ -6,6 +6,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use cluster::{ClusterImage, Topic};
 use kafka_protocol::messages::ElectLeadersResponse;
+use protocol::extensions::tag;
 
 use super::{
     Reports,
@@ -15,11 +16,8 @@ use super::{
 /// The election type that elects nothing, and responds with a [`Description`] of each partition that waits.
 pub const DRY_RUN: i8 = 100;
 
-/// The election type of an unclean election of the replica whose broker id is in the request's field [`TAG`], big-endian.
+/// The election type of an unclean election of the replica whose broker id is in the request's field `tag::UNCLEAN_ELECTION`, big-endian.
 pub const OF_REPLICA: i8 = 101;
-
-/// The tagged field of the request, and that of each partition in the response.
-pub const TAG: i32 = 20_006;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
@@ -71,7 +69,7 @@ impl Description {
         })
     }
 
-    /// The value of [`TAG`] in a response: the text, and for each replica its id, its state, and its end offset (-1 without a log), last
+    /// The value of `tag::UNCLEAN_ELECTION` in a response: the text, and for each replica its id, its state, and its end offset (-1 without a log), last
     /// epoch and offsets given up. Numbers are big-endian, and texts end with a zero byte.
     pub fn encode(&self) -> Bytes {
         let mut field = [self.waits_for.as_bytes(), &[0]].concat();
@@ -89,7 +87,8 @@ impl Description {
     pub fn all_in(response: &ElectLeadersResponse) -> impl Iterator<Item = (&str, i32, Self)> {
         response.replica_election_results.iter().flat_map(|topic| {
             topic.partition_result.iter().filter_map(move |result| {
-                let description = Self::decode(result.unknown_tagged_fields.get(&TAG)?)?;
+                let description =
+                    Self::decode(result.unknown_tagged_fields.get(&tag::UNCLEAN_ELECTION)?)?;
                 Some((topic.topic.as_str(), result.partition_id, description))
             })
         })

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster::{ClusterImage, PartitionInfo, Topic};
+use protocol::extensions::tag;
 use uuid::Uuid;
 
 use super::{
-    LogEnd, SYNCED_TAG, TAG,
+    LogEnd,
     comparison::{Comparison, Verdict, Wait},
     wants_reports,
 };
@@ -184,8 +185,8 @@ impl Reports {
 }
 
 impl BrokerReport {
-    /// The tagged fields of a heartbeat, big-endian. [`TAG`] has for each log the topic id, the index, the leader epoch and the
-    /// [end](LogEnd::encode). [`SYNCED_TAG`] has ids and epochs.
+    /// The tagged fields of a heartbeat, big-endian. `tag::LOG_REPORTS` has for each log the topic id, the index, the leader epoch and the
+    /// [end](LogEnd::encode). `tag::SYNCED_AFTER` has ids and epochs.
     pub fn encode(&self) -> [(i32, Bytes); 2] {
         let (mut logs, mut brokers) = (Vec::new(), Vec::new());
         for report in &self.logs {
@@ -198,13 +199,16 @@ impl BrokerReport {
             brokers.put_i32(*id);
             brokers.put_i64(*epoch);
         }
-        [(TAG, logs.into()), (SYNCED_TAG, brokers.into())]
+        [
+            (tag::LOG_REPORTS, logs.into()),
+            (tag::SYNCED_AFTER, brokers.into()),
+        ]
     }
 
     /// Reads the entries that are whole. `None` if the broker does not report.
     pub fn decode(fields: &BTreeMap<i32, Bytes>, is_starting: bool) -> Option<Self> {
-        let mut logs = &fields.get(&TAG)?[..];
-        let mut brokers = fields.get(&SYNCED_TAG).map_or(&[][..], |it| it);
+        let mut logs = &fields.get(&tag::LOG_REPORTS)?[..];
+        let mut brokers = fields.get(&tag::SYNCED_AFTER).map_or(&[][..], |it| it);
         let log = || {
             Some(Report {
                 topic_id: Uuid::from_u128(logs.try_get_u128().ok()?),

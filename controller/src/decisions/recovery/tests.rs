@@ -1,3 +1,5 @@
+use protocol::extensions::tag;
+
 use super::*;
 use crate::decisions::script::check;
 
@@ -371,7 +373,9 @@ fn fields_are_read_as_they_were_written_and_any_part_of_one_is_harmless() {
     let fields = reported.encode();
     assert_eq!(decode(&fields), reported);
     let logs = &fields[0].1;
-    assert!((0..logs.len()).all(|end| decode(&[(TAG, logs.slice(..end))]).logs.len() < 2));
+    assert!(
+        (0..logs.len()).all(|end| decode(&[(tag::LOG_REPORTS, logs.slice(..end))]).logs.len() < 2)
+    );
     for topics in [
         None,
         Some(BTreeSet::new()),

@@ -27,6 +27,9 @@ use std::{fmt, ops::RangeInclusive, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use protocol::extensions::key::{
+    QUORUM_APPEND_ENTRIES, QUORUM_CONTROL, QUORUM_INSTALL_SNAPSHOT, QUORUM_VOTE,
+};
 use uuid::Uuid;
 
 use self::fields::*;
@@ -35,12 +38,6 @@ use crate::quorum::{
     log::Base,
     types::{LogId, NodeId, Position, StoredMembership, TypeConfig, Vote, membership_of},
 };
-
-/// Requests that Raft does not see, such as pre-votes.
-pub(super) const CONTROL: i16 = 20_000;
-pub(super) const VOTE: i16 = 20_001;
-pub(super) const APPEND_ENTRIES: i16 = 20_002;
-pub(super) const INSTALL_SNAPSHOT: i16 = 20_003;
 
 /// The supported versions, which are the same for all keys.
 pub(super) const VERSIONS: RangeInclusive<i16> = 1..=3;
@@ -234,7 +231,7 @@ pub(super) fn sending_leader(mut part: &[u8]) -> Option<NodeId> {
     let _correlation_id = part.try_get_i32().ok()?;
     let name = usize::try_from(part.try_get_i16().ok()?).unwrap_or(0);
     let sender = part.get(name..)?.try_get_i32().ok()?;
-    ([APPEND_ENTRIES, INSTALL_SNAPSHOT].contains(&key) && VERSIONS.contains(&version))
+    ([QUORUM_APPEND_ENTRIES, QUORUM_INSTALL_SNAPSHOT].contains(&key) && VERSIONS.contains(&version))
         .then_some(sender)
 }
 
@@ -268,10 +265,10 @@ impl Request {
             | RequestBody::PreVote(_)
             | RequestBody::Describe { .. }
             | RequestBody::TakeoverVote { .. }
-            | RequestBody::Resign { .. } => CONTROL,
-            RequestBody::Vote(_) => VOTE,
-            RequestBody::AppendEntries(_) => APPEND_ENTRIES,
-            RequestBody::InstallSnapshot(_) => INSTALL_SNAPSHOT,
+            | RequestBody::Resign { .. } => QUORUM_CONTROL,
+            RequestBody::Vote(_) => QUORUM_VOTE,
+            RequestBody::AppendEntries(_) => QUORUM_APPEND_ENTRIES,
+            RequestBody::InstallSnapshot(_) => QUORUM_INSTALL_SNAPSHOT,
         }
     }
 
@@ -355,7 +352,7 @@ impl Request {
         // Before version 2 the only membership is that of the first entry.
         let only = (version < DYNAMIC).then(|| membership_of(voters.iter().copied()));
         let request = match key {
-            CONTROL => match body.try_get_u8()? {
+            QUORUM_CONTROL => match body.try_get_u8()? {
                 0 => RequestBody::Status,
                 1 => RequestBody::PreVote(PreVoteRequest {
                     last_log_id: optional_log_id(body)?,
@@ -372,11 +369,11 @@ impl Request {
                 },
                 _ => return Err(Malformed::new("an unknown kind of request")),
             },
-            VOTE => RequestBody::Vote(VoteRequest {
+            QUORUM_VOTE => RequestBody::Vote(VoteRequest {
                 vote: vote(body)?,
                 last_log_id: optional_log_id(body)?,
             }),
-            APPEND_ENTRIES => {
+            QUORUM_APPEND_ENTRIES => {
                 let (vote, prev_log_id) = (vote(body)?, optional_log_id(body)?);
                 let leader_commit = optional_log_id(body)?;
                 let mut next = prev_log_id.map_or(Some(0), |id| id.index.checked_add(1));
@@ -395,7 +392,7 @@ impl Request {
                     entries,
                 })
             }
-            INSTALL_SNAPSHOT => RequestBody::InstallSnapshot(SnapshotChunk {
+            QUORUM_INSTALL_SNAPSHOT => RequestBody::InstallSnapshot(SnapshotChunk {
                 vote: vote(body)?,
                 last: optional_log_id(body)?
                     .ok_or_else(|| Malformed::new("a snapshot without a last entry"))?,
@@ -539,7 +536,7 @@ impl ResponseBody {
 
     fn decode(key: i16, body: &mut Bytes) -> Result<ResponseBody, Malformed> {
         Ok(match key {
-            CONTROL => ResponseBody::Status(VoterStatus {
+            QUORUM_CONTROL => ResponseBody::Status(VoterStatus {
                 has_opened_log: flag(body)?,
                 term: body.try_get_u64()?,
                 last_log_id: optional_log_id(body)?,
@@ -547,19 +544,19 @@ impl ResponseBody {
                 leader: node(body)?,
                 is_pre_vote_granted: flag(body)?,
             }),
-            VOTE => ResponseBody::Vote(VoteResponse {
+            QUORUM_VOTE => ResponseBody::Vote(VoteResponse {
                 vote: vote(body)?,
                 vote_granted: flag(body)?,
                 last_log_id: optional_log_id(body)?,
             }),
-            APPEND_ENTRIES => ResponseBody::AppendEntries(match body.try_get_u8()? {
+            QUORUM_APPEND_ENTRIES => ResponseBody::AppendEntries(match body.try_get_u8()? {
                 0 => AppendEntriesResponse::Success,
                 1 => AppendEntriesResponse::PartialSuccess(optional_log_id(body)?),
                 2 => AppendEntriesResponse::Conflict,
                 3 => AppendEntriesResponse::HigherVote(vote(body)?),
                 _ => return Err(Malformed::new("an unknown outcome")),
             }),
-            INSTALL_SNAPSHOT => ResponseBody::InstallSnapshot(vote(body)?),
+            QUORUM_INSTALL_SNAPSHOT => ResponseBody::InstallSnapshot(vote(body)?),
             _ => return Err(Malformed::new("an unknown API key")),
         })
     }

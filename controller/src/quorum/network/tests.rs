@@ -6,7 +6,12 @@ use openraft::{
     EntryPayload,
     raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse},
 };
-use protocol::batch::Builder;
+use protocol::{
+    batch::Builder,
+    extensions::key::{
+        QUORUM_APPEND_ENTRIES, QUORUM_CONTROL, QUORUM_INSTALL_SNAPSHOT, QUORUM_VOTE,
+    },
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -15,9 +20,9 @@ use uuid::Uuid;
 
 use super::{
     message::{
-        APPEND_ENTRIES, CONTROL, Decoded, Description, ENTRIES_MAX, INSTALL_SNAPSHOT, MemberLog,
-        PreVoteRequest, ReportedState, Request, RequestBody, RequestHeader, Response, ResponseBody,
-        ResponseHeader, SnapshotChunk, VERSIONS, VOTE, VoterStatus, common_version, sending_leader,
+        Decoded, Description, ENTRIES_MAX, MemberLog, PreVoteRequest, ReportedState, Request,
+        RequestBody, RequestHeader, Response, ResponseBody, ResponseHeader, SnapshotChunk,
+        VERSIONS, VoterStatus, common_version, sending_leader,
     },
     peers::Software,
     validation::{check_request, commit_within, is_plausible_term},
@@ -69,7 +74,7 @@ fn version_1_has_only_a_quorum_that_never_changes() {
     let snapshot = with_header(request(RequestBody::InstallSnapshot(chunk())), |it| {
         it.identities = None
     });
-    let arrived = Request::decode(INSTALL_SNAPSHOT, 1, snapshot.encode(1)).unwrap();
+    let arrived = Request::decode(QUORUM_INSTALL_SNAPSHOT, 1, snapshot.encode(1)).unwrap();
     assert_eq!(format!("{arrived:?}"), format!("{snapshot:?}"));
     assert!(!with_header(status, |it| it.is_dynamic = true).fits(1));
     assert!(!request(RequestBody::Resign { term: 7 }).fits(1));
@@ -122,11 +127,11 @@ fn a_size_is_a_claim_and_not_a_reservation() {
     body.put_i32(2);
     body.put_u16(0);
     body.put_u32(u32::MAX);
-    assert!(Request::decode(CONTROL, NEWEST, body.freeze()).is_err());
+    assert!(Request::decode(QUORUM_CONTROL, NEWEST, body.freeze()).is_err());
 
     let voters: Vec<i32> = (0..100).collect();
     let request = with_header(request(RequestBody::Status), |it| it.voters = voters);
-    let err = Request::decode(CONTROL, NEWEST, request.encode(NEWEST)).unwrap_err();
+    let err = Request::decode(QUORUM_CONTROL, NEWEST, request.encode(NEWEST)).unwrap_err();
     assert!(err.to_string().contains("more voters"), "{err}");
 }
 
@@ -345,7 +350,7 @@ async fn a_voter_that_knows_no_common_version_is_told_from_a_silent_one() {
     // A request in an unsupported version gets the same response.
     let voters = second_of_three(None);
     let request = [
-        &CONTROL.to_be_bytes()[..],
+        &QUORUM_CONTROL.to_be_bytes()[..],
         &[0, 99, 0, 0, 0, 7, 0, 0],
         b"anything",
     ]
@@ -580,7 +585,7 @@ fn requests() -> Vec<Request> {
 fn responses() -> Vec<(i16, ResponseBody)> {
     let described = |state| {
         (
-            CONTROL,
+            QUORUM_CONTROL,
             ResponseBody::Describe(Description {
                 directory: Uuid::from_u128(9),
                 state,
@@ -597,7 +602,7 @@ fn responses() -> Vec<(i16, ResponseBody)> {
         },
     };
     vec![
-        (CONTROL, ResponseBody::Accepted),
+        (QUORUM_CONTROL, ResponseBody::Accepted),
         described(ReportedState::Observer),
         described(ReportedState::Waiting {
             term: 7,
@@ -612,12 +617,12 @@ fn responses() -> Vec<(i16, ResponseBody)> {
             log: Some(Box::new(log)),
         }),
         (
-            VOTE,
+            QUORUM_VOTE,
             ResponseBody::Refused("node 1 belongs elsewhere".to_owned()),
         ),
-        (CONTROL, ResponseBody::Status(VoterStatus::default())),
+        (QUORUM_CONTROL, ResponseBody::Status(VoterStatus::default())),
         (
-            CONTROL,
+            QUORUM_CONTROL,
             ResponseBody::Status(VoterStatus {
                 has_opened_log: true,
                 term: 7,
@@ -628,7 +633,7 @@ fn responses() -> Vec<(i16, ResponseBody)> {
             }),
         ),
         (
-            VOTE,
+            QUORUM_VOTE,
             ResponseBody::Vote(VoteResponse::new(
                 Vote::new(7, 1),
                 Some(log_id(6, 41)),
@@ -636,23 +641,23 @@ fn responses() -> Vec<(i16, ResponseBody)> {
             )),
         ),
         (
-            APPEND_ENTRIES,
+            QUORUM_APPEND_ENTRIES,
             ResponseBody::AppendEntries(AppendEntriesResponse::Success),
         ),
         (
-            APPEND_ENTRIES,
+            QUORUM_APPEND_ENTRIES,
             ResponseBody::AppendEntries(AppendEntriesResponse::PartialSuccess(Some(log_id(6, 41)))),
         ),
         (
-            APPEND_ENTRIES,
+            QUORUM_APPEND_ENTRIES,
             ResponseBody::AppendEntries(AppendEntriesResponse::Conflict),
         ),
         (
-            APPEND_ENTRIES,
+            QUORUM_APPEND_ENTRIES,
             ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(Vote::new(8, 3))),
         ),
         (
-            INSTALL_SNAPSHOT,
+            QUORUM_INSTALL_SNAPSHOT,
             ResponseBody::InstallSnapshot(Vote::new_committed(7, 1)),
         ),
     ]

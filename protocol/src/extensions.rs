@@ -1,0 +1,82 @@
+//! The table of sordini's own API keys and tagged fields. Their numbers are far above Apache Kafka's, and never change.
+
+pub mod key {
+    use crate::ApiKey;
+
+    /// The RPCs between controllers. This one carries those that Raft does not see, such as pre-votes.
+    pub const QUORUM_CONTROL: i16 = 20_000;
+    pub const QUORUM_VOTE: i16 = 20_001;
+    pub const QUORUM_APPEND_ENTRIES: i16 = 20_002;
+    pub const QUORUM_INSTALL_SNAPSHOT: i16 = 20_003;
+    /// 20100 and 20101, which brokers send to each other.
+    pub const BETWEEN_BROKERS: [ApiKey; 2] = [ApiKey::SchemaRegistry, ApiKey::Console];
+}
+
+macro_rules! tags {
+    ($($(#[$doc:meta])* $name:ident = $tag:literal in $($api:ident),+;)*) => {
+        pub mod tag {
+            $($(#[$doc])* pub const $name: i32 = $tag;)*
+        }
+
+        #[cfg(test)]
+        const TAGS: &[(crate::ApiKey, i32)] = &[$($((crate::ApiKey::$api, $tag),)+)*];
+    };
+}
+
+tags! {
+    /// In the response: sordini's version, and the node's role in the quorum.
+    PROGRAM = 20_000 in ApiVersions;
+    /// In the request: the reports of a witness, possibly none. In the response: empty, if the controller takes reports.
+    WITNESS_REPORTS = 20_000 in BrokerHeartbeat;
+    /// For unclean recovery: which logs are intact at the registration, and the ends of the logs in a heartbeat.
+    LOG_REPORTS = 20_001 in BrokerRegistration, BrokerHeartbeat;
+    /// In the request: empty, to get a lease. In the response: the lease.
+    LEASE = 20_002 in BrokerHeartbeat;
+    /// In the request: the log directories that hang or are full.
+    DISK_REPORT = 20_003 in BrokerHeartbeat;
+    /// Empty in a heartbeat's response, if the controller wants a report of the load. An AssignReplicasToDirs request carries that.
+    LOAD_REPORT = 20_004 in BrokerHeartbeat, AssignReplicasToDirs;
+    /// In the request: the fenced brokers after whose fencing the sender has synced its logs.
+    SYNCED_AFTER = 20_005 in BrokerHeartbeat;
+    /// In the request: the replica to elect. In each partition of the response: what it waits for.
+    UNCLEAN_ELECTION = 20_006 in ElectLeaders;
+    /// In a partition of the request: the leader epoch to exceed. Its ISR is empty, so any other controller refuses it.
+    RAISE_LEADER_EPOCH = 20_007 in AlterPartition;
+    /// A client's call that lists or undeletes topics, and the outcome of any call.
+    UNDELETE = 20_102 in CreateTopics;
+    /// A call between nodes during an undelete.
+    UNDELETE_BETWEEN_NODES = 20_103 in CreateTopics;
+    /// A call to the balancer, and its status.
+    BALANCER = 20_104 in AlterPartitionReassignments;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::{key::*, *};
+
+    #[test]
+    fn no_tag_is_used_twice_in_one_api() {
+        let mut seen = BTreeSet::new();
+        for it in TAGS {
+            assert!(seen.insert(it), "{it:?}");
+        }
+    }
+
+    #[test]
+    fn no_key_is_used_twice() {
+        let of_quorum = [
+            QUORUM_CONTROL,
+            QUORUM_VOTE,
+            QUORUM_APPEND_ENTRIES,
+            QUORUM_INSTALL_SNAPSHOT,
+        ];
+        assert!(of_quorum.is_sorted_by(|a, b| a + 1 == *b));
+        let own: Vec<_> = (1000..i16::MAX)
+            .filter_map(|key| crate::ApiKey::try_from(key).ok())
+            .collect();
+        assert_eq!(own, BETWEEN_BROKERS);
+        assert!(own.iter().all(|it| !of_quorum.contains(&(*it as i16))));
+    }
+}
