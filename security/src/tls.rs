@@ -81,10 +81,9 @@ pub fn reason(err: &io::Error) -> Option<String> {
     let err = err.get_ref()?.downcast_ref::<Error>()?;
     Some(match err {
         Error::InvalidMessage(_) => NO_TLS.to_owned(),
-        Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "the other side's certificate is of nobody whom this one trusts (ssl.truststore.location)".to_owned()
+        Error::Other(err) | Error::InvalidCertificate(CertificateError::Other(err)) => {
+            err.to_string()
         }
-        Error::Other(err) | Error::InvalidCertificate(CertificateError::Other(err)) => err.to_string(),
         Error::NoCertificatesPresented => {
             "the client has shown no certificate (ssl.client.auth=required)".to_owned()
         }

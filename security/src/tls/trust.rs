@@ -107,9 +107,12 @@ impl Trust {
         };
         match search.completes(&[], &leaf) {
             true => Ok(()),
-            false => Err(search
-                .refusal
-                .unwrap_or(CertificateError::UnknownIssuer.into())),
+            false => Err(search.refusal.unwrap_or_else(|| {
+                leaf.refusal(&format!(
+                    "is issued by {}, and no chain leads from there to an authority in ssl.truststore.location",
+                    leaf.shown_issuer()
+                ))
+            })),
         }
     }
 

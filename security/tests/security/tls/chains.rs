@@ -15,7 +15,7 @@ fn a_chain_leads_to_the_trust_store_through_cas() {
         "new-key-of-ca",
         "longest-path-length",
     ]);
-    refused("UnknownIssuer", &["issuer-of-other-name"]);
+    refused("no chain leads from there", &["issuer-of-other-name"]);
     refused("path length", &["path-too-long"]);
     refused("is not a CA", &["intermediate-no-ca", "root-no-ca"]);
 }
@@ -146,7 +146,12 @@ fn the_search_for_a_path_is_bounded() {
     let maze = text("ec.pem").repeat(60);
     for outcome in outcomes_of(&text("ec.key"), &maze, &text("ca.pem")) {
         let refusal = outcome.unwrap_err();
-        assert!(refusal.contains("UnknownIssuer"), "{refusal}");
+        let named = [
+            "the certificate of ",
+            " is issued by ",
+            "ssl.truststore.location",
+        ];
+        assert!(named.iter().all(|it| refusal.contains(it)), "{refusal}");
     }
 }
 
