@@ -1,5 +1,5 @@
 //! One file per API key, named as Kafka names it. A handler takes the decoded request and returns the
-//! response; `server::dispatch` does everything around it.
+//! response; `server::dispatch` does everything around it. What several handlers share is in [`common`].
 //!
 //! - A handler authorizes before it looks anything up. It gets a partition from `partition_for` or a group from `call_group_for`, which
 //!   authorize first, or it checks `ctx.access` itself. `tests/broker/rights.rs` calls every API with each single permission, and fails
@@ -8,12 +8,11 @@
 //!   API.
 
 #[macro_use]
-pub(crate) mod response;
+pub(crate) mod common;
 
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
 pub(crate) mod add_raft_voter;
-pub(crate) mod again;
 pub(crate) mod allocate_producer_ids;
 pub(crate) mod alter_client_quotas;
 pub(crate) mod alter_configs;
@@ -27,8 +26,6 @@ pub(crate) mod assign_replicas_to_dirs;
 pub(crate) mod begin_quorum_epoch;
 pub(crate) mod broker_heartbeat;
 pub(crate) mod broker_registration;
-mod committed_topics;
-pub(crate) mod config_resource;
 pub(crate) mod console;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
@@ -56,43 +53,32 @@ pub(crate) mod describe_share_group_offsets;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
-mod described;
 pub(crate) mod elect_leaders;
 pub(crate) mod end_quorum_epoch;
 pub(crate) mod end_txn;
 pub(crate) mod envelope;
 pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
-pub(crate) mod fetch_metadata;
 pub(crate) mod fetch_snapshot;
 pub(crate) mod find_coordinator;
 pub(crate) mod get_telemetry_subscriptions;
-mod guards;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
 pub(crate) mod initialize_share_group_state;
 pub(crate) mod join_group;
-mod kraft;
-mod leader_hints;
 pub(crate) mod leave_group;
 pub(crate) mod list_config_resources;
 pub(crate) mod list_groups;
 pub(crate) mod list_offsets;
 pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
-mod loggers;
-pub(crate) mod merge;
 pub(crate) mod metadata;
-mod mutations;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
-pub(crate) mod operations;
-pub(crate) mod payload_checks;
 pub(crate) mod produce;
-mod producer_state;
 pub(crate) mod push_telemetry;
 pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;
@@ -105,14 +91,11 @@ pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
-mod share_state;
 pub(crate) mod streams_group_describe;
 pub(crate) mod streams_group_heartbeat;
 pub(crate) mod streams_group_topology_description_update;
 pub(crate) mod sync_group;
-pub(crate) mod tokens;
 pub(crate) mod txn_offset_commit;
-pub(crate) mod undelete;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;

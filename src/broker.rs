@@ -7,51 +7,41 @@ pub(crate) mod fetch_sessions;
 mod first_topics;
 mod following;
 mod for_clients;
-mod hangs;
 pub(crate) mod isr;
 pub(crate) mod late_transactions;
 pub(crate) mod listeners;
-mod load;
 pub(crate) mod membership;
 mod parts;
+mod reconfigure;
 mod refusals;
 mod subnet;
 
 use std::{
-    collections::BTreeMap,
     net::IpAddr,
     ops::Deref,
     sync::{Arc, Mutex, MutexGuard},
     time::Instant,
 };
 
-use balancer::Mode;
-use cluster::{ClusterImage, ResourceKind};
-use config::{Config, Ignored, Refused};
+use cluster::ClusterImage;
 use controller::active::Controller;
 use coordinator::group::GroupCoordinator;
 use network::{clock, oauth::jwks};
 use replication::replica::throttle::Throttle;
-use tokio::{sync::Notify, task::JoinHandle};
-use tracing::{error, warn};
+use tokio::task::JoinHandle;
 
 pub(crate) use self::parts::Parts;
 use self::{
     budget::Budget,
     cleaner::Cleaner,
     fetch_sessions::FetchSessions,
-    hangs::Hangs,
     isr::IsrUpdates,
-    listeners::{
-        Listeners,
-        certificates::Certificates,
-        connections::{AddressLimits, Connections, Unresolved},
-    },
+    listeners::{Listeners, certificates::Certificates, connections::Connections},
     membership::Membership,
+    reconfigure::Overrides,
     refusals::Refusals,
 };
 use crate::{
-    controller::warnings,
     host::Host,
     metrics::Metrics,
     process::{lock, log_throttle::LogThrottle},
@@ -59,6 +49,7 @@ use crate::{
     services::{
         Services,
         coordinators::{runtime::Runtime, transactions::Transactions},
+        disks::Disks,
         share::Shares,
         tiering::Tiering,
     },
@@ -88,9 +79,6 @@ pub struct Broker {
     /// The bytes that this broker has sent of throttled partitions.
     leader_throttle: Mutex<Throttle>,
     pub(crate) cleaner: Cleaner,
-    pub(crate) hangs: Hangs,
-    /// The active controller has asked for a report of the load.
-    load_wanted: Notify,
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,
@@ -104,13 +92,6 @@ impl Deref for Broker {
     }
 }
 
-/// While the balancer may move replicas between directories, its limit holds unless Kafka's is set.
-fn relocation_rate(config: &Config) -> Option<u64> {
-    let balancer = config.balancer();
-    let own = (Mode::Heal <= balancer.mode).then_some(balancer.throttled_rate);
-    config.fetching.relocation_rate.or(own)
-}
-
 impl Broker {
     /// What decides about the cluster, if that is in this process. Else clients' requests are passed on before a handler
     /// sees them.
@@ -121,13 +102,6 @@ impl Broker {
     /// Whether other brokers may lead this one's partitions by now, without its knowing. See [`replication::lease`].
     pub(crate) fn may_be_replaced(&self) -> bool {
         !self.link().is_alone() && self.contact().lease_end() <= clock::steady_now()
-    }
-
-    /// What clients are told of topics: they may come for a partition as soon as they have heard of it, and some
-    /// do not come twice.
-    pub(crate) fn applied_image(&self) -> Arc<ClusterImage> {
-        let applied = self.partitions().applied_image();
-        applied.unwrap_or_else(|| self.image())
     }
 
     /// Groups, their members and their offsets.
@@ -143,6 +117,10 @@ impl Broker {
     /// What share groups have of the partitions that are led here.
     pub(crate) fn shares(&self) -> &Arc<Shares> {
         &self.services.shares
+    }
+
+    pub(crate) fn disks(&self) -> &Disks {
+        &self.services.disks
     }
 
     /// `None` without `remote.log.storage.system.enable`.
@@ -162,59 +140,25 @@ impl Broker {
         self.host.metrics()
     }
 
-    /// Follows the cluster image: dynamic configuration first, which the logs are opened with, then partitions, then
-    /// who coordinates what is in them.
+    /// Follows the cluster image.
+    ///
+    /// These are calls in an order, and not subscriptions. A request that changes the metadata gets its response when the partitions have
+    /// applied the image, and by then the change must hold everywhere on this broker.
     pub(crate) fn apply(&self, image: &Arc<ClusterImage>) {
-        let overrides = Overrides::of(image, self.node_id());
-        let mut applied = lock(&self.overrides);
-        if *applied != overrides {
-            let (config, ignored) = self
-                .fixed_config()
-                .following(&overrides.all, &overrides.own);
-            for one in ignored {
-                error!("ignoring a stored dynamic configuration that is not valid: {one}");
-            }
-            let config = config.keeping(&self.config());
-            let before = self.replace_config(config);
-            self.warn_of_lower_min_isr(&before);
-            self.limit_anew(&before.max_connections_per_ip_overrides);
-            let idle = self.config();
-            let idle = idle.idle_dynamic().iter();
-            let new: Vec<&str> = idle
-                .filter(|key| !before.idle_dynamic().contains(key))
-                .map(String::as_str)
-                .collect();
-            if !new.is_empty() {
-                warn!(
-                    "dynamic configuration keys that have no effect here: {}",
-                    new.join(", ")
-                );
-            }
-            self.certificates.open_added(&self.config());
-            self.certificates.follow(&self.config());
-            self.keys.follow(self.config().issuers());
-            self.listeners.follow(&self.config(), &self.certificates);
-            self.partitions().reconfigure();
-            let config = self.config();
-            self.partitions().fetchers().limit(config.fetching.limits);
-            self.partitions()
-                .limit_relocations(relocation_rate(&config));
-            *applied = overrides;
-        }
-        drop(applied);
+        // First, because logs are opened with the configuration.
+        self.reconfigure(image);
         self.quotas.follow(image);
         self.services.telemetry.follow(image);
         let before = self.partitions().applied_image();
         if let Some(before) = &before {
-            self.membership
-                .departures
-                .note(before, image, Instant::now());
+            (self.membership.departures).note(before, image, Instant::now());
             self.services.events.record_changes(self, before, image);
             self.services.history.note_fencings(before, image);
         }
         self.partitions()
             .keep_deleted_for(self.config().deleted_topic_retention_ms());
         self.partitions().apply(image, clock::now());
+        // Last, because these work with the partitions.
         if before.is_some_and(|it| it.brokers != image.brokers) {
             self.isr_updates.note_broker_change();
         }
@@ -238,59 +182,6 @@ impl Broker {
         self.spawn(task(Arc::clone(self)))
     }
 
-    /// Enabling eligible leader replicas gives a running broker the value of the controller's file. A start has a warning of its own.
-    fn warn_of_lower_min_isr(&self, before: &Config) {
-        let warning =
-            |config: &Config| warnings::of_overridden_min_isr(self.fixed_config(), config);
-        if self.partitions().applied_image().is_some()
-            && warning(before).is_none()
-            && let Some(warning) = warning(&self.config())
-        {
-            warn!("{warning}");
-        }
-    }
-
-    /// Could this broker follow this change of its own configuration, as far as nobody else can tell? That is about its listeners
-    /// and their stores of certificates. `None` takes a value back. Reads files.
-    pub(crate) fn check_listeners<'a>(
-        &self,
-        changes: impl Iterator<Item = (&'a str, Option<String>)>,
-    ) -> Result<(), Refused> {
-        let image = self.image();
-        let Overrides { all, mut own } = Overrides::of(&image, self.node_id());
-        let (_, known) = self.fixed_config().following(&all, &own);
-        for (key, value) in changes {
-            match value {
-                Some(value) => own.insert(key.to_owned(), value),
-                None => own.remove(key),
-            };
-        }
-        let (next, ignored) = self.fixed_config().following(&all, &own);
-        // Of other keys the controller says what is wrong.
-        let mut new = ignored.into_iter().filter(|it| !known.contains(it));
-        if let Some(refused) = new.find(Ignored::is_of_listeners) {
-            return Err(Refused::InvalidRequest(refused.reason));
-        }
-        self.fixed_config().check_listeners(&self.config(), &next)?;
-        let checked = self.certificates.check(&next);
-        checked.map_err(|unusable| Refused::InvalidRequest(unusable.to_string()))
-    }
-
-    /// Looks up whose connections have a limit of their own, if that is not what it was.
-    fn limit_anew(&self, before: &BTreeMap<String, usize>) {
-        let config = self.config();
-        let limits = &config.max_connections_per_ip_overrides;
-        if limits == before {
-            return;
-        }
-        match AddressLimits::resolve(limits) {
-            Ok(limits) => self.connections.set_address_limits(limits),
-            Err(Unresolved { host, source }) => error!(
-                "max.connections.per.ip.overrides is unchanged, because the host {host} has no address: {source}"
-            ),
-        }
-    }
-
     /// Returns when this broker has applied all that the cluster knows by now, or when the time of the
     /// request is over. Being late is no failure: what was decided stands.
     pub(crate) async fn catch_up(&self, ctx: &Context, timeout_ms: i32) {
@@ -302,27 +193,5 @@ impl Broker {
     pub(crate) fn should_log(&self, client: IpAddr, reason: &str) -> bool {
         self.clients_faults
             .should_log(&format!("{client}: {reason}"))
-    }
-}
-
-/// What the cluster says about the configuration of all brokers, and of this one.
-#[derive(Debug, Default, PartialEq, Eq)]
-struct Overrides {
-    all: BTreeMap<String, String>,
-    own: BTreeMap<String, String>,
-}
-
-impl Overrides {
-    fn of(image: &ClusterImage, node_id: i32) -> Self {
-        let of = |name: &str| {
-            let found = image.config(ResourceKind::Broker, name);
-            found
-                .map(|overrides| BTreeMap::clone(overrides))
-                .unwrap_or_default()
-        };
-        Self {
-            all: of(""),
-            own: of(&node_id.to_string()),
-        }
     }
 }

@@ -122,6 +122,12 @@ impl Host {
         self.router().image()
     }
 
+    /// The image that clients are shown. They may come for a partition as soon as they have seen it, and some do not retry.
+    pub(crate) fn applied_image(&self) -> Arc<ClusterImage> {
+        let applied = self.partitions.applied_image();
+        applied.unwrap_or_else(|| self.image())
+    }
+
     pub(crate) fn link(&self) -> &Link {
         &self.link
     }

@@ -10,7 +10,6 @@ mod collectors;
 mod console;
 mod health;
 mod running;
-mod space;
 mod start;
 
 pub use self::{

@@ -5,10 +5,12 @@
 
 pub(crate) mod activity;
 pub(crate) mod coordinators;
+pub(crate) mod disks;
 pub(crate) mod registry;
 pub(crate) mod share;
 pub(crate) mod telemetry;
 pub(crate) mod tiering;
+pub(crate) mod undelete;
 
 use std::sync::{Arc, Mutex};
 
@@ -18,10 +20,12 @@ use coordinator::group::{GroupCoordinator, stats::Stats};
 use self::{
     activity::{events::Events, history::History, last_states::LastStates},
     coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
+    disks::Disks,
     registry::Registry,
     share::Shares,
     telemetry::Telemetry,
     tiering::{RemoteStorage, Tiering},
+    undelete::Undelete,
 };
 use crate::{host::Host, process::lock};
 
@@ -36,6 +40,8 @@ pub(crate) struct Services {
     pub(crate) transactions: Transactions,
     pub(crate) shares: Arc<Shares>,
     pub(crate) tiering: Option<Tiering>,
+    pub(crate) undelete: Undelete,
+    pub(crate) disks: Disks,
     pub(crate) registry: Registry,
     pub(crate) telemetry: Telemetry,
     pub(crate) events: Arc<Events>,
@@ -60,7 +66,9 @@ impl Services {
             group_stats,
             regex_resolver,
             shares,
+            undelete: Undelete::new(host, tiering.clone()),
             tiering,
+            disks: Disks::new(host),
             registry: Registry::new(host),
             telemetry: Telemetry::new(),
             events,

@@ -162,6 +162,26 @@ fn every_served_key_has_its_file_and_its_line_in_dispatch() {
     }
 }
 
+#[test]
+fn every_file_in_the_directory_of_apis_has_a_key() {
+    let api = root().join("src/api");
+    for path in sources("src/api")
+        .iter()
+        .filter(|it| it.parent() == Some(&api))
+    {
+        let head = read(path).lines().next().unwrap_or_default().to_owned();
+        let key = head
+            .strip_prefix("//! ")
+            .and_then(|it| it.split_once(" (key "));
+        let is_named = key.is_some_and(|(name, _)| path.ends_with(snake(name) + ".rs"));
+        assert!(
+            is_named || path.ends_with("common.rs"),
+            "{}: move it to common/, or below its key",
+            name(path)
+        );
+    }
+}
+
 /// Whoever is asked for something looks whether the client may have it.
 #[test]
 fn every_api_asks_for_a_right() {
@@ -275,13 +295,14 @@ fn only_the_edges_touch_sockets_and_files() {
     }
 }
 
-/// Whether a file is of `protocol` or `coordinator`, or says that it is pure.
+/// Whether a file is of `protocol`, `coordinator` or the controller's decisions, or says that it is pure.
 fn is_pure(path: &Path) -> bool {
     let name = name(path);
     let text = read(path);
     let mut head = text.lines().take_while(|line| line.len() > 3);
     name.starts_with("protocol/")
         || name.starts_with("coordinator/")
+        || name.starts_with("controller/src/decisions")
         || head.any(|line| line.contains("(pure)") || line.contains(" Pure."))
 }
 

@@ -20,6 +20,7 @@
 
 pub mod directories;
 pub mod load;
+mod released;
 pub mod status;
 pub mod tasks;
 

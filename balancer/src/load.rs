@@ -9,6 +9,7 @@ use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
 use crate::Key;
+pub use crate::released::load::*;
 
 /// In a broker's registration: the broker reports its load, and throttles the balancer's moves. No controller finalizes this feature.
 pub const FEATURE: &str = "sordini.balancer";

@@ -8,7 +8,7 @@ use controller::active::NewVoter;
 use kafka_protocol::messages::{AddRaftVoterRequest, AddRaftVoterResponse};
 use security::acl::Operation;
 
-use super::kraft;
+use super::common::kraft;
 use crate::{
     broker::Broker,
     controller::ActiveController,

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 };
 use security::acl::Operation;
 
-use super::config_resource::TAKING_EFFECT_MAX_MS;
+use super::common::config_resource::TAKING_EFFECT_MAX_MS;
 use crate::{
     broker::Broker,
     request::{Context, Error},

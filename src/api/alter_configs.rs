@@ -12,7 +12,9 @@ use kafka_protocol::messages::{
     alter_configs_response::AlterConfigsResourceResponse,
 };
 
-use super::config_resource::{self, BROKER_LOGGER, Change, TAKING_EFFECT_MAX_MS, Value, invalid};
+use super::common::config_resource::{
+    self, BROKER_LOGGER, Change, TAKING_EFFECT_MAX_MS, Value, invalid,
+};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(

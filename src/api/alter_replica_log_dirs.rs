@@ -21,7 +21,7 @@ use security::acl::Operation;
 use storage::directory::Directory;
 use tracing::warn;
 
-use super::merge::merged;
+use super::common::merge::merged;
 use crate::{
     broker::Broker,
     request::{Context, Error},

@@ -15,9 +15,11 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 
 use super::{
+    common::{
+        described::{FORBIDDEN_TOPICS, describe},
+        operations,
+    },
     consumer_group_heartbeat::is_served,
-    described::{FORBIDDEN_TOPICS, describe},
-    operations,
 };
 use crate::{broker::Broker, request::Context};
 

@@ -9,7 +9,7 @@ use security::{acl::Operation, principal::Principal};
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use super::tokens::{self, error_code};
+use super::common::tokens::{self, error_code};
 use crate::{broker::Broker, request::Context};
 
 /// The first version that says who has asked for a token.

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::{Operation, access::Forbidden};
 
-use super::mutations::Mutations;
+use super::common::mutations::Mutations;
 use crate::{
     broker::Broker,
     request::{Context, Error},

@@ -11,6 +11,8 @@
 //!
 //! Versions: v4 defaults by -1 (KIP-464), v5 the topic's configuration in the answer (KIP-525), v7 topic ids.
 
+pub(crate) mod undelete;
+
 use std::{collections::HashMap, sync::Arc};
 
 use controller::{
@@ -28,7 +30,7 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use security::acl::access::Forbidden;
 
-use super::{mutations::Mutations, payload_checks::Started, undelete};
+use super::common::{mutations::Mutations, payload_checks::Started};
 use crate::{
     broker::Broker,
     request::{Context, Error},

@@ -5,7 +5,7 @@
 //! - The new start is on disk before the client is answered. Apache Kafka writes it once a minute, and a
 //!   broker that is killed before has the deleted records again.
 //! - A topic that is only compacted keeps the newest record of each key for good: POLICY_VIOLATION. The
-//!   coordinators' topics are not for clients to cut, nor is `__remote_log_metadata` while it is [in use](super::guards).
+//!   coordinators' topics are not for clients to cut, nor is `__remote_log_metadata` while it is [in use](super::common::guards).
 //! - The client is answered when all replicas on living brokers have the new start on disk, or with REQUEST_TIMED_OUT.
 //! - The files go when whole segments are below the new start, at the next round of retention.
 
@@ -21,7 +21,7 @@ use network::task;
 use replication::partition::{Partition, checkpoint_start_offsets};
 use security::acl::Operation;
 
-use super::guards;
+use super::common::guards;
 use crate::{
     broker::Broker,
     request::{Context, Error},

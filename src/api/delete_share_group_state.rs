@@ -6,7 +6,7 @@ use kafka_protocol::messages::{
     delete_share_group_state_response::{DeleteStateResult, PartitionResult},
 };
 
-use super::share_state::States;
+use super::common::share_state::States;
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(

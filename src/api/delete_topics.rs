@@ -5,7 +5,7 @@
 //!   more; its files go after `sordini.deleted.topic.retention.ms`, or else `file.delete.delay.ms`.
 //! - The active controller logs the client of each deletion.
 //! - `delete.topic.enable=false` refuses everything. The topic of a schema registry that is on is refused in any case, and
-//!   `__remote_log_metadata` while it is [in use](super::guards).
+//!   `__remote_log_metadata` while it is [in use](super::common::guards).
 //!
 //! Versions: v5 error message, v6 topic ids (KIP-516).
 
@@ -29,7 +29,7 @@ use storage::properties::encode_uuid;
 use tracing::info;
 use uuid::Uuid;
 
-use super::{guards, mutations::Mutations};
+use super::common::{guards, mutations::Mutations};
 use crate::{
     broker::Broker,
     request::{Context, Error},

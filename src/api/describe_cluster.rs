@@ -21,7 +21,7 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::operations;
+use super::common::operations;
 use crate::{
     broker::Broker,
     controller::ActiveController,

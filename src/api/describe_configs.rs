@@ -5,7 +5,7 @@
 //! - A broker describes itself, and what is set for all brokers (the empty name), but no other broker.
 //! - A topic must exist. A group or a subscription to client metrics need not: it has its defaults.
 //! - What is named twice is answered twice, until that comes to a few megabytes.
-//! - The levels of a broker's loggers are in [`super::loggers`].
+//! - The levels of a broker's loggers are in [`super::common::loggers`].
 //!
 //! Versions: v3 types and documentation (KIP-569), v4 flexible.
 
@@ -32,7 +32,7 @@ use kafka_protocol::{
 };
 use security::acl::Operation;
 
-use super::{
+use super::common::{
     again::{self, Room},
     config_resource::{self, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TOPIC},
     loggers,

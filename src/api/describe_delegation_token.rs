@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use protocol::records::metadata::DelegationTokenRecord;
 use security::{acl::Operation, principal::Principal};
 
-use super::{create_delegation_token::REQUESTER, tokens};
+use super::{common::tokens, create_delegation_token::REQUESTER};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) fn handle(

@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::{
+use super::common::{
     again::{self, Room},
     described::describe_in,
     merge::merged,

@@ -13,7 +13,7 @@ use replication::partition::Source;
 use security::acl::Operation;
 use storage::producers::Producer;
 
-use super::again::{self, Room};
+use super::common::again::{self, Room};
 use crate::{
     broker::Broker,
     request::{Context, Error},

@@ -22,7 +22,7 @@ use security::acl::Operation;
 use tracing::error;
 use uuid::Uuid;
 
-use super::kraft;
+use super::common::kraft;
 use crate::{
     broker::Broker,
     controller::observers::Observer,

@@ -30,7 +30,7 @@ use security::acl::{Operation, access::Forbidden};
 use uuid::Uuid;
 
 use super::{
-    again::{self, Room},
+    common::again::{self, Room},
     share_group_heartbeat::is_served,
 };
 use crate::{

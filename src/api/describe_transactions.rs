@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::again::{self, Room};
+use super::common::again::{self, Room};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(

@@ -29,6 +29,7 @@
 //! replica state, v16 current leader (KIP-951).
 
 mod limits;
+pub(crate) mod metadata_log;
 mod nearest;
 mod reading;
 mod remote;
@@ -62,7 +63,7 @@ use self::{
     limits::{Limits, Readable},
     reading::{PartitionRead, error_response},
 };
-use super::{leader_hints, producer_state};
+use super::common::{leader_hints, producer_state};
 use crate::{
     broker::{
         Broker,

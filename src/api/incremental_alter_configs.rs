@@ -2,7 +2,7 @@
 //!
 //! - A config is set (0), taken back to its default (1), or, if it is a list, extended (2) or shortened (3).
 //!   A list that is not set yet starts from what holds for it without being set.
-//! - The level of a logger is set or taken back ([`super::loggers`]).
+//! - The level of a logger is set or taken back ([`super::common::loggers`]).
 //! - A resource is altered as a whole or not at all, and each is answered on its own.
 
 use controller::{
@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     incremental_alter_configs_response::AlterConfigsResourceResponse,
 };
 
-use super::{
+use super::common::{
     config_resource::{self, Change, TAKING_EFFECT_MAX_MS, Value},
     loggers,
 };

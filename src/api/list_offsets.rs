@@ -35,7 +35,7 @@ use security::acl::Operation;
 use storage::log::TimestampOffset;
 use tokio::task::JoinSet;
 
-use super::producer_state;
+use super::common::producer_state;
 use crate::{
     broker::Broker,
     request::{Context, Error},

@@ -23,7 +23,7 @@ use kafka_protocol::messages::{
 use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 
-use super::operations;
+use super::common::operations;
 use crate::{
     broker::Broker,
     request::{Context, Error},

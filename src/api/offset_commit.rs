@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use security::acl::Operation;
 
-use super::committed_topics::{By, Named, both, refuse, sort};
+use super::common::committed_topics::{By, Named, both, refuse, sort};
 use crate::{broker::Broker, request::Context};
 
 /// First version that names topics by their ids.

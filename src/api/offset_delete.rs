@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::merge::merged;
+use super::common::merge::merged;
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(

@@ -25,7 +25,7 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::again::{self, Room};
+use super::common::again::{self, Room};
 use crate::{broker::Broker, process::lock, request::Context};
 
 /// First version whose answer has a code for itself.

@@ -52,7 +52,7 @@ use storage::producers::{Origin, VerificationGuard};
 use uuid::Uuid;
 
 use self::validation::Schemas;
-use super::merge::merged;
+use super::common::merge::merged;
 use crate::{
     broker::Broker,
     metrics::{Counts, Metrics},

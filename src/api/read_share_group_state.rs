@@ -11,7 +11,7 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::{
+use super::common::{
     again::{self, Room},
     share_state::States,
 };

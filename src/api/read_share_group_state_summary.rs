@@ -11,7 +11,7 @@ use protocol::{
     share::{ReadShareGroupStateSummaryResponse, SummaryOfPartition, SummaryOfTopic},
 };
 
-use super::share_state::States;
+use super::common::share_state::States;
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(

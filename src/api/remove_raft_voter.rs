@@ -6,7 +6,7 @@
 use kafka_protocol::messages::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 use security::acl::Operation;
 
-use super::kraft;
+use super::common::kraft;
 use crate::{
     broker::Broker,
     controller::ActiveController,

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 use protocol::error::ErrorCode;
 
-use super::tokens::{self, error_code};
+use super::common::tokens::{self, error_code};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(

@@ -16,7 +16,7 @@ use protocol::{
 };
 
 use super::{
-    leader_hints,
+    common::leader_hints,
     share_fetch::{acknowledge, code_of, endpoint, leader, member},
 };
 use crate::{

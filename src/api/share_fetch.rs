@@ -38,8 +38,10 @@ use security::acl::{Operation, access::Forbidden};
 use storage::log::Slice;
 
 use super::{
-    leader_hints,
-    response::{Frame, Response},
+    common::{
+        leader_hints,
+        response::{Frame, Response},
+    },
     share_group_heartbeat::{is_member_id, is_served},
 };
 use crate::{

@@ -13,8 +13,10 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 
 use super::{
-    described::{FORBIDDEN_TOPICS, describe},
-    operations,
+    common::{
+        described::{FORBIDDEN_TOPICS, describe},
+        operations,
+    },
     share_group_heartbeat::is_served,
 };
 use crate::{broker::Broker, request::Context};

@@ -18,8 +18,10 @@ use protocol::{
 use security::acl::Operation;
 
 use super::{
-    described::{FORBIDDEN_TOPICS, describe_in},
-    operations,
+    common::{
+        described::{FORBIDDEN_TOPICS, describe_in},
+        operations,
+    },
     streams_group_heartbeat::is_served,
 };
 use crate::{broker::Broker, request::Context};

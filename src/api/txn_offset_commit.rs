@@ -26,7 +26,7 @@ use protocol::{
 use security::acl::Operation;
 use storage::producers::VerificationGuard;
 
-use super::committed_topics::{By, Named, both, refuse, sort};
+use super::common::committed_topics::{By, Named, both, refuse, sort};
 use crate::{
     broker::Broker,
     request::{Context, Error},

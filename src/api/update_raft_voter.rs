@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use replication::partition;
 
-use super::kraft::{self, Leader};
+use super::common::kraft::{self, Leader};
 use crate::{controller::ActiveController, request::Error};
 
 pub(crate) async fn handle(

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
     vote_response::{NodeEndpoint, PartitionData, TopicData},
 };
 
-use super::kraft::{self, Leader, metadata_partition};
+use super::common::kraft::{self, Leader, metadata_partition};
 use crate::{controller::ActiveController, request::Context};
 
 pub(crate) fn handle(

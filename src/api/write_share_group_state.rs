@@ -9,7 +9,7 @@ use kafka_protocol::messages::{
 };
 use protocol::share::WriteShareGroupStateRequest;
 
-use super::share_state::States;
+use super::common::share_state::States;
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(

@@ -16,11 +16,9 @@ use kafka_protocol::messages::{
 };
 use protocol::{error::ErrorCode, messages::WriteTxnMarkersRequest};
 use replication::partition::{Appended, Partition, committing::GroupCommit, marker::Marker};
-use security::acl::access::Forbidden;
+use security::acl::{Operation, access::Forbidden};
 
-use security::acl::Operation;
-
-use super::merge::merged;
+use super::common::merge::merged;
 use crate::{
     broker::Broker,
     process::yield_budget::YieldBudget,

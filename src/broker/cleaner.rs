@@ -192,7 +192,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
                 },
                 () = &mut backoff => break,
                 // A job may be stuck in that directory, and must not keep its thread from the others.
-                () = broker.hangs.next(), if !jobs.is_empty() => {
+                () = broker.disks().next_hang(), if !jobs.is_empty() => {
                     set_aside.push(std::mem::take(&mut jobs));
                     break;
                 }

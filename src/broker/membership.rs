@@ -121,7 +121,7 @@ impl Broker {
         if self.is_stopping() || self.membership.wants_shutdown.load(Relaxed) {
             return Err(STOPPING);
         }
-        if self.all_directories().any(|it| it.is_hung()) {
+        if self.disks().all_directories().any(|it| it.is_hung()) {
             return Err("a log directory hangs, which the node's log names");
         }
         let has_leader = || {
@@ -305,7 +305,7 @@ impl Broker {
         let mut is_fenced = true;
         let mut reports = self.membership.witness.watch_reports();
         let mut leaderless = self.partitions().watch_leaderless();
-        let mut states = self.hangs.watch_report();
+        let mut states = self.disks().watch_report();
         loop {
             states.mark_unchanged();
             reports.mark_unchanged();
@@ -318,7 +318,7 @@ impl Broker {
             let response = tokio::select! {
                 response = self.heartbeat() => response,
                 // It may wait for this node's own controller, whose disk it is.
-                () = self.hangs.next() => continue,
+                () = self.disks().next_hang() => continue,
             };
             let is_granted = response.as_ref().is_ok_and(|it| self.apply_grant(it, sent));
             match response {
@@ -335,7 +335,7 @@ impl Broker {
                         .witness
                         .set_wanted(fields.contains_key(&tag::WITNESS_REPORTS));
                     if fields.contains_key(&tag::LOAD_REPORT) {
-                        self.load_wanted.notify_one();
+                        self.disks().note_load_wanted();
                     }
                     if response.is_fenced && !is_fenced {
                         warn!(
@@ -379,7 +379,7 @@ impl Broker {
         }
         let field = response.unknown_tagged_fields.get(&tag::LEASE);
         let grant = field.and_then(|it| Grant::decode(it)).unwrap_or_default();
-        self.hangs.note_newest_offset(grant.offset);
+        self.disks().note_newest_offset(grant.offset);
         let applied = self.partitions().applied_image().map_or(-1, |it| it.offset);
         self.contact().with_lease(|lease| {
             lease.grant(grant, sent, clock::steady_now());
@@ -540,7 +540,7 @@ impl Broker {
         if self.fixed_config().uses_witnesses {
             fields.insert(tag::WITNESS_REPORTS, self.membership.witness.reports());
         }
-        let report = self.hangs.report();
+        let report = self.disks().report();
         if report.worst() != disks::State::Healthy {
             fields.insert(tag::DISK_REPORT, report.encode());
         }

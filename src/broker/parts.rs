@@ -81,7 +81,7 @@ impl Broker {
             ),
             now,
         )?;
-        partitions.limit_relocations(super::relocation_rate(&config));
+        partitions.limit_relocations(super::reconfigure::relocation_rate(&config));
         let host = Arc::new(Host::new(
             parts.config,
             epoch,
@@ -108,8 +108,6 @@ impl Broker {
             isr_updates: IsrUpdates::default(),
             leader_throttle: Mutex::new(config.fetching.throttle()),
             cleaner: Cleaner::default(),
-            hangs: super::Hangs::default(),
-            load_wanted: tokio::sync::Notify::new(),
             clients_faults: LogThrottle::default(),
             refusals: Mutex::default(),
         }))

@@ -56,9 +56,9 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         task::spawn(follow(Arc::clone(broker), images, Arc::clone(&to_tell))),
         broker.spawn_until_stop(|broker| tell(broker, Arc::clone(&to_tell))),
         broker.spawn_until_stop(run_timers),
-        broker.spawn_until_stop(|broker| async move { match broker.watch_for_hangs().await {} }),
+        broker.spawn_until_stop(watch_for_hangs),
         broker.spawn_until_stop(call_controller),
-        broker.spawn_until_stop(|broker| async move { broker.measure_load().await }),
+        broker.spawn_until_stop(|broker| async move { broker.disks().measure_load().await }),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),
         broker.spawn_until_stop(|broker| async move {
@@ -140,11 +140,25 @@ async fn tell(broker: Arc<Broker>, to_tell: Arc<Notify>) {
 }
 
 /// A timer appends, so its task is replaced when a directory hangs.
+async fn watch_for_hangs(broker: Arc<Broker>) {
+    let resume = {
+        let broker = Arc::clone(&broker);
+        move || {
+            for partition in broker.partitions().all() {
+                broker.isr_updates.enqueue(&partition);
+            }
+            broker.services.follow();
+        }
+    };
+    let close_blocked = || broker.connections.close_blocked();
+    match broker.disks().watch_for_hangs(close_blocked, resume).await {}
+}
+
 async fn run_timers(broker: Arc<Broker>) {
     loop {
         let mut timers = JoinSet::new();
         timers.spawn(Arc::clone(&broker.services).run_timers());
-        broker.hangs.next().await;
+        broker.disks().next_hang().await;
     }
 }
 
@@ -200,7 +214,7 @@ async fn sync_after_fencings(broker: Arc<Broker>) {
         };
         tokio::select! {
             () = blocking(&broker, |it| it.partitions().sync_after_fencings()) => (),
-            () = broker.hangs.next() => (),
+            () = broker.disks().next_hang() => (),
         }
     }
 }
@@ -221,7 +235,7 @@ fn every(broker: &Arc<Broker>, period: Duration, work: fn(&Broker)) -> JoinHandl
             tokio::select! {
                 () = blocking(&broker, work) => (),
                 // The next round leaves that directory out.
-                () = broker.hangs.next() => (),
+                () = broker.disks().next_hang() => (),
             }
         }
     })

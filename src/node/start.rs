@@ -55,7 +55,6 @@ use self::{
 use super::{
     Running, background, collectors,
     health::{Health, Phase},
-    space,
 };
 use crate::{
     broker::{
@@ -73,7 +72,7 @@ use crate::{
     process::descriptors::DescriptorBudget,
     request::Role,
     server::Early,
-    services::tiering::RemoteStorage,
+    services::{disks::space, tiering::RemoteStorage},
 };
 
 const LOG: &str = "sordini::broker::start";
@@ -268,7 +267,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         joined = join_cluster(&broker, registration, &health, &mut tasks) => joined?,
         why = broker.failure() => return Err(StartError::Failed(why)),
     }
-    tasks.extend(space::watch(&broker, &spaces));
+    tasks.extend(space::watch(&broker.host, &spaces));
     tasks.extend(serve(&broker, listen(listeners, broker.fixed_config())?));
     tasks.push(serve_added(&broker, added));
     let registry_address = registry.as_ref().map(|(port, _)| port.address());

@@ -1,6 +1,6 @@
 //! The table that gives each request its handler.
 //!
-//! A handler takes a typed body and returns a [`Response`](crate::api::response::Response). Decoding, version checks, quotas,
+//! A handler takes a typed body and returns a [`Response`](crate::api::common::response::Response). Decoding, version checks, quotas,
 //! metrics, encoding and ordering happen around it. A key that is not here is not in `protocol::versions` either, so it never
 //! arrives.
 //!
@@ -26,9 +26,9 @@ use super::{
 };
 use crate::{
     api::{
+        common::response::{NodesOnly, error_codes},
         fetch::Fetched,
         produce::{Outcome, Produced},
-        response::{NodesOnly, error_codes},
         *,
     },
     broker::{Broker, budget::Held},
@@ -56,7 +56,7 @@ pub(super) fn dispatch(
             fetch(broker, &ctx, header, req, held)
         }
         // Clients ask another broker after a disconnect, but may ask the same one again after an error.
-        Codec(Req::Metadata(_) | Req::FindCoordinator(_)) if broker.hangs.is_metadata_stale() => {
+        Codec(Req::Metadata(_) | Req::FindCoordinator(_)) if broker.disks().is_metadata_stale() => {
             let reason = "this broker's metadata is out of date, because a directory hangs";
             Dispatched::Ready(Reply::Close(reason.to_owned()))
         }
@@ -198,7 +198,7 @@ table! {
     }
     // Requests from other nodes to this node's controller, authorized here for all rows. An inactive controller says so.
     controller {
-        Codec(Req::Fetch(req)) => fetch_metadata::handle(controller, ctx, req).await,
+        Codec(Req::Fetch(req)) => fetch::metadata_log::handle(controller, ctx, req).await,
         Codec(Req::Vote(req)) => vote::handle(controller, ctx, req),
         Codec(Req::BeginQuorumEpoch(req)) => begin_quorum_epoch::handle(controller, ctx, req),
         Codec(Req::EndQuorumEpoch(req)) => end_quorum_epoch::handle(controller, ctx, req),

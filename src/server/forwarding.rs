@@ -18,7 +18,9 @@ use super::{
 };
 use crate::{
     api::{
-        self, config_resource::BROKER_LOGGER, envelope, payload_checks::Started, response::Response,
+        self,
+        common::{config_resource::BROKER_LOGGER, payload_checks::Started, response::Response},
+        envelope,
     },
     broker::{Broker, budget::Held},
     host::{BACKOFF, CONTROLLER_TIMEOUT},
@@ -47,7 +49,7 @@ fn is_for_controllers(request: &Request) -> bool {
             let mut resources = req.resources.iter();
             resources.all(|resource| resource.resource_type != BROKER_LOGGER)
         }
-        Body::Codec(Req::CreateTopics(req)) => !api::undelete::is_call(req),
+        Body::Codec(Req::CreateTopics(req)) => !api::create_topics::undelete::is_call(req),
         _ => versions::PASSED_ON.contains(&request.header.api_key),
     }
 }
@@ -66,7 +68,7 @@ fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
                 .map(api::incremental_alter_configs::change);
             changes.any(|change| change.is_refused_here(broker, ctx))
         }
-        _ => api::tokens::is_refused(ctx, request.header.api_key),
+        _ => api::common::tokens::is_refused(ctx, request.header.api_key),
     }
 }
 

@@ -7,7 +7,7 @@ use protocol::{ApiKey, request::Header, response::Encoded, schema::EncodeError};
 use storage::log::Slice;
 
 use crate::{
-    api::response::{Frame, Response},
+    api::common::response::{Frame, Response},
     broker::Broker,
     request::{
         Context,

@@ -1,7 +1,7 @@
-//! Listing and [undeleting](controller::decisions::undelete::plan) deleted topics: the calls in a tagged field of CreateTopics (key 19), v5-v7.
+//! Lists and [undeletes](controller::decisions::undelete::plan) deleted topics.
 //!
-//! The broker that receives a client's call serves it, because only brokers can reach each other. It asks all brokers for their copies,
-//! and has them hold those only if the undelete can succeed. The topics of such a request are ignored.
+//! The broker that receives a client's call serves it, because only brokers can reach each other. It collects the copies of all brokers,
+//! and has them hold those only if the undelete can succeed.
 
 mod nodes;
 mod transactions;
@@ -10,17 +10,16 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use client::{
     Refusal,
-    undelete::{Call, Decisions, DeletedTopic, Undeleted, response},
+    undelete::{Decisions, DeletedTopic, Undeleted},
 };
 use cluster::ClusterImage;
 use controller::decisions::undelete::{
     check, is_outdated,
     plan::{Choice, Deletion, Ending, HOLD_MS, Plan, choose},
 };
-use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use kafka_protocol::messages::CreateTopicsResponse;
 use network::clock;
-use protocol::{error::ErrorCode, extensions::tag};
-use security::acl::Operation;
+use protocol::error::ErrorCode;
 use storage::properties::encode_uuid;
 use tiered::segment::PartitionId;
 use tokio::sync::Mutex;
@@ -28,179 +27,162 @@ use tracing::info;
 use uuid::Uuid;
 
 use self::nodes::Survey;
+use super::tiering::Tiering;
 use crate::{
-    broker::Broker,
+    host::Host,
     request::{Context, Error, Role},
 };
 
-/// A client's call is parsed before it is authorized, so its size has a limit.
-const CALL_SIZE_MAX: usize = 16 << 10;
+const LOG: &str = "sordini::api::undelete";
 
 /// A warning names so many partitions.
 const NAMED_MAX: usize = 10;
 
-/// Whether the request is a call of a client or of another node. It is never forwarded.
-pub(crate) fn is_call(req: &CreateTopicsRequest) -> bool {
-    [tag::UNDELETE, tag::UNDELETE_BETWEEN_NODES]
-        .iter()
-        .any(|tag| req.unknown_tagged_fields.contains_key(tag))
+pub(crate) struct Undelete {
+    host: Arc<Host>,
+    tiering: Option<Tiering>,
+    /// Any client may list, and a survey holds the notes of all brokers in memory. So one runs at a time.
+    listing: Mutex<()>,
 }
 
-pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    req: CreateTopicsRequest,
-) -> CreateTopicsResponse {
-    if let Some(call) = req.unknown_tagged_fields.get(&tag::UNDELETE_BETWEEN_NODES) {
-        return nodes::handle(broker, ctx, call).await;
-    }
-    let call = req.unknown_tagged_fields.get(&tag::UNDELETE);
-    let call = call.filter(|it| it.len() <= CALL_SIZE_MAX && ctx.role == Role::Broker);
-    match call.and_then(|it| serde_json::from_slice(it).ok()) {
-        Some(Call::List) => response(Ok(list(broker, ctx).await)),
-        Some(Call::Undelete {
-            topic,
-            topic_id,
-            decisions,
-        }) => response(undelete(broker, ctx, &topic, topic_id, &decisions, req.timeout_ms).await),
-        // The response of a node that does not know the call.
-        None => CreateTopicsResponse::default(),
-    }
-}
-
-async fn list(broker: &Arc<Broker>, ctx: &Context) -> Vec<DeletedTopic> {
-    // Any client may ask, and a survey holds the notes of all brokers in memory.
-    static ONE_AT_A_TIME: Mutex<()> = Mutex::const_new(());
-    let _alone = ONE_AT_A_TIME.lock().await;
-    let image = broker.image();
-    let survey = nodes::survey(broker, &image, None).await;
-    let image = broker.image();
-    let visible = deletions(&image, &survey)
-        .into_iter()
-        .filter(|it| ctx.access.sees_topic(&it.topic));
-    let describe = |deletion: &Deletion| {
-        let reports = survey.reports_of(deletion.topic_id);
-        let choices = complete(choose(deletion, reports, &survey.responding)).ok();
-        let kept_until = choices.iter().flatten().map(|it| it.kept_until).min();
-        DeletedTopic {
-            name: deletion.topic.clone(),
-            topic_id: deletion.topic_id,
-            partition_count: deletion.partitions.len(),
-            record_count: choices.as_deref().map(record_count),
-            deleted_at: deletion.timestamp,
-            kept_until: kept_until
-                .or(reports.iter().map(|it| it.kept_until).max())
-                .unwrap_or_default(),
-            obstacle: assess(broker, &image, deletion, &survey)
-                .and_then(complete)
-                .err()
-                .map(|it| it.to_string()),
+impl Undelete {
+    pub(super) fn new(host: &Arc<Host>, tiering: Option<Tiering>) -> Self {
+        Self {
+            host: Arc::clone(host),
+            tiering,
+            listing: Mutex::default(),
         }
-    };
-    visible.map(describe).collect()
-}
+    }
 
-async fn undelete(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    name: &str,
-    topic_id: Option<Uuid>,
-    decisions: &Decisions,
-    timeout_ms: i32,
-) -> Result<Undeleted, Refusal> {
-    let forbidden = |code| {
-        Refusal::new(
-            code,
-            "Authorization failed: an undelete needs CREATE on the topic and ALTER on the cluster.",
-        )
-    };
-    ctx.access
-        .create_topic(name)
-        .map_err(|it| forbidden(it.0))?;
-    ctx.access
-        .cluster(Operation::ALTER)
-        .map_err(|it| forbidden(it.0))?;
-    let image = ctx
-        .within(timeout_ms, broker.current_image())
-        .await
-        .ok()
-        .flatten();
-    let image = image.ok_or_else(|| {
-        Refusal::new(
-            ErrorCode::RequestTimedOut,
-            "There is no active controller. Nothing was changed.",
-        )
-    })?;
-    let survey = nodes::survey(broker, &image, Some(name)).await;
-    let deletion = pick(&image, &survey, name, topic_id)?;
-    let choose = async |survey: &Survey| {
-        let mut choices = assess(broker, &image, deletion, survey)?;
+    /// The deleted topics that the client may describe.
+    pub(crate) async fn list(&self, ctx: &Context) -> Vec<DeletedTopic> {
+        let (host, _alone) = (&self.host, self.listing.lock().await);
+        let image = host.image();
+        let survey = nodes::survey(host, &image, None).await;
+        let image = host.image();
+        let visible = deletions(&image, &survey)
+            .into_iter()
+            .filter(|it| ctx.access.sees_topic(&it.topic));
+        let describe = |deletion: &Deletion| {
+            let reports = survey.reports_of(deletion.topic_id);
+            let choices = complete(choose(deletion, reports, &survey.responding)).ok();
+            let kept_until = choices.iter().flatten().map(|it| it.kept_until).min();
+            DeletedTopic {
+                name: deletion.topic.clone(),
+                topic_id: deletion.topic_id,
+                partition_count: deletion.partitions.len(),
+                record_count: choices.as_deref().map(record_count),
+                deleted_at: deletion.timestamp,
+                kept_until: kept_until
+                    .or(reports.iter().map(|it| it.kept_until).max())
+                    .unwrap_or_default(),
+                obstacle: assess(host, &image, deletion, &survey)
+                    .and_then(complete)
+                    .err()
+                    .map(|it| it.to_string()),
+            }
+        };
+        visible.map(describe).collect()
+    }
+
+    /// The caller has authorized the client.
+    pub(crate) async fn undelete(
+        &self,
+        ctx: &Context,
+        name: &str,
+        topic_id: Option<Uuid>,
+        decisions: &Decisions,
+        timeout_ms: i32,
+    ) -> Result<Undeleted, Refusal> {
+        let host = &self.host;
+        let image = ctx
+            .within(timeout_ms, host.current_image())
+            .await
+            .ok()
+            .flatten();
+        let image = image.ok_or_else(|| {
+            Refusal::new(
+                ErrorCode::RequestTimedOut,
+                "There is no active controller. Nothing was changed.",
+            )
+        })?;
+        let survey = nodes::survey(host, &image, Some(name)).await;
+        let deletion = pick(&image, &survey, name, topic_id)?;
+        let choose = async |survey: &Survey| {
+            let mut choices = assess(host, &image, deletion, survey)?;
+            if deletion.is_tiered() {
+                check_remote(self.tiering.as_ref(), deletion, &mut choices).await?;
+            }
+            match decisions.is_partial {
+                true => Ok(choices),
+                false => complete(choices),
+            }
+        };
+        choose(&survey).await?;
+
+        // Half of the hold is left for the brokers to see the decision, and for clocks that differ.
+        let mut deadline = clock::now() + HOLD_MS / 2;
+        let choices = choose(&nodes::hold(host, &survey, deletion).await?).await?;
+        let endings = transactions::endings(host, deletion, &choices, decisions).await?;
+        let warnings = warnings(&image, deletion, &choices, &endings);
         if deletion.is_tiered() {
-            check_remote(broker, deletion, &mut choices).await?;
+            // A broker that has missed the hold may delete remote segments from then on.
+            deadline = choices
+                .iter()
+                .map(|it| it.kept_until)
+                .fold(deadline, i64::min);
         }
-        match decisions.is_partial {
-            true => Ok(choices),
-            false => complete(choices),
-        }
-    };
-    choose(&survey).await?;
-
-    // Half of the hold is left for the brokers to see the decision, and for clocks that differ.
-    let mut deadline = clock::now() + HOLD_MS / 2;
-    let choices = choose(&nodes::hold(broker, &survey, deletion).await?).await?;
-    let endings = transactions::endings(broker, deletion, &choices, decisions).await?;
-    let warnings = warnings(&image, deletion, &choices, &endings);
-    if deletion.is_tiered() {
-        // A broker that has missed the hold may delete remote segments from then on.
-        deadline = choices
-            .iter()
-            .map(|it| it.kept_until)
-            .fold(deadline, i64::min);
+        let plan = Plan {
+            deletion: deletion.clone(),
+            isrs: choices
+                .iter()
+                .map(|it| (it.index, it.isr.clone()))
+                .collect(),
+            deadline,
+            endings,
+            partial: choices
+                .iter()
+                .filter(|it| it.loss.is_some())
+                .map(|it| it.index)
+                .collect(),
+        };
+        let decided = nodes::decide(host, plan).await;
+        let undeleted = Undeleted {
+            partition_count: choices.len(),
+            record_count: record_count(&choices),
+            warnings,
+        };
+        let outcome = match &decided {
+            Ok(()) => "a client has undeleted a topic".to_owned(),
+            // After a timeout it may still take effect.
+            Err(why) => format!("a client has asked to undelete a topic: {why}"),
+        };
+        info!(
+            target: LOG,
+            topic = name,
+            topic_id = encode_uuid(deletion.topic_id),
+            principal = %ctx.principal,
+            client_address = %ctx.peer,
+            client_id = ctx.client_id.as_deref(),
+            warnings = Some(undeleted.warnings.join(" ")).filter(|it| !it.is_empty()),
+            "{outcome}"
+        );
+        decided?;
+        let is_back = |image: &ClusterImage| {
+            image
+                .undeleted(deletion.topic_id)
+                .is_some_and(|it| deletion.offset <= it.offset)
+        };
+        let _ = ctx
+            .within(timeout_ms, host.partitions().applied_so(is_back))
+            .await;
+        Ok(undeleted)
     }
-    let plan = Plan {
-        deletion: deletion.clone(),
-        isrs: choices
-            .iter()
-            .map(|it| (it.index, it.isr.clone()))
-            .collect(),
-        deadline,
-        endings,
-        partial: choices
-            .iter()
-            .filter(|it| it.loss.is_some())
-            .map(|it| it.index)
-            .collect(),
-    };
-    let decided = nodes::decide(broker, plan).await;
-    let undeleted = Undeleted {
-        partition_count: choices.len(),
-        record_count: record_count(&choices),
-        warnings,
-    };
-    let outcome = match &decided {
-        Ok(()) => "a client has undeleted a topic".to_owned(),
-        // After a timeout it may still take effect.
-        Err(why) => format!("a client has asked to undelete a topic: {why}"),
-    };
-    info!(
-        topic = name,
-        topic_id = encode_uuid(deletion.topic_id),
-        principal = %ctx.principal,
-        client_address = %ctx.peer,
-        client_id = ctx.client_id.as_deref(),
-        warnings = Some(undeleted.warnings.join(" ")).filter(|it| !it.is_empty()),
-        "{outcome}"
-    );
-    decided?;
-    let is_back = |image: &ClusterImage| {
-        image
-            .undeleted(deletion.topic_id)
-            .is_some_and(|it| deletion.offset <= it.offset)
-    };
-    let _ = ctx
-        .within(timeout_ms, broker.partitions().applied_so(is_back))
-        .await;
-    Ok(undeleted)
+
+    /// Serves a call of another node. The caller has authorized it.
+    pub(crate) async fn serve_node(&self, role: Role, call: &[u8]) -> CreateTopicsResponse {
+        nodes::serve(&self.host, role, call).await
+    }
 }
 
 /// The last deletion of each topic id, by name and then by age.
@@ -259,14 +241,14 @@ fn pick<'a>(
 
 /// The replicas with which a topic would come back, or why it cannot.
 fn assess(
-    broker: &Broker,
+    host: &Host,
     image: &ClusterImage,
     deletion: &Deletion,
     survey: &Survey,
 ) -> Result<Vec<Choice>, Refusal> {
     let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, why);
     let reports = survey.reports_of(deletion.topic_id);
-    if broker
+    if host
         .fixed_config()
         .internal_topic(&deletion.topic)
         .is_some()
@@ -303,12 +285,11 @@ fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, Refusal> {
 
 /// Notes a loss where remote storage lacks records that are not on the disks.
 async fn check_remote(
-    broker: &Broker,
+    tiering: Option<&Tiering>,
     deletion: &Deletion,
     choices: &mut [Choice],
 ) -> Result<(), Refusal> {
     let invalid = |why: String| Refusal::new(ErrorCode::InvalidRequest, why);
-    let tiering = broker.tiering();
     let tiering = tiering.ok_or_else(|| {
         invalid("The topic was tiered, and this broker has no tiered storage.".to_owned())
     })?;
@@ -402,7 +383,7 @@ fn record_count(choices: &[Choice]) -> i64 {
     counts.fold(0, i64::saturating_add)
 }
 
-fn refusal(err: impl Into<Error>) -> Refusal {
+pub(crate) fn refusal(err: impl Into<Error>) -> Refusal {
     let err = err.into();
     Refusal {
         code: err.code(),

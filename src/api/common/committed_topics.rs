@@ -22,7 +22,7 @@ use super::merge::merged;
 use crate::request::Context;
 
 /// A topic of such a request, with what is to be committed of its partitions.
-pub(super) trait CommittedTopic {
+pub(crate) trait CommittedTopic {
     /// The same topic in the answer.
     type Answer;
 
@@ -100,14 +100,14 @@ committed_topic!(OffsetCommitRequestTopic => OffsetCommitResponseTopic of Offset
 committed_topic!(TxnOffsetCommitRequestTopic => TxnOffsetCommitResponseTopic of TxnOffsetCommitResponsePartition);
 
 /// What is asked for of a topic, without what is to be committed.
-pub(super) struct Named {
+pub(crate) struct Named {
     name: StrBytes,
     topic_id: Uuid,
     partitions: Vec<i32>,
 }
 
 impl Named {
-    pub(super) fn new(topic: &impl CommittedTopic) -> Self {
+    pub(crate) fn new(topic: &impl CommittedTopic) -> Self {
         Self {
             name: topic.name().clone(),
             topic_id: topic.topic_id(),
@@ -118,13 +118,13 @@ impl Named {
 
 /// By what a request names its topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum By {
+pub(crate) enum By {
     Name,
     Id,
 }
 
 /// What exists, with name and id, and an answer for what does not.
-pub(super) fn sort<T: CommittedTopic>(
+pub(crate) fn sort<T: CommittedTopic>(
     image: &ClusterImage,
     ctx: &Context,
     by: By,
@@ -172,13 +172,13 @@ pub(super) fn sort<T: CommittedTopic>(
 }
 
 /// The same code for all of them.
-pub(super) fn refuse<T: CommittedTopic>(named: Vec<Named>, code: ErrorCode) -> Vec<T::Answer> {
+pub(crate) fn refuse<T: CommittedTopic>(named: Vec<Named>, code: ErrorCode) -> Vec<T::Answer> {
     let named = named.into_iter();
     named.map(|topic| T::answer(topic, code)).collect()
 }
 
 /// Both in one, each topic in the place where it first came.
-pub(super) fn both<T: CommittedTopic>(
+pub(crate) fn both<T: CommittedTopic>(
     refused: Vec<T::Answer>,
     answered: Vec<T::Answer>,
 ) -> Vec<T::Answer> {

@@ -104,7 +104,7 @@ pub(crate) async fn check<'a, T>(
 }
 
 /// May the client do this to the configs of a resource? What is set for brokers is the cluster's.
-pub(super) fn allow(
+pub(crate) fn allow(
     ctx: &Context,
     operation: Operation,
     kind: i8,
@@ -292,13 +292,13 @@ fn own_list(broker: &Broker, name: &str) -> Result<String, Refusal> {
 }
 
 /// The id of the broker that a request names.
-pub(super) fn node(name: &str) -> Result<i32, Refusal> {
+pub(crate) fn node(name: &str) -> Result<i32, Refusal> {
     name.parse().map_err(|_| {
         let why = format!("Node id must be an integer, but it is: {name}");
         Refusal::invalid_request(why)
     })
 }
 
-pub(super) fn invalid<T>(why: &str) -> Result<T, Refusal> {
+pub(crate) fn invalid<T>(why: &str) -> Result<T, Refusal> {
     Err(Refusal::invalid_request(why))
 }

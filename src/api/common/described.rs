@@ -14,11 +14,11 @@ use super::{
 use crate::{broker::Broker, request::Context};
 
 /// What a client is told of a group whose members read topics that it may not know of.
-pub(super) const FORBIDDEN_TOPICS: &str =
+pub(crate) const FORBIDDEN_TOPICS: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
 /// A group that is named again is described again, as far as there is room.
-pub(super) async fn describe<A, T>(
+pub(crate) async fn describe<A, T>(
     broker: &Broker,
     ctx: &Context,
     group_ids: &[GroupId],
@@ -56,7 +56,7 @@ where
 }
 
 /// Describes the groups of one partition, or refuses all of them. `partition` is `None` while the groups' topic does not exist.
-pub(super) async fn describe_in<A: TypedRequest<Response = Vec<T>>, T>(
+pub(crate) async fn describe_in<A: TypedRequest<Response = Vec<T>>, T>(
     broker: &Broker,
     partition: Option<i32>,
     group_ids: &[Arc<str>],

@@ -9,7 +9,7 @@ use config::TopicChange;
 use crate::{broker::Broker, request::Context};
 
 /// The message for the client, if the topic `name` refuses `change`. Waits at most for the request's `timeout_ms`.
-pub(super) async fn refusal(
+pub(crate) async fn refusal(
     broker: &Broker,
     ctx: &Context,
     name: &str,

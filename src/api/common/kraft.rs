@@ -24,17 +24,17 @@ use crate::{
 const ENDPOINTS: i16 = 1;
 
 /// The leader of the quorum, as a response may name it.
-pub(super) struct Leader {
+pub(crate) struct Leader {
     /// -1 if no leader is named.
-    pub(super) id: i32,
-    pub(super) epoch: i32,
+    pub(crate) id: i32,
+    pub(crate) epoch: i32,
     /// Host and port. Every leader that is named has them, if the response has a place for them.
-    pub(super) address: Option<(String, u16)>,
+    pub(crate) address: Option<(String, u16)>,
 }
 
 impl Leader {
     /// The leader for a response to Vote, BeginQuorumEpoch or EndQuorumEpoch. It has no address in a version without addresses.
-    pub(super) fn for_response(
+    pub(crate) fn for_response(
         controller: &ActiveController,
         ctx: &Context,
         sender: i32,
@@ -46,7 +46,7 @@ impl Leader {
     }
 
     /// The leader for the voter `sender`, which is in `sender_epoch` and has connected to `listener`.
-    pub(super) fn for_voter(
+    pub(crate) fn for_voter(
         controller: &ActiveController,
         listener: &str,
         sender: i32,
@@ -67,7 +67,7 @@ impl Leader {
 }
 
 /// A request need not name the cluster.
-pub(super) fn check_cluster_id(
+pub(crate) fn check_cluster_id(
     controller: &ActiveController,
     given: Option<&StrBytes>,
 ) -> Result<(), Error> {
@@ -83,7 +83,7 @@ pub(super) fn check_cluster_id(
 }
 
 /// The first checks of a request that changes the voters, in Apache Kafka's order. `verb` begins the message of a refusal.
-pub(super) fn check_change(
+pub(crate) fn check_change(
     controller: &ActiveController,
     verb: &str,
     cluster_id: Option<&StrBytes>,
@@ -102,7 +102,7 @@ pub(super) fn check_change(
 }
 
 /// A voter's endpoints, from the name, host and port of each of its listeners. One of them must be that of the quorum.
-pub(super) fn endpoints<'a>(
+pub(crate) fn endpoints<'a>(
     controller: &ActiveController,
     listeners: impl Iterator<Item = (&'a StrBytes, &'a StrBytes, u16)>,
 ) -> Result<Vec<VoterEndpoint>, Error> {
@@ -132,7 +132,7 @@ pub(super) fn endpoints<'a>(
 
 /// The code and the message of a refused change of the voters. KRaft says NOT_LEADER_OR_FOLLOWER where other requests to a
 /// controller get NOT_CONTROLLER.
-pub(super) fn refusal(err: &Error) -> (i16, Option<StrBytes>) {
+pub(crate) fn refusal(err: &Error) -> (i16, Option<StrBytes>) {
     let code = match err.code() {
         ErrorCode::NotController => ErrorCode::NotLeaderOrFollower,
         code => code,
@@ -140,7 +140,7 @@ pub(super) fn refusal(err: &Error) -> (i16, Option<StrBytes>) {
     (code.code(), err.explained().map(Into::into))
 }
 
-pub(super) fn not_active() -> Error {
+pub(crate) fn not_active() -> Error {
     controller::error::Error::NotController { leader: None }.into()
 }
 
@@ -148,7 +148,7 @@ fn invalid(why: impl Into<String>) -> Error {
     Refusal::invalid_request(why).into()
 }
 
-pub(super) fn topic_name() -> TopicName {
+pub(crate) fn topic_name() -> TopicName {
     TopicName(controller::metadata::log::TOPIC.into())
 }
 
@@ -156,21 +156,22 @@ pub(super) fn topic_name() -> TopicName {
 /// anything but the metadata log.
 macro_rules! metadata_partition {
     ($controller:ident, $req:ident) => {
-        $crate::api::kraft::check_cluster_id($controller, $req.cluster_id.as_ref()).and_then(|()| {
-            let partitions = match &$req.topics[..] {
-                [topic] if topic.topic_name == $crate::api::kraft::topic_name() => {
-                    &topic.partitions[..]
+        $crate::api::common::kraft::check_cluster_id($controller, $req.cluster_id.as_ref())
+            .and_then(|()| {
+                let partitions = match &$req.topics[..] {
+                    [topic] if topic.topic_name == $crate::api::common::kraft::topic_name() => {
+                        &topic.partitions[..]
+                    }
+                    _ => &[],
+                };
+                match partitions {
+                    [only] if only.partition_index == 0 => Ok(only),
+                    _ => Err($crate::request::Error::InvalidRequest(
+                        "the request is not for the metadata log",
+                    )),
                 }
-                _ => &[],
-            };
-            match partitions {
-                [only] if only.partition_index == 0 => Ok(only),
-                _ => Err($crate::request::Error::InvalidRequest(
-                    "the request is not for the metadata log",
-                )),
-            }
-        })
+            })
     };
 }
 
-pub(super) use metadata_partition;
+pub(crate) use metadata_partition;

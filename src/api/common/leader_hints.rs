@@ -6,7 +6,7 @@ use cluster::{self, Endpoint};
 use crate::broker::Broker;
 
 /// One endpoint for each of the `leaders` that clients of `listener` can reach.
-pub(super) fn endpoints<T>(
+pub(crate) fn endpoints<T>(
     broker: &Broker,
     listener: &str,
     leaders: impl Iterator<Item = i32>,

@@ -15,19 +15,21 @@ use kafka_protocol::{
 };
 use tracing::warn;
 
-use super::{
-    config_resource::{invalid, node},
-    incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT},
+use super::config_resource::{invalid, node};
+use crate::{
+    api::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT},
+    process::logging::{
+        self,
+        levels::{Level, ROOT},
+    },
 };
-use crate::process::logging::{
-    self,
-    levels::{Level, ROOT},
-};
+
+const LOG: &str = "sordini::api::loggers";
 
 /// Where a level comes from, as the wire says it. Kafka says so of levels that nobody has changed, too.
 const DYNAMIC_BROKER_LOGGER: i8 = 6;
 
-pub(super) fn describe() -> Vec<DescribeConfigsResourceResult> {
+pub(crate) fn describe() -> Vec<DescribeConfigsResourceResult> {
     let levels = logging::levels().all().into_iter();
     levels
         .map(|(logger, level)| {
@@ -41,7 +43,7 @@ pub(super) fn describe() -> Vec<DescribeConfigsResourceResult> {
 }
 
 /// Changes the levels of the broker `name`, if that is this one: all that the request names or none.
-pub(super) fn alter(
+pub(crate) fn alter(
     node_id: i32,
     name: &str,
     configs: &[AlterableConfig],
@@ -62,8 +64,10 @@ pub(super) fn alter(
     // Before it may be kept back by what it tells.
     for (logger, level) in &changes {
         match level {
-            Some(level) => warn!("Updated the log level of {logger} to {}", level.name()),
-            None => warn!("Unset the log level of {logger}"),
+            Some(level) => {
+                warn!(target: LOG, "Updated the log level of {logger} to {}", level.name())
+            }
+            None => warn!(target: LOG, "Unset the log level of {logger}"),
         }
     }
     logging::change_levels(|levels| {

@@ -9,12 +9,9 @@ use controller::error::{Reason, Refusal};
 use kafka_protocol::messages::{RequestKind, create_topics_request::CreatableTopic};
 use protocol::schema_validation::{Check, Validation};
 
-use super::{
-    alter_configs,
-    config_resource::{Change, TOPIC, Value},
-    incremental_alter_configs,
-};
+use super::config_resource::{Change, TOPIC, Value};
 use crate::{
+    api::{alter_configs, incremental_alter_configs},
     broker::Broker,
     request::{Context, Role},
 };
@@ -39,7 +36,7 @@ impl Started {
         }
     }
 
-    pub(super) fn by_creation(broker: &Broker, topics: &[CreatableTopic]) -> Self {
+    pub(crate) fn by_creation(broker: &Broker, topics: &[CreatableTopic]) -> Self {
         let image = broker.image();
         let new = topics
             .iter()
@@ -52,7 +49,7 @@ impl Started {
         Self(started.collect())
     }
 
-    pub(super) fn by_changes<T>(broker: &Broker, changes: &[Change<'_, T>]) -> Self {
+    pub(crate) fn by_changes<T>(broker: &Broker, changes: &[Change<'_, T>]) -> Self {
         let of_topics = changes.iter().filter(|change| change.kind == TOPIC);
         let started = of_topics.filter_map(|change| {
             let configs = change.configs.iter().map(|&(name, value)| match value {

@@ -9,7 +9,7 @@ use network::task;
 use replication::partition::Partition;
 
 /// Loads the state of the partitions that lack it, on a blocking thread. `now` is in ms.
-pub(super) async fn load<'a>(partitions: impl Iterator<Item = &'a Arc<Partition>>, now: i64) {
+pub(crate) async fn load<'a>(partitions: impl Iterator<Item = &'a Arc<Partition>>, now: i64) {
     let unknown: Vec<Arc<Partition>> = partitions
         .filter(|partition| !partition.home().log.knows_producers())
         .cloned()

@@ -37,7 +37,7 @@ pub(crate) type Frame = (Encoded, Vec<Slice>);
 macro_rules! impl_response {
     ($type:ty, quota: $quota:ident, errors: $errors:tt $(, $own_schema:ident)?) => {
         #[allow(unused_variables, reason = "some responses are neither counted nor charged")]
-        impl $crate::api::response::Response for $type {
+        impl $crate::api::common::response::Response for $type {
             fn error_codes(&self, each: &mut dyn FnMut(i16)) {
                 error_codes!(self, each, $errors);
             }
@@ -53,7 +53,7 @@ macro_rules! impl_response {
             fn into_frame(
                 self,
                 header: &protocol::request::Header,
-            ) -> Result<$crate::api::response::Frame, protocol::schema::EncodeError> {
+            ) -> Result<$crate::api::common::response::Frame, protocol::schema::EncodeError> {
                 impl_response!(@encode self, header $(, $own_schema)?).map(|encoded| (encoded, Vec::new()))
             }
         }

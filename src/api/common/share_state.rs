@@ -15,14 +15,14 @@ use uuid::Uuid;
 use crate::{broker::Broker, request::Context};
 
 /// The states of one group, as far as the one who asks may see them.
-pub(super) struct States<'a> {
+pub(crate) struct States<'a> {
     broker: &'a Broker,
     allowed: Result<(), Forbidden>,
     group_id: Arc<str>,
 }
 
 impl<'a> States<'a> {
-    pub(super) fn of(group_id: &str, broker: &'a Broker, ctx: &Context) -> States<'a> {
+    pub(crate) fn of(group_id: &str, broker: &'a Broker, ctx: &Context) -> States<'a> {
         States {
             broker,
             allowed: ctx.access.cluster(Operation::CLUSTER_ACTION),
@@ -30,12 +30,12 @@ impl<'a> States<'a> {
         }
     }
 
-    pub(super) fn key(&self, topic_id: Uuid, partition: i32) -> Key {
+    pub(crate) fn key(&self, topic_id: Uuid, partition: i32) -> Key {
         Key::new(&self.group_id, topic_id, partition)
     }
 
     /// Asks the coordinator about the state of one partition.
-    pub(super) async fn call(&self, request: Request) -> Result<Response, ErrorCode> {
+    pub(crate) async fn call(&self, request: Request) -> Result<Response, ErrorCode> {
         self.allowed?;
         let text = request.key().text();
         let coordinator = self.broker.shares().coordinator();
@@ -43,7 +43,7 @@ impl<'a> States<'a> {
     }
 
     /// The same, where the answer says only whether it was done: 0, or the code of the error.
-    pub(super) async fn change(&self, request: Request) -> i16 {
+    pub(crate) async fn change(&self, request: Request) -> i16 {
         self.call(request).await.err().map_or(0, |code| code.code())
     }
 }

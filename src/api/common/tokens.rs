@@ -26,7 +26,7 @@ pub(crate) fn is_refused(ctx: &Context, key: ApiKey) -> bool {
 }
 
 /// How tokens are made here, for a client that may ask.
-pub(super) fn settings(broker: &Broker, ctx: &Context) -> Result<Arc<DelegationTokens>, ErrorCode> {
+pub(crate) fn settings(broker: &Broker, ctx: &Context) -> Result<Arc<DelegationTokens>, ErrorCode> {
     if !may_be_asked_for(ctx) {
         return Err(ErrorCode::DelegationTokenRequestNotAllowed);
     }
@@ -35,7 +35,7 @@ pub(super) fn settings(broker: &Broker, ctx: &Context) -> Result<Arc<DelegationT
 }
 
 /// The token with this HMAC.
-pub(super) fn find(
+pub(crate) fn find(
     broker: &Broker,
     tokens: &DelegationTokens,
     hmac: &[u8],
@@ -47,6 +47,6 @@ pub(super) fn find(
 }
 
 /// The error code for a controller's failure or refusal. Responses about tokens have no message.
-pub(super) fn error_code(err: impl Into<Error>) -> ErrorCode {
+pub(crate) fn error_code(err: impl Into<Error>) -> ErrorCode {
     err.into().code()
 }

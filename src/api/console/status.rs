@@ -51,7 +51,7 @@ pub(super) async fn hung_directories(
     _: HungDirectories,
 ) -> Result<Vec<String>, Refusal> {
     describe_cluster(ctx)?;
-    let hung = broker.all_directories().filter(|it| it.is_hung());
+    let hung = broker.disks().all_directories().filter(|it| it.is_hung());
     Ok(hung
         .map(|it| it.path().to_string_lossy().into_owned())
         .collect())

@@ -26,6 +26,8 @@ use crate::{
     request::{Context, Error},
 };
 
+const LOG: &str = "sordini::api::fetch_metadata";
+
 /// First version in which topics have ids instead of names.
 const TOPIC_IDS: i16 = 13;
 
@@ -160,7 +162,7 @@ fn partition_response(
         ),
         Err(err) => {
             if err.is_ours() {
-                error!(%err, "the metadata log cannot be read");
+                error!(target: LOG, %err, "the metadata log cannot be read");
             }
             data.with_error_code(err.code().code())
         }

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use replication::partition::Error as PartitionError;
 
 use super::{PartitionWrite, Waiting};
-use crate::{api::leader_hints, broker::Broker, request::Error};
+use crate::{api::common::leader_hints, broker::Broker, request::Error};
 
 /// First version that names the current leader (KIP-951).
 const CURRENT_LEADER: i16 = 10;

@@ -28,7 +28,7 @@ impl Stalls {
             let labels = [("logDirectory", &*directory.path().to_string_lossy())];
             to.gauge(&list::LONGEST_APPEND, &labels, peak.longest().as_secs_f64());
         }
-        for directory in broker.all_directories() {
+        for directory in broker.disks().all_directories() {
             let labels = [("logDirectory", &*directory.path().to_string_lossy())];
             to.gauge(
                 &list::LOG_DIRECTORY_HUNG,

@@ -18,7 +18,8 @@ use storage::directory::Directory;
 use tracing::{debug, info};
 use uuid::Uuid;
 
-use super::Broker;
+use super::Disks;
+use crate::host::Host;
 
 const LOG: &str = "sordini::balancer";
 
@@ -44,9 +45,9 @@ struct Sample {
 /// The online directories on one file system.
 type Directories = Vec<Arc<Directory>>;
 
-impl Broker {
+impl Disks {
     /// Runs for as long as it is polled.
-    pub(crate) async fn measure_load(self: &Arc<Self>) {
+    pub(crate) async fn measure_load(&self) {
         let mut samples = Samples::default();
         let mut ticks =
             tokio::time::interval_at((Instant::now() + SAMPLE_INTERVAL).into(), SAMPLE_INTERVAL);
@@ -57,17 +58,17 @@ impl Broker {
                 () = self.load_is_wanted() => true,
             };
             if !is_wanted
-                && self.image().brokers.len() < 2
-                && self.partitions().directories().len() < 2
+                && self.host.image().brokers.len() < 2
+                && self.host.partitions().directories().len() < 2
             {
                 continue;
             }
-            let broker = Arc::clone(self);
+            let host = Arc::clone(&self.host);
             let measured = task::spawn_blocking(move || {
                 if !is_wanted {
-                    samples.take(&broker);
+                    samples.take(&host);
                 }
-                let (report, disks) = samples.report(&broker);
+                let (report, disks) = samples.report(&host);
                 (samples, report, disks)
             });
             // A panic has been printed.
@@ -84,12 +85,12 @@ impl Broker {
 
     async fn load_is_wanted(&self) {
         let by_own_controller = async {
-            let Some(own) = self.link().own() else {
+            let Some(own) = self.host.link().own() else {
                 return std::future::pending().await;
             };
             loop {
                 own.loads.requested().await;
-                if own.loads.wants(self.node_id(), self.epoch()) {
+                if own.loads.wants(self.host.node_id(), self.host.epoch()) {
                     return;
                 }
             }
@@ -103,17 +104,21 @@ impl Broker {
     /// The controller asks again if the report does not arrive.
     async fn send_load(&self, report: &Report) {
         let request = AssignReplicasToDirsRequest::default()
-            .with_broker_id(BrokerId(self.node_id()))
-            .with_broker_epoch(self.epoch())
+            .with_broker_id(BrokerId(self.host.node_id()))
+            .with_broker_epoch(self.host.epoch())
             .with_unknown_tagged_field(tag::LOAD_REPORT, report.encode());
-        if let Err(err) = self.link().call(request).await {
+        if let Err(err) = self.host.link().call(request).await {
             debug!(target: LOG, %err, "cannot report the load");
         }
     }
 
     /// Moves one replica at a time off a disk that is above the limit.
     fn relieve_own_disk(&self, report: &Report, disks: &[Directories]) {
-        let (config, image, partitions) = (self.config(), self.image(), self.partitions());
+        let (config, image, partitions) = (
+            self.host.config(),
+            self.host.image(),
+            self.host.partitions(),
+        );
         if config.balancer().mode < Mode::Heal || !partitions.relocations().is_empty() {
             return;
         }
@@ -131,7 +136,7 @@ impl Broker {
         else {
             return;
         };
-        let to = disks[disk].iter().find(|it| self.takes_replicas(it));
+        let to = disks[disk].iter().find(|it| takes_replicas(&self.host, it));
         if let Some((partition, to)) = find(key)
             .zip(to)
             .filter(|(it, to)| partitions.has_room_to_relocate(it, to))
@@ -145,22 +150,11 @@ impl Broker {
             partitions.relocate(&partition, Arc::clone(to), clock::now);
         }
     }
-
-    fn takes_replicas(&self, directory: &Directory) -> bool {
-        let is_cordoned = self
-            .config()
-            .cordoned_log_dirs
-            .iter()
-            .any(|it| it == directory.path());
-        !is_cordoned
-            && !directory.is_hung()
-            && directory.file_system().is_none_or(|it| !it.is_full())
-    }
 }
 
 impl Samples {
     /// Updates the write rates. A log's growth counts only if it has neither caught up nor lost segments meanwhile.
-    fn take(&mut self, broker: &Broker) {
+    fn take(&mut self, host: &Host) {
         let elapsed = self
             .at
             .replace(Instant::now())
@@ -171,7 +165,7 @@ impl Samples {
             let mut sample = Sample {
                 size_bytes: log.size(),
                 local_start_offset: log.local_start_offset(),
-                is_in_isr: partition.leadership().isr.contains(&broker.node_id()),
+                is_in_isr: partition.leadership().isr.contains(&host.node_id()),
                 write_rate: earlier.map(|it| it.write_rate).unwrap_or_default(),
             };
             if let Some(earlier) = earlier.filter(|it| {
@@ -184,12 +178,12 @@ impl Samples {
             }
             (key(&partition), sample)
         };
-        self.logs = broker.partitions().all().into_iter().map(sample).collect();
+        self.logs = host.partitions().all().into_iter().map(sample).collect();
     }
 
     /// The report, and the directories of each of its disks.
-    fn report(&mut self, broker: &Broker) -> (Report, Vec<Directories>) {
-        let partitions = broker.partitions();
+    fn report(&mut self, host: &Host) -> (Report, Vec<Directories>) {
+        let partitions = host.partitions();
         let mut disks: Vec<Directories> = Vec::new();
         for directory in partitions
             .directories()
@@ -246,12 +240,21 @@ impl Samples {
             Disk {
                 total_bytes,
                 other_bytes: earlier.map_or(other_bytes, |(it, _)| it.min(other_bytes)),
-                takes_replicas: directories.iter().any(|it| broker.takes_replicas(it)),
+                takes_replicas: directories.iter().any(|it| takes_replicas(host, it)),
                 replicas,
             }
         };
         (Report::new(disks.iter().map(&mut disk).collect()), disks)
     }
+}
+
+fn takes_replicas(host: &Host, directory: &Directory) -> bool {
+    let is_cordoned = host
+        .config()
+        .cordoned_log_dirs
+        .iter()
+        .any(|it| it == directory.path());
+    !is_cordoned && !directory.is_hung() && directory.file_system().is_none_or(|it| !it.is_full())
 }
 
 fn key(partition: &Partition) -> Key {

@@ -6,7 +6,7 @@ use controller::decisions::disks::State;
 use replication::partition::Partition;
 use storage::directory::Directory;
 
-use crate::broker::Broker;
+use crate::host::Host;
 
 /// A directory is reported as low for so many samples before it is as full. Followers that fill up as fast have reported by then.
 const SAMPLES_BEFORE_FULL: u8 = 2;
@@ -17,7 +17,7 @@ pub(super) struct Room {
 }
 
 impl Room {
-    pub(super) fn sample(&mut self, broker: &Broker, directory: &Arc<Directory>) -> State {
+    pub(super) fn sample(&mut self, host: &Host, directory: &Arc<Directory>) -> State {
         let file_system = directory.file_system();
         if !file_system.is_some_and(|it| it.is_full()) {
             self.full_samples = 0;
@@ -34,7 +34,7 @@ impl Room {
                 && it.has_acknowledged_ahead()
         };
         match self.full_samples <= SAMPLES_BEFORE_FULL
-            || broker.partitions().all().iter().any(is_ahead)
+            || host.partitions().all().iter().any(is_ahead)
         {
             true => State::Low,
             false => State::Full,

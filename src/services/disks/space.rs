@@ -22,7 +22,7 @@ use storage::{
 use tokio::{sync::Notify, task::JoinHandle};
 use tracing::{error, info, warn};
 
-use crate::broker::Broker;
+use crate::host::Host;
 
 const LOG: &str = "sordini::space";
 
@@ -38,7 +38,7 @@ const BALLAST_BYTES: u64 = 4 << 20;
 const BALLAST_BYTES_PER_LOG: u64 = 16 << 10;
 
 struct Keeper {
-    broker: Arc<Broker>,
+    host: Arc<Host>,
     file_system: Arc<FileSystem>,
     /// The open log directories on the file system.
     directories: Vec<Arc<Directory>>,
@@ -51,7 +51,7 @@ struct Keeper {
 }
 
 /// The disk through which the node writes to all its directories. Blocks.
-pub(super) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<Spaces> {
+pub(crate) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<Spaces> {
     let topics = config.clone();
     let classify = move |log: &str| match log.rsplit_once('-') {
         Some((controller::metadata::log::TOPIC, _)) => Class::Metadata,
@@ -63,13 +63,13 @@ pub(super) fn open(disk: Arc<dyn Disk>, config: &Config) -> Arc<Spaces> {
 }
 
 /// Starts the tasks, which go on until the broker stops.
-pub(super) fn watch(broker: &Arc<Broker>, spaces: &Spaces) -> Vec<JoinHandle<()>> {
+pub(crate) fn watch(host: &Arc<Host>, spaces: &Spaces) -> Vec<JoinHandle<()>> {
     let start = |file_system: &Arc<FileSystem>| {
         let is_here =
             |it: &&Arc<Directory>| file_system.roots().iter().any(|root| root == it.path());
-        let directories = broker.partitions().directories().iter();
+        let directories = host.partitions().directories().iter();
         let keeper = Keeper {
-            broker: Arc::clone(broker),
+            host: Arc::clone(host),
             file_system: Arc::clone(file_system),
             directories: directories.filter(is_here).cloned().collect(),
             retention_due: Instant::now(),
@@ -82,8 +82,8 @@ pub(super) fn watch(broker: &Arc<Broker>, spaces: &Spaces) -> Vec<JoinHandle<()>
     spaces.file_systems().iter().map(start).collect()
 }
 
-fn partitions_in(broker: &Broker, directories: &[Arc<Directory>]) -> Vec<Arc<Partition>> {
-    let mut partitions = broker.partitions().all();
+fn partitions_in(host: &Host, directories: &[Arc<Directory>]) -> Vec<Arc<Partition>> {
+    let mut partitions = host.partitions().all();
     partitions.retain(|partition| {
         let directory = &partition.home().directory;
         !directory.is_offline() && directories.iter().any(|it| Arc::ptr_eq(it, directory))
@@ -93,7 +93,7 @@ fn partitions_in(broker: &Broker, directories: &[Arc<Directory>]) -> Vec<Arc<Par
 
 impl Keeper {
     async fn run(mut self) {
-        let (broker, file_system) = (Arc::clone(&self.broker), Arc::clone(&self.file_system));
+        let (host, file_system) = (Arc::clone(&self.host), Arc::clone(&self.file_system));
         let low = Arc::new(Notify::new());
         file_system.when_low({
             let low = Arc::clone(&low);
@@ -113,7 +113,7 @@ impl Keeper {
                 false => INTERVAL,
             };
             let woken = tokio::time::timeout(interval, low.notified());
-            if broker.until_stop(woken).await.is_none() {
+            if host.until_stop(woken).await.is_none() {
                 break;
             }
         }
@@ -139,8 +139,8 @@ impl Keeper {
         self.log_changes();
         if self.file_system.may_begin_postponed() {
             // On another thread, because it may wait for another disk.
-            let broker = Arc::clone(&self.broker);
-            let begin = move || broker.partitions().begin_postponed(clock::now());
+            let host = Arc::clone(&self.host);
+            let begin = move || host.partitions().begin_postponed(clock::now());
             self.beginnings.retain(|it| !it.is_finished());
             let begun = task::spawn_blocking(begin);
             // A panic has been printed.
@@ -169,9 +169,9 @@ impl Keeper {
     }
 
     fn remove_deleted_topics(&self) {
-        let partitions = self.broker.partitions();
+        let partitions = self.host.partitions();
         let mut left: Vec<&Arc<Directory>> = self.online().collect();
-        while !left.is_empty() && !self.broker.is_stopping() {
+        while !left.is_empty() && !self.host.is_stopping() {
             left.retain(|it| self.is_low() && partitions.remove_oldest_deleted(it));
         }
     }
@@ -182,11 +182,11 @@ impl Keeper {
         if started < self.retention_due || !self.is_low() {
             return;
         }
-        let config = self.broker.fixed_config();
+        let config = self.host.fixed_config();
         let mut deleted = 0;
-        for partition in partitions_in(&self.broker, &self.directories) {
+        for partition in partitions_in(&self.host, &self.directories) {
             if config.topic_allows(&partition.name().topic, TopicChange::ApplyRetention)
-                && !self.broker.is_stopping()
+                && !self.host.is_stopping()
             {
                 // The periodic run logs the errors that last.
                 deleted += partition.retain(clock::now()).unwrap_or(0);

@@ -24,9 +24,9 @@ use uuid::Uuid;
 
 use super::refusal;
 use crate::{
-    broker::Broker,
+    host::Host,
     host::{BACKOFF, router::Route},
-    request::{Context, Role},
+    request::Role,
 };
 
 /// A broker that takes longer to report counts as not available.
@@ -81,11 +81,7 @@ impl Survey {
 }
 
 /// Asks all brokers that may lead.
-pub(super) async fn survey(
-    broker: &Arc<Broker>,
-    image: &ClusterImage,
-    topic: Option<&str>,
-) -> Survey {
+pub(super) async fn survey(host: &Arc<Host>, image: &ClusterImage, topic: Option<&str>) -> Survey {
     let query = Query {
         offset: image.offset,
         topic: topic.map(str::to_owned),
@@ -97,12 +93,12 @@ pub(super) async fn survey(
         .copied()
         .filter(|id| image.is_active(*id))
         .collect();
-    gather(broker, &ids, &query, REPORT_TIMEOUT).await.0
+    gather(host, &ids, &query, REPORT_TIMEOUT).await.0
 }
 
 /// Has the brokers of a survey hold their copies. Fails unless all do, because the one that has not may have the best copy.
 pub(super) async fn hold(
-    broker: &Arc<Broker>,
+    host: &Arc<Host>,
     survey: &Survey,
     deletion: &Deletion,
 ) -> Result<Survey, Refusal> {
@@ -111,7 +107,7 @@ pub(super) async fn hold(
         topic: Some(deletion.topic.clone()),
         hold: Some(deletion.topic_id),
     };
-    match gather(broker, &survey.responding, &query, HOLD_TIMEOUT).await {
+    match gather(host, &survey.responding, &query, HOLD_TIMEOUT).await {
         (held, None) => Ok(held),
         (_, Some((id, why))) => {
             let text = format!(
@@ -123,7 +119,7 @@ pub(super) async fn hold(
 }
 
 /// Sends the plan to the active controller, and again if another one becomes active.
-pub(super) async fn decide(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
+pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), Refusal> {
     let deadline = Instant::now() + DECIDE_TIMEOUT;
     let call = match plan.endings.is_empty() && plan.partial.is_empty() {
         true => Call::Decide(plan.clone()),
@@ -131,11 +127,11 @@ pub(super) async fn decide(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
     };
     let call = request(tag::UNDELETE_BETWEEN_NODES, &call);
     let attempts = async {
-        while let Ok(location) = broker.link().locate(deadline).await {
+        while let Ok(location) = host.link().locate(deadline).await {
             let decided = match location {
-                Location::Here => Some(decide_here(broker, plan.clone()).await),
+                Location::Here => Some(decide_here(host, plan.clone()).await),
                 location => {
-                    let response = broker
+                    let response = host
                         .router()
                         .call(Route::Controller(&location), &call)
                         .await;
@@ -158,18 +154,11 @@ pub(super) async fn decide(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
     decided.unwrap_or_else(|| Err(Refusal::new(ErrorCode::RequestTimedOut, why)))
 }
 
-pub(super) async fn handle(
-    broker: &Arc<Broker>,
-    ctx: &Context,
-    call: &[u8],
-) -> CreateTopicsResponse {
-    if let Err(forbidden) = broker.admit_node(ctx) {
-        return response::<()>(Err(refusal(forbidden)));
-    }
-    match (serde_json::from_slice(call), ctx.role) {
-        (Ok(Call::Report(query)), Role::Broker) => response(report(broker, query).await),
+pub(super) async fn serve(host: &Arc<Host>, role: Role, call: &[u8]) -> CreateTopicsResponse {
+    match (serde_json::from_slice(call), role) {
+        (Ok(Call::Report(query)), Role::Broker) => response(report(host, query).await),
         (Ok(Call::Decide(plan) | Call::DecideWithMarks(plan)), Role::Controller) => {
-            response(decide_here(broker, plan).await)
+            response(decide_here(host, plan).await)
         }
         // A newer release has sent it, or a broker that does not know it has forwarded it.
         _ => CreateTopicsResponse::default(),
@@ -178,17 +167,17 @@ pub(super) async fn handle(
 
 /// Also returns the first broker that has failed.
 async fn gather(
-    broker: &Arc<Broker>,
+    host: &Arc<Host>,
     ids: &[i32],
     query: &Query,
     limit: Duration,
 ) -> (Survey, Option<(i32, Refusal)>) {
     let call = &request(tag::UNDELETE_BETWEEN_NODES, &Call::Report(query.clone()));
     let ask = |id: i32| async move {
-        if id == broker.node_id() {
-            return report(broker, query.clone()).await;
+        if id == host.node_id() {
+            return report(host, query.clone()).await;
         }
-        let response = broker.router().call(Route::Broker(id), call).await;
+        let response = host.router().call(Route::Broker(id), call).await;
         let response = response
             .map_err(|_| Refusal::new(ErrorCode::BrokerNotAvailable, "it cannot be reached"))?;
         outcome(&response, &format!("Broker {id}"))
@@ -220,27 +209,28 @@ async fn gather(
     (survey, failure)
 }
 
-async fn report(broker: &Arc<Broker>, query: Query) -> Result<Vec<Report>, Refusal> {
-    let applied = timeout(HOLD_TIMEOUT, broker.partitions().applied(query.offset)).await;
+async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<Report>, Refusal> {
+    let applied = timeout(HOLD_TIMEOUT, host.partitions().applied(query.offset)).await;
     applied.map_err(|_| Refusal::new(ErrorCode::RequestTimedOut, "its metadata is behind"))?;
-    let broker = Arc::clone(broker);
+    let host = Arc::clone(host);
     let reports = task::spawn_blocking(move || {
         if let Some(topic_id) = query.hold {
-            let held = broker.partitions().hold_deleted(topic_id, clock::now());
+            let held = host.partitions().hold_deleted(topic_id, clock::now());
             held.map_err(|err| Refusal::new(ErrorCode::KafkaStorageError, err.to_string()))?;
         }
-        Ok(broker
+        Ok(host
             .partitions()
-            .deleted_topics(query.topic.as_deref(), broker.epoch()))
+            .deleted_topics(query.topic.as_deref(), host.epoch()))
     });
     reports
         .await
         .map_err(|err| Refusal::new(ErrorCode::UnknownServerError, err.to_string()))?
 }
 
-async fn decide_here(broker: &Broker, plan: Plan) -> Result<(), Refusal> {
-    let decided = broker
-        .controller()
+async fn decide_here(host: &Host, plan: Plan) -> Result<(), Refusal> {
+    let decided = host
+        .link()
+        .decisions()
         .map_err(refusal)?
         .undelete_topic(plan)
         .await;

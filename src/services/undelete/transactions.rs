@@ -13,11 +13,11 @@ use coordinator::{
 };
 use protocol::error::ErrorCode;
 
-use crate::{broker::Broker, services::coordinators::outcomes};
+use crate::{host::Host, services::coordinators::outcomes};
 
 /// The operator's `decisions` count only where the outcome is not known.
 pub(super) async fn endings(
-    broker: &Broker,
+    host: &Host,
     deletion: &Deletion,
     choices: &[Choice],
     decisions: &Decisions,
@@ -52,7 +52,7 @@ pub(super) async fn endings(
         )
     });
     let mut search = Search::new(&deletion.topic, deletion.timestamp, wanted);
-    let unreadable = outcomes::read(broker, &mut search).await.err();
+    let unreadable = outcomes::read(host, &mut search).await.err();
 
     let (mut endings, mut unknown) = (Vec::new(), BTreeSet::new());
     for (Choice { index, .. }, transaction) in open {

@@ -1,0 +1,5 @@
+//! Released names that the product no longer uses. Only programs outside this workspace do.
+
+pub(crate) mod load {
+    pub use protocol::extensions::tag::LOAD_REPORT as TAG;
+}

@@ -1,0 +1,66 @@
+//! The calls of the undelete service, in a tagged field of CreateTopics v5-v7. The topics of such a request are ignored.
+
+use client::{
+    Refusal,
+    undelete::{Call, response},
+};
+use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
+use protocol::extensions::tag;
+use security::acl::Operation;
+
+use crate::{
+    broker::Broker,
+    request::{Context, Role},
+    services::undelete::refusal,
+};
+
+/// A client's call is parsed before it is authorized, so its size has a limit.
+const CALL_SIZE_MAX: usize = 16 << 10;
+
+/// Whether the request is a call of a client or of another node. It is never forwarded.
+pub(crate) fn is_call(req: &CreateTopicsRequest) -> bool {
+    [tag::UNDELETE, tag::UNDELETE_BETWEEN_NODES]
+        .iter()
+        .any(|tag| req.unknown_tagged_fields.contains_key(tag))
+}
+
+pub(super) async fn handle(
+    broker: &Broker,
+    ctx: &Context,
+    req: CreateTopicsRequest,
+) -> CreateTopicsResponse {
+    let (service, fields) = (&broker.services.undelete, &req.unknown_tagged_fields);
+    if let Some(call) = fields.get(&tag::UNDELETE_BETWEEN_NODES) {
+        return match broker.admit_node(ctx) {
+            Ok(()) => service.serve_node(ctx.role, call).await,
+            Err(forbidden) => response::<()>(Err(refusal(forbidden))),
+        };
+    }
+    let call = fields.get(&tag::UNDELETE);
+    let call = call.filter(|it| it.len() <= CALL_SIZE_MAX && ctx.role == Role::Broker);
+    match call.and_then(|it| serde_json::from_slice(it).ok()) {
+        Some(Call::List) => response(Ok(service.list(ctx).await)),
+        Some(Call::Undelete {
+            topic,
+            topic_id,
+            decisions,
+        }) => response(match authorize(ctx, &topic) {
+            Ok(()) => {
+                service
+                    .undelete(ctx, &topic, topic_id, &decisions, req.timeout_ms)
+                    .await
+            }
+            Err(refusal) => Err(refusal),
+        }),
+        // The response of a node that does not know the call.
+        None => CreateTopicsResponse::default(),
+    }
+}
+
+fn authorize(ctx: &Context, topic: &str) -> Result<(), Refusal> {
+    let why =
+        "Authorization failed: an undelete needs CREATE on the topic and ALTER on the cluster.";
+    let allowed = ctx.access.create_topic(topic);
+    let allowed = allowed.and_then(|()| ctx.access.cluster(Operation::ALTER));
+    allowed.map_err(|it| Refusal::new(it.0, why))
+}

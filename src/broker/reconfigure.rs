@@ -1,0 +1,134 @@
+//! Dynamic broker configuration: checks a change, and puts it in force.
+
+use std::collections::BTreeMap;
+
+use balancer::Mode;
+use cluster::{ClusterImage, ResourceKind};
+use config::{Config, Ignored, Refused};
+use tracing::{error, warn};
+
+use super::{
+    Broker,
+    listeners::connections::{AddressLimits, Unresolved},
+};
+use crate::{controller::warnings, process::lock};
+
+const LOG: &str = "sordini::broker";
+
+/// What the cluster says about the configuration of all brokers, and of this one.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Overrides {
+    all: BTreeMap<String, String>,
+    own: BTreeMap<String, String>,
+}
+
+impl Overrides {
+    fn of(image: &ClusterImage, node_id: i32) -> Self {
+        let of = |name: &str| {
+            let found = image.config(ResourceKind::Broker, name);
+            found
+                .map(|overrides| BTreeMap::clone(overrides))
+                .unwrap_or_default()
+        };
+        Self {
+            all: of(""),
+            own: of(&node_id.to_string()),
+        }
+    }
+}
+
+impl Broker {
+    /// Puts the overrides of `image` in force, if they have changed.
+    pub(super) fn reconfigure(&self, image: &ClusterImage) {
+        let overrides = Overrides::of(image, self.node_id());
+        let mut applied = lock(&self.overrides);
+        if *applied == overrides {
+            return;
+        }
+        let (config, ignored) = self
+            .fixed_config()
+            .following(&overrides.all, &overrides.own);
+        for one in ignored {
+            error!(target: LOG, "ignoring a stored dynamic configuration that is not valid: {one}");
+        }
+        let before = self.replace_config(config.keeping(&self.config()));
+        let config = self.config();
+        self.warn_of_lower_min_isr(&before);
+        self.limit_anew(&before.max_connections_per_ip_overrides);
+        let mut idle = config.idle_dynamic().to_vec();
+        idle.retain(|key| !before.idle_dynamic().contains(key));
+        if !idle.is_empty() {
+            warn!(target: LOG, "dynamic configuration keys that have no effect here: {}", idle.join(", "));
+        }
+        // A new listener needs its certificates and its issuers' keys before it accepts a client.
+        self.certificates.open_added(&config);
+        self.certificates.follow(&config);
+        self.keys.follow(config.issuers());
+        self.listeners.follow(&config, &self.certificates);
+        self.partitions().reconfigure();
+        self.partitions().fetchers().limit(config.fetching.limits);
+        self.partitions()
+            .limit_relocations(relocation_rate(&config));
+        *applied = overrides;
+    }
+
+    /// Enabling eligible leader replicas gives a running broker the value of the controller's file. A start has a warning of its own.
+    fn warn_of_lower_min_isr(&self, before: &Config) {
+        let warning =
+            |config: &Config| warnings::of_overridden_min_isr(self.fixed_config(), config);
+        if self.partitions().applied_image().is_some()
+            && warning(before).is_none()
+            && let Some(warning) = warning(&self.config())
+        {
+            warn!(target: LOG, "{warning}");
+        }
+    }
+
+    /// Could this broker follow this change of its own configuration, as far as nobody else can tell? That is about its listeners
+    /// and their stores of certificates. `None` takes a value back. Reads files.
+    pub(crate) fn check_listeners<'a>(
+        &self,
+        changes: impl Iterator<Item = (&'a str, Option<String>)>,
+    ) -> Result<(), Refused> {
+        let image = self.image();
+        let Overrides { all, mut own } = Overrides::of(&image, self.node_id());
+        let (_, known) = self.fixed_config().following(&all, &own);
+        for (key, value) in changes {
+            match value {
+                Some(value) => own.insert(key.to_owned(), value),
+                None => own.remove(key),
+            };
+        }
+        let (next, ignored) = self.fixed_config().following(&all, &own);
+        // Of other keys the controller says what is wrong.
+        let mut new = ignored.into_iter().filter(|it| !known.contains(it));
+        if let Some(refused) = new.find(Ignored::is_of_listeners) {
+            return Err(Refused::InvalidRequest(refused.reason));
+        }
+        self.fixed_config().check_listeners(&self.config(), &next)?;
+        let checked = self.certificates.check(&next);
+        checked.map_err(|unusable| Refused::InvalidRequest(unusable.to_string()))
+    }
+
+    /// Looks up whose connections have a limit of their own, if that is not what it was.
+    fn limit_anew(&self, before: &BTreeMap<String, usize>) {
+        let config = self.config();
+        let limits = &config.max_connections_per_ip_overrides;
+        if limits == before {
+            return;
+        }
+        match AddressLimits::resolve(limits) {
+            Ok(limits) => self.connections.set_address_limits(limits),
+            Err(Unresolved { host, source }) => error!(target: LOG,
+                "max.connections.per.ip.overrides is unchanged, because the host {host} has no address: {source}"
+            ),
+        }
+    }
+}
+
+/// While the balancer may move replicas between directories, its limit holds unless Kafka's is set.
+pub(super) fn relocation_rate(config: &Config) -> Option<u64> {
+    let balancer = config.balancer();
+    let own = (Mode::Heal <= balancer.mode).then_some(balancer.throttled_rate);
+    config.fetching.relocation_rate.or(own)
+}
