@@ -1,4 +1,4 @@
-//! Work on files, away from the threads that serve requests.
+//! Runs file IO on tokio's blocking pool, so that it does not stall the threads that serve requests.
 
 use network::task;
 
@@ -11,7 +11,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
         Ok(done) => done,
         Err(err) => match err.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The process ends.
+            // The task was cancelled: the runtime is shutting down.
             Err(_) => Err(Error::Stopped),
         },
     }

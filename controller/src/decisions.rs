@@ -36,7 +36,7 @@ use protocol::records::metadata::MetadataRecord;
 use self::{configs::ConfigRules, rng::Rng};
 use crate::error::{Reason, Refusal};
 
-/// What a decision is made on.
+/// The inputs of a decision, apart from the request.
 pub struct Context<'a> {
     pub image: &'a ClusterImage,
     pub rules: &'a dyn ConfigRules,
@@ -44,8 +44,7 @@ pub struct Context<'a> {
     pub dice: &'a mut Rng,
 }
 
-/// What was decided: records that carry it out (none, if it changes nothing), and the answer once
-/// they are agreed on.
+/// The records to append, and the response to send once they are committed. There are no records if nothing changes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Decision<T> {
     pub records: Vec<MetadataRecord>,
@@ -86,7 +85,7 @@ impl<T> Decision<T> {
 }
 
 impl Context<'_> {
-    /// Where the first record of this decision will be.
+    /// The offset that the first record of this decision will have.
     pub(crate) fn next_offset(&self) -> i64 {
         self.image.offset + 1
     }

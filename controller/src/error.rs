@@ -1,7 +1,7 @@
-//! Why the controller refused or failed. No Kafka codes: `src/request/error.rs` turns these into them.
+//! The controller's errors. They have no Kafka error codes: `src/request/error.rs` maps them to codes.
 //!
-//! A [`Refusal`] is an answer: the request was understood, and this part of it will not be done. An
-//! [`Error`] means that the controller could not do its work.
+//! A [`Refusal`] is part of a response: the controller understood the request, and rejects this part of it. An [`Error`] means that
+//! the controller could not do its work.
 
 use std::{
     fmt, io,
@@ -10,22 +10,22 @@ use std::{
 
 use cluster::ReplayError;
 
-/// The controller could not do its work; one variant for each thing a caller can do about it.
+/// A failure of the controller. There is one variant for each way in which a caller can react.
 #[derive(Debug)]
 pub enum Error {
-    /// Another node is the controller, or none is known: ask it, or later.
+    /// This node is not the active controller. Retry at `leader`, or later if none is known.
     NotController { leader: Option<i32> },
-    /// It is shutting down, or has stopped after a failure that was logged.
+    /// The controller is shutting down, or has stopped after a failure that was logged.
     Stopped,
-    /// What was asked does not fit a metadata record, or its records no batch.
+    /// The request does not fit into a metadata record, or its records do not fit into a batch.
     TooLarge(String),
-    /// No controller answers. Another try may find one.
+    /// No controller responds. A retry may reach one.
     Silent(String),
-    /// It cannot start with this configuration or this directory. The text says what to change.
+    /// The controller cannot start with this configuration or this directory. The text says what to change.
     Setup(String),
-    /// The metadata log does not hold what its writer decided on.
+    /// The metadata log does not hold what the controller wrote to it.
     Corrupt(String),
-    /// The metadata log, or Raft's journal beside it, failed.
+    /// Reading or writing the metadata log or the Raft log failed.
     Storage(storage::error::Error),
     Io {
         op: &'static str,
@@ -34,11 +34,11 @@ pub enum Error {
     },
 }
 
-/// Why one part of a request will not be done.
+/// Why the controller rejects one part of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
     pub reason: Reason,
-    /// As Apache Kafka words it; `None` where it sends none either.
+    /// The error message, in Apache Kafka's wording. `None` where Apache Kafka sends none either.
     pub message: Option<String>,
 }
 
@@ -65,10 +65,10 @@ pub enum Reason {
     InvalidRequest,
     InvalidTopic,
     InvalidUpdateVersion,
-    /// The change ended a reassignment, and with it the lead of the broker that asked.
+    /// The ISR change completed a reassignment, and the broker that proposed it no longer leads.
     NewLeaderElected,
     NoReassignmentInProgress,
-    /// Another node is the active controller, or knows more.
+    /// The sender has newer metadata than this node, so another node is probably the active controller.
     NotController,
     PolicyViolation,
     PreferredLeaderNotAvailable,

@@ -1,6 +1,6 @@
-//! Access control lists: which entries come and go (pure).
+//! ACLs: CreateAcls and DeleteAcls (pure).
 //!
-//! An entry that is there already is created again without a record.
+//! Creating an ACL that already exists succeeds, and writes no record.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -12,19 +12,19 @@ use uuid::Uuid;
 use super::{Context, Decision};
 use crate::error::{Reason, Refusal};
 
-/// The most entries that one request may create or remove.
+/// How many ACLs one request may create or delete.
 const CHANGES_MAX: usize = 10_000;
 
-/// The first metadata version with ranges of addresses, by name 4.4-IV1.
-const RANGES: i16 = 32;
+/// The first metadata version that allows a CIDR range as the host: 4.4-IV1.
+const METADATA_VERSION_FOR_CIDR: i16 = 32;
 
-pub fn create(ctx: &mut Context<'_>, wanted: &[Acl]) -> Decision<Vec<Result<(), Refusal>>> {
-    let has_ranges = RANGES <= ctx.image.feature(METADATA_VERSION);
+pub fn create(ctx: &mut Context<'_>, requested: &[Acl]) -> Decision<Vec<Result<(), Refusal>>> {
+    let supports_cidr = METADATA_VERSION_FOR_CIDR <= ctx.image.feature(METADATA_VERSION);
     let mut known = (*ctx.image.acls).clone();
     let mut records = Vec::new();
-    let mut response = Vec::with_capacity(wanted.len());
-    for acl in wanted {
-        let checked = check(acl, has_ranges);
+    let mut response = Vec::with_capacity(requested.len());
+    for acl in requested {
+        let checked = check(acl, supports_cidr);
         if checked.is_ok() && !known.contains(acl) {
             let id = ctx.dice.uuid();
             let record = acls::record(id, acl);
@@ -36,12 +36,12 @@ pub fn create(ctx: &mut Context<'_>, wanted: &[Acl]) -> Decision<Vec<Result<(), 
     if CHANGES_MAX < records.len() {
         let why = format!("Cannot create more than {CHANGES_MAX} acls in a single operation.");
         let refusal = Refusal::invalid_request(why);
-        return Decision::refused(vec![Err(refusal); wanted.len()]);
+        return Decision::refused(vec![Err(refusal); requested.len()]);
     }
     Decision::new(records, response)
 }
 
-/// The entries that each filter has found. They are gone afterwards.
+/// Deletes the ACLs that match a filter. The response lists the matches of each filter.
 pub fn delete(
     ctx: &Context<'_>,
     filters: &[Filter],
@@ -79,7 +79,7 @@ pub fn delete(
     Decision::accepted(removed.into_iter().map(record).collect(), response)
 }
 
-fn check(acl: &Acl, has_ranges: bool) -> Result<(), Refusal> {
+fn check(acl: &Acl, supports_cidr: bool) -> Result<(), Refusal> {
     let invalid = |why: String| Err(Refusal::invalid_request(why));
     if acl.resource_type == ResourceType::CLUSTER && &*acl.name != CLUSTER_NAME {
         return invalid(format!(
@@ -114,7 +114,7 @@ fn check(acl: &Acl, has_ranges: bool) -> Result<(), Refusal> {
         if !acl.has_range() {
             return invalid(format!("Invalid CIDR notation '{}'", acl.host()));
         }
-        if !has_ranges {
+        if !supports_cidr {
             let why = "Ranges of hosts need metadata.version 4.4-IV1 or later.";
             return Err(Refusal::new(Reason::UnsupportedVersion, why));
         }

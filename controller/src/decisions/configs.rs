@@ -1,11 +1,9 @@
 //! Configs of topics, brokers, groups and client metrics (pure).
 //!
-//! - A resource is altered as a whole or not at all; one that is refused leaves the others alone.
-//! - Which names there are, and what may be said about them, is the broker's to know: it passes its
-//!   table in as [`ConfigRules`].
-//! - A broker's config is written even if it says what it said: that is how a broker is made to read
-//!   its key stores again (KAFKA-14136).
-//! - With eligible leader replicas, `min.insync.replicas` is in the metadata, and is the same for all brokers. A leader that went by a
+//! - A resource is altered atomically. A refusal of one resource does not affect the others.
+//! - The broker knows the valid names and values, and passes them in as [`ConfigRules`].
+//! - A broker config is written even if its value is unchanged: that makes the broker reload its key stores (KAFKA-14136).
+//! - With eligible leader replicas (ELR), `min.insync.replicas` is in the metadata, and is the same for all brokers. A leader that used a
 //!   lower value than the controller would commit records that an eligible replica lacks.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -26,7 +24,7 @@ const VALUE_MAX: usize = 32_767;
 
 /// What the broker knows about configs: names, types, ranges, defaults.
 pub trait ConfigRules: Send + Sync {
-    /// Checks what a resource's overrides would be against what they are.
+    /// Validates the `proposed` overrides of a resource, which would replace the `existing` ones.
     fn validate(
         &self,
         resource: &Resource,
@@ -37,11 +35,11 @@ pub trait ConfigRules: Send + Sync {
     /// Whether the config holds a list, to which values can be added.
     fn is_list(&self, kind: ResourceKind, name: &str) -> bool;
 
-    /// What holds without any dynamic override, as text.
+    /// The value that applies without any dynamic override.
     fn default_value(&self, kind: ResourceKind, name: &str) -> Option<String>;
 
-    /// The value of a topic config by this node's file alone. Dynamic broker configs do not count: decisions read them from their
-    /// image, which is newer than the node's configuration.
+    /// The value of a topic config according to this node's config file alone. Dynamic broker configs do not count: decisions read them
+    /// from their image, which is newer than the node's configuration.
     fn static_value(&self, name: &str) -> Option<String> {
         self.default_value(ResourceKind::Topic, name)
     }
@@ -51,8 +49,8 @@ pub trait ConfigRules: Send + Sync {
         false
     }
 
-    /// The exception to [`Self::forbids_unclean_elections`]: the topic describes remote segments, and a tool can write its lost records
-    /// again. An operator may force an election that waits for no broker.
+    /// Whether the topic is the exception to [`Self::forbids_unclean_elections`]: it describes remote segments, and a tool can rebuild its
+    /// lost records. An operator may then force an election that waits for no broker.
     #[doc(hidden)]
     fn is_rebuilt_from_bucket(&self, _topic: &str) -> bool {
         false
@@ -74,10 +72,10 @@ pub enum OperationKind {
     Subtract,
 }
 
-/// Everything that a resource shall have as overrides.
+/// The complete new set of a resource's overrides.
 pub type Replacement = Vec<(String, Option<String>)>;
 
-/// Applies operations to what is there (IncrementalAlterConfigs).
+/// Handles IncrementalAlterConfigs: applies operations to the existing overrides.
 pub fn alter(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
@@ -85,14 +83,14 @@ pub fn alter(
     validate_only: bool,
 ) -> Decision<Vec<Result<(), Refusal>>> {
     decide(image, changes, validate_only, |resource, operations| {
-        let records = operated(image, rules, resource, operations)?;
+        let records = apply_operations(image, rules, resource, operations)?;
         check(image, rules, resource, &records)?;
         check_exists(image, resource)?;
         Ok(records)
     })
 }
 
-/// Replaces what is there (AlterConfigs): what is not named goes back to its default.
+/// Handles AlterConfigs: replaces all overrides. A config that the request omits reverts to its default.
 pub fn replace(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
@@ -118,16 +116,16 @@ pub fn replace(
     })
 }
 
-/// The configs of a resource that the same decision creates.
+/// The config records for a resource that the same decision creates.
 pub(super) fn alter_new(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
     resource: &Resource,
     operations: &[Operation],
 ) -> Result<Vec<MetadataRecord>, Refusal> {
-    let records = operated(image, rules, resource, operations)?;
+    let records = apply_operations(image, rules, resource, operations)?;
     check(image, rules, resource, &records)?;
-    Ok(written(image, records))
+    Ok(with_elr_clearing(image, records))
 }
 
 /// The `min.insync.replicas` that this controller assumes for a topic without its own.
@@ -138,34 +136,33 @@ pub(crate) fn cluster_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> 
     value.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
 }
 
-/// The records that give all brokers one `min.insync.replicas`: the cluster's, or else the one in this node's file. There are none
-/// if that is so already.
+/// The records that give all brokers the same `min.insync.replicas`: the cluster-wide value, or else the one in this node's config file.
+/// Empty if nothing needs to change.
 pub(crate) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    let everywhere = Resource::all_brokers();
-    if !overrides(image, &everywhere).contains_key(MIN_INSYNC_REPLICAS) {
+    let cluster_wide = Resource::all_brokers();
+    if !overrides(image, &cluster_wide).contains_key(MIN_INSYNC_REPLICAS) {
         let value = rules.static_value(MIN_INSYNC_REPLICAS);
         let value = value.unwrap_or_else(|| "1".to_owned());
-        records.push(record(&everywhere, MIN_INSYNC_REPLICAS, Some(value)).into());
+        records.push(record(&cluster_wide, MIN_INSYNC_REPLICAS, Some(value)).into());
     }
     for (resource, configs) in image.configs() {
-        let is_one_broker = resource.kind == ResourceKind::Broker && *resource != everywhere;
+        let is_one_broker = resource.kind == ResourceKind::Broker && *resource != cluster_wide;
         if is_one_broker && configs.contains_key(MIN_INSYNC_REPLICAS) {
             records.push(record(resource, MIN_INSYNC_REPLICAS, None).into());
         }
     }
-    // Replicas may have become eligible by another value, also before the feature was last disabled.
+    // Replicas may have joined the ELR under another value, or before the feature was last disabled.
     if !records.is_empty() || !tracks_eligible_leaders(image) {
         records.extend(clear_all_eligible(image));
     }
     records
 }
 
-/// The records that carry config changes out.
+/// The config records, followed by the records that clear the ELR if `min.insync.replicas` changes.
 ///
-/// Who may lead below `min.insync.replicas` was found with the old value: with a new one it is not
-/// known who has everything, so the eligible leaders are forgotten.
-fn written(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<MetadataRecord> {
+/// The ELR was computed with the old value. With a new one, its members may lack committed records.
+fn with_elr_clearing(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<MetadataRecord> {
     let mut cleared = Vec::new();
     if tracks_eligible_leaders(image) {
         for record in configs.iter().filter(|r| r.name == MIN_INSYNC_REPLICAS) {
@@ -180,7 +177,7 @@ fn written(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<MetadataReco
     configs.chain(cleared).collect()
 }
 
-/// Writes nothing if no replica is eligible: the metadata version may not have the record then.
+/// Clears the ELR of all topics. Returns no records if every ELR is empty: the metadata version may then lack `ClearElrRecord`.
 pub(super) fn clear_all_eligible(image: &ClusterImage) -> Vec<MetadataRecord> {
     let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
     match partitions.any(|it| !it.eligible_leader_replicas.is_empty()) {
@@ -189,25 +186,25 @@ pub(super) fn clear_all_eligible(image: &ClusterImage) -> Vec<MetadataRecord> {
     }
 }
 
-/// Clears the eligible leader replicas of a topic, or of all topics if the name is empty.
+/// Clears the ELR of a topic, or of all topics if the name is empty.
 fn clear_eligible(image: &ClusterImage, topic: &str) -> Vec<MetadataRecord> {
     let topic_name = topic.to_owned();
     let mut records = vec![MetadataRecord::ClearElr(ClearElrRecord { topic_name })];
     match topic {
-        "" => records.extend(image.topics().flat_map(|it| still_eligible(it))),
+        "" => records.extend(image.topics().flat_map(|it| restore_offline_elr(it))),
         name => records.extend(
             image
                 .topic(name)
                 .into_iter()
-                .flat_map(|it| still_eligible(it)),
+                .flat_map(|it| restore_offline_elr(it)),
         ),
     }
     records
 }
 
-/// A partition without a leader commits nothing, so its eligible replicas still have everything. If they were forgotten, only an
-/// unclean election could give it a leader.
-fn still_eligible(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
+/// Restores the ELR of partitions with an empty ISR. They commit nothing, so their ELR still has all committed records. Without it,
+/// only an unclean election could give them a leader.
+fn restore_offline_elr(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
     let offline = topic.partitions.iter().filter(|(_, it)| it.isr.is_empty());
     offline.map(|(index, it)| {
         MetadataRecord::PartitionChange(PartitionChangeRecord {
@@ -222,8 +219,8 @@ pub(crate) fn tracks_eligible_leaders(image: &ClusterImage) -> bool {
     0 < image.feature(ELIGIBLE_LEADER_REPLICAS)
 }
 
-/// What holds for a topic's config: its own override, this node's, the cluster's, or the default.
-/// Only for configs that brokers know by the same name.
+/// The effective value of a topic config: the topic's override, else this node's, else the cluster's, else the static value.
+/// Only for configs whose broker config has the same name.
 pub(super) fn effective(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
@@ -255,14 +252,14 @@ fn decide<T>(
             Ok(())
         })
         .collect();
-    let mut records = written(image, configs);
+    let mut records = with_elr_clearing(image, configs);
     if validate_only {
         records.clear();
     }
     Decision::new(records, response)
 }
 
-fn operated(
+fn apply_operations(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
     resource: &Resource,
@@ -307,7 +304,7 @@ pub fn changed_list(base: &str, kind: OperationKind, values: &str) -> String {
         let mut known: HashSet<&str> = items.iter().copied().collect();
         items.extend(values.split(',').filter(|value| known.insert(*value)));
     } else {
-        // What is in the list twice goes when it is named twice.
+        // Each value removes one occurrence from the list.
         let mut unwanted: HashMap<&str, usize> = HashMap::new();
         for value in values.split(',') {
             *unwanted.entry(value).or_default() += 1;
@@ -367,7 +364,7 @@ fn check_record(
             "The configuration value cannot be added because it exceeds the maximum value size of \
              32767 bytes.",
         ),
-        // A rack that has lost its last broker blocks no other change.
+        // Only a changed value is checked, so a rack that has lost its last broker blocks no other change.
         Some(value)
             if record.name == LEADER_RACKS
                 && overrides(image, resource).get(LEADER_RACKS) != Some(value) =>
@@ -378,7 +375,7 @@ fn check_record(
     }
 }
 
-/// Checked last, as in Apache Kafka: a bad value for a topic that is not there is a bad value.
+/// Checked last, as in Apache Kafka: an invalid value for an unknown topic is reported as an invalid value.
 fn check_exists(image: &ClusterImage, resource: &Resource) -> Result<(), Refusal> {
     match resource.kind {
         ResourceKind::Topic if image.topic(&resource.name).is_none() => Err(Refusal::new(
@@ -422,9 +419,9 @@ mod tests {
     use super::*;
     use crate::decisions::script::check;
 
-    /// Comparing each with each takes minutes, and the controller does nothing else meanwhile.
+    /// A quadratic algorithm would block the controller for minutes.
     #[test]
-    fn a_great_many_values_are_added_and_taken_in_no_time() {
+    fn append_and_subtract_take_linear_time() {
         let names = (0..300_000).map(|at| at.to_string());
         let values = names.collect::<Vec<_>>().join(",");
         let all = changed_list("a,7,b", OperationKind::Append, &values);
@@ -436,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_is_added_to_and_taken_from_starting_at_its_default() {
+    fn append_and_subtract_start_from_the_default() {
         check(
             "broker 1
              create orders 1 1 => 1x1
@@ -452,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_without_a_leader_keeps_its_eligible_replicas_whatever_the_minimum_becomes() {
+    fn an_offline_partition_keeps_its_elr_when_min_isr_changes() {
         check(
             "broker 1
              broker 2
@@ -469,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn replacing_drops_what_is_not_named() {
+    fn replacing_drops_the_omitted_configs() {
         check(
             "broker 1
              create orders 1 1 retention.ms=5 cleanup.policy=compact => 1x1
@@ -498,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn the_minimum_in_sync_is_the_clusters_while_eligible_leaders_are_tracked() {
+    fn min_isr_is_cluster_wide_while_elr_is_enabled() {
         check(
             "broker 1
              set broker:1 min.insync.replicas=2 => InvalidConfig: Broker-level min.insync.replicas cannot be altered while ELR is enabled.
@@ -508,7 +505,7 @@ mod tests {
     }
 
     #[test]
-    fn another_minimum_forgets_who_is_eligible() {
+    fn changing_min_isr_clears_the_elr() {
         check(
             "broker 1
              broker 2

@@ -1,6 +1,6 @@
-//! Feature levels the whole cluster has agreed to use (pure).
+//! Finalized feature levels: UpdateFeatures (pure).
 //!
-//! A level is finalized only if every broker and controller that is registered can live with it.
+//! A level is finalized only if every registered broker and controller supports it.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use super::{Context, Decision, configs};
 use crate::error::{Reason, Refusal};
 pub use crate::metadata::batches::LATEST_METADATA_VERSION;
 
-/// Name to the range of levels that this software can live with.
+/// The minimum and maximum level that this node supports, by feature name.
 pub type Supported = BTreeMap<String, (i16, i16)>;
 
-/// Metadata versions that changed what the records hold: going below one could lose something.
+/// The metadata versions that changed the records' contents. A downgrade below one of them could lose metadata.
 const METADATA_CHANGED: &[i16] = &[7, 8, 11, 13, 14, 15, 17, 23, 30, 32, 33];
 
-/// The one feature that needs records of a certain metadata version.
+/// The only feature that depends on a minimum metadata version.
 pub(crate) const ELIGIBLE_LEADER_REPLICAS: &str = "eligible.leader.replicas.version";
 
 /// The feature whose level 1 makes the quorum dynamic. Its level is in control records, unlike those of the others.
@@ -38,7 +38,7 @@ pub enum Direction {
     UnsafeDowngrade,
 }
 
-/// Carries out all updates or none, together with the changes that the new levels need. The first refusal is the response.
+/// Applies all updates or none, together with the changes that the new levels need. The first refusal is the response.
 pub fn finalize(
     ctx: &Context<'_>,
     supported: &Supported,
@@ -51,7 +51,7 @@ pub fn finalize(
         .rfind(|it| it.feature == ELIGIBLE_LEADER_REPLICAS);
     if let Some(update) = eligible.filter(|_| !decision.records.is_empty()) {
         let before = match update.level {
-            // From now on nothing notices when an eligible replica misses committed records.
+            // With the feature disabled, an eligible replica could miss committed records unnoticed.
             0 => configs::clear_all_eligible(ctx.image),
             _ => configs::unify_min_isr(ctx.image, ctx.rules),
         };
@@ -162,13 +162,13 @@ fn why_unsupported(
     feature: &str,
     level: i16,
 ) -> Option<String> {
-    let why = |who: String, range: Option<(i16, i16)>| {
+    let why = |node: String, range: Option<(i16, i16)>| {
         let (min, max) = range.unwrap_or((0, 0));
         match (min..=max).contains(&level) {
             true => None,
-            false if max == 0 => Some(format!("{who} does not support this feature.")),
-            false if min == max => Some(format!("{who} only supports versions {min}")),
-            false => Some(format!("{who} only supports versions {min}-{max}")),
+            false if max == 0 => Some(format!("{node} does not support this feature.")),
+            false if min == max => Some(format!("{node} only supports versions {min}")),
+            false => Some(format!("{node} only supports versions {min}-{max}")),
         }
     };
     let brokers = image.brokers.values().map(|broker| {
@@ -194,7 +194,7 @@ fn why_unsupported(
     std::iter::once(local)
         .chain(brokers)
         .chain(others)
-        .find_map(|(who, range)| why(who, range))
+        .find_map(|(node, range)| why(node, range))
 }
 
 #[cfg(test)]
@@ -252,7 +252,7 @@ mod tests {
         );
     }
 
-    /// Broker 1 commits alone from the moment when the minimum is 1.
+    /// Broker 1 commits alone as soon as `min.insync.replicas` is 1.
     #[test]
     fn an_eligible_replica_does_not_lead_after_the_feature_was_disabled() {
         let disabled = "broker 1

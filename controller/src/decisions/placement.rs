@@ -1,8 +1,7 @@
-//! Which brokers get the replicas of new partitions (pure).
+//! Replica placement for new partitions (pure).
 //!
-//! Kafka's striped placement: replicas go round the racks, and within a rack round its brokers, from
-//! a random start. Brokers that can serve come first; a fenced one is used only when those of its
-//! rack are used up, and never as the first replica, which leads.
+//! This is Kafka's striped placement: round-robin over the racks, and within a rack over its brokers, from a random start. A fenced broker
+//! is used only after all unfenced brokers of its rack. It is never the first replica, which becomes the leader.
 
 use std::collections::BTreeMap;
 
@@ -11,25 +10,28 @@ use cluster::ClusterImage;
 
 use super::rng::Rng;
 
-/// Replicas of each of `count` partitions, or why there can be none.
+/// The replicas of each of `count` partitions, or why they cannot be placed.
 pub(super) fn place(
     image: &ClusterImage,
-    dice: &mut Rng,
+    rng: &mut Rng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Vec<i32>>, String> {
     let ids = image.brokers.keys().copied();
-    let leaving: Vec<i32> = ids.filter(|id| is_decommissioned(image, *id)).collect();
+    let decommissioned: Vec<i32> = ids.filter(|id| is_decommissioned(image, *id)).collect();
     let brokers = image.brokers.values();
-    let usable = brokers.filter(|broker| !broker.is_cordoned() && !leaving.contains(&broker.id));
+    let usable =
+        brokers.filter(|broker| !broker.is_cordoned() && !decommissioned.contains(&broker.id));
     let candidates = usable.map(|broker| (broker.id, broker.rack.as_deref(), broker.fenced));
-    place_on(candidates, dice, count, factor).map_err(|why| match leaving.is_empty() {
+    place_on(candidates, rng, count, factor).map_err(|why| match decommissioned.is_empty() {
         true => why,
-        false => format!("{why} The brokers {leaving:?} are decommissioned, and take no replicas."),
+        false => format!(
+            "{why} The brokers {decommissioned:?} are decommissioned, and take no replicas."
+        ),
     })
 }
 
-/// The same on these brokers, which have racks and can all serve: for tools that propose where partitions go.
+/// Places partitions on the given brokers (id to rack), which all count as unfenced. For tools that propose a reassignment.
 pub fn propose(
     brokers: &BTreeMap<i32, Option<String>>,
     seed: u64,
@@ -46,11 +48,11 @@ pub fn propose(
 /// `candidates` are brokers with their racks, and whether they are fenced.
 fn place_on<'a>(
     candidates: impl Iterator<Item = (i32, Option<&'a str>, bool)>,
-    dice: &mut Rng,
+    rng: &mut Rng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Vec<i32>>, String> {
-    let mut racks = Racks::new(candidates, dice);
+    let mut racks = Racks::new(candidates, rng);
     let Some(factor) = usize::try_from(factor).ok().filter(|factor| *factor != 0) else {
         return Err(format!(
             "Invalid replication factor {factor}: the replication factor must be positive."
@@ -69,7 +71,7 @@ fn place_on<'a>(
             racks.brokers
         ));
     }
-    Ok((0..count).map(|_| racks.place(dice, factor)).collect())
+    Ok((0..count).map(|_| racks.place(rng, factor)).collect())
 }
 
 struct Racks {
@@ -88,7 +90,7 @@ struct Rack {
     fenced: Ring,
 }
 
-/// Brokers gone round once for each partition, starting one further every time.
+/// Brokers in round-robin order. Each partition takes a broker at most once, and starts one broker later than the previous partition.
 #[derive(Default)]
 struct Ring {
     ids: Vec<i32>,
@@ -99,7 +101,7 @@ struct Ring {
 impl Racks {
     fn new<'a>(
         candidates: impl Iterator<Item = (i32, Option<&'a str>, bool)>,
-        dice: &mut Rng,
+        rng: &mut Rng,
     ) -> Racks {
         let mut by_name: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
         let (mut unfenced, mut brokers) = (0, 0);
@@ -115,10 +117,10 @@ impl Racks {
         }
         let mut racks: Vec<Rack> = by_name.into_values().collect();
         for rack in &mut racks {
-            rack.fenced.offset = dice.below(rack.fenced.ids.len());
-            rack.unfenced.offset = dice.below(rack.unfenced.ids.len());
+            rack.fenced.offset = rng.below(rack.fenced.ids.len());
+            rack.unfenced.offset = rng.below(rack.unfenced.ids.len());
         }
-        let offset = dice.below(racks.len());
+        let offset = rng.below(racks.len());
         Racks {
             racks,
             offset,
@@ -129,14 +131,13 @@ impl Racks {
     }
 
     /// The caller has checked that there are `factor` brokers, one of them unfenced.
-    fn place(&mut self, dice: &mut Rng, factor: usize) -> Vec<i32> {
-        // Once every broker has been first, start over in another order: otherwise the same sets
-        // of brokers would share all their partitions.
+    fn place(&mut self, rng: &mut Rng, factor: usize) -> Vec<i32> {
+        // Reshuffle once every unfenced broker has been first. Otherwise the same sets of brokers would share all their partitions.
         if self.placed == self.unfenced && 1 < self.unfenced {
-            dice.shuffle(&mut self.racks);
+            rng.shuffle(&mut self.racks);
             for rack in &mut self.racks {
-                dice.shuffle(&mut rack.unfenced.ids);
-                dice.shuffle(&mut rack.fenced.ids);
+                rng.shuffle(&mut rack.unfenced.ids);
+                rng.shuffle(&mut rack.fenced.ids);
             }
             self.placed = 0;
         }

@@ -1,4 +1,4 @@
-//! Blocks of producer ids: a broker takes one at a time and hands the ids out itself (pure).
+//! AllocateProducerIds (pure). A broker gets one block of ids at a time, and assigns them to producers itself.
 
 use cluster::ClusterImage;
 use protocol::records::metadata::{MetadataRecord, ProducerIdsRecord};

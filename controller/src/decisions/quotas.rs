@@ -1,6 +1,6 @@
-//! Limits for users, client ids and addresses (pure).
+//! Client quotas of users, client ids and IP addresses (pure).
 //!
-//! An entity's limits are altered all together or not at all. One that is refused leaves the others alone.
+//! An entity's quotas are altered atomically. A refusal of one entity does not affect the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,16 @@ use security::quotas::key::{CLIENT_ID, IP, Key, USER};
 use super::Decision;
 use crate::error::Refusal;
 
-/// How far from a whole number a limit may be that has to be one.
+/// How far the value of an integer quota may be from an integer.
 const TOLERANCE: f64 = 1e-6;
 
-/// From here on a whole number does not fit into 64 bits.
-const WHOLE_MAX: f64 = 9_223_372_036_854_775_807.0;
+/// Values from this one up do not fit into an `i64`.
+const LONG_MAX: f64 = 9_223_372_036_854_775_807.0;
 
-/// What shall become of an entity's limits: by key the new limit, or `None` to remove it.
+/// A change to an entity's quotas. `limits` has the new value of each key, or `None` to remove the key.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Alteration {
-    /// Types and names, `None` for the default.
+    /// Entity types and names. `None` is the default entity of its type.
     pub entity: Vec<(String, Option<String>)>,
     pub limits: Vec<(String, Option<f64>)>,
 }
@@ -59,10 +59,10 @@ fn changes(
     limits: &[(String, Option<f64>)],
 ) -> impl Iterator<Item = MetadataRecord> {
     let known = image.quotas().get(entity);
-    let is_news = move |(key, limit): &&(String, Option<f64>)| {
+    let is_changed = move |(key, limit): &&(String, Option<f64>)| {
         known.and_then(|known| known.get(key)) != limit.as_ref()
     };
-    limits.iter().filter(is_news).map(move |(key, limit)| {
+    limits.iter().filter(is_changed).map(move |(key, limit)| {
         let parts = entity.iter().map(|(kind, name)| EntityData {
             entity_type: kind.clone(),
             entity_name: name.clone(),
@@ -84,7 +84,7 @@ fn check(entity: &QuotaEntity, limits: &[(String, Option<f64>)]) -> Result<(), R
         if !keys.insert(key) {
             return Err(invalid(format!("Duplicate quota key {key}")));
         }
-        // To remove what is not there is no error, whatever it is called.
+        // Removing a quota is never an error, even if the key is unknown.
         let Some(limit) = limit else { continue };
         let known = Key::parse(key).filter(|key| key.is_of_addresses() == is_address);
         let known = known.ok_or_else(|| invalid(format!("Invalid configuration key {key}")))?;
@@ -128,7 +128,7 @@ fn check_limit(key: Key, limit: f64) -> Result<(), Refusal> {
         return refuse(format!("Quota {name} must be greater than 0"));
     }
     match key.is_whole() {
-        true if WHOLE_MAX <= limit => refuse(format!(
+        true if LONG_MAX <= limit => refuse(format!(
             "Proposed value for {name} is too large for a LONG."
         )),
         true if TOLERANCE < (limit - limit.round()).abs() => {
@@ -142,15 +142,15 @@ fn invalid(why: impl Into<String>) -> Refusal {
     Refusal::invalid_request(why)
 }
 
-/// The limits that a filter asks for, as DescribeClientQuotas has it.
+/// The entity filter of DescribeClientQuotas.
 #[derive(Debug, Default)]
 pub struct Filter {
     pub parts: BTreeMap<String, Match>,
-    /// Only entities that have no other parts.
+    /// Whether to match only entities that have no other components than `parts`.
     pub strict: bool,
 }
 
-/// What a part of an entity must be.
+/// How a filter matches one component of an entity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Match {
     Name(String),
@@ -177,9 +177,9 @@ impl Filter {
 mod tests {
     use super::*;
 
-    /// The refusals are those of Apache Kafka 4.4.0, but for host names instead of addresses: it looks them up.
+    /// The refusals are those of Apache Kafka 4.4.0. One difference: Kafka resolves a host name as an `ip`, and sordini refuses it.
     #[test]
-    fn a_limit_must_make_sense() {
+    fn an_invalid_entity_or_quota_is_refused() {
         for (entity, limit, want) in [
             (
                 "",
@@ -269,8 +269,8 @@ mod tests {
         let limits = BTreeMap::from([("producer_byte_rate".to_owned(), 5.0)]);
         image.client_quotas = BTreeMap::from([(entity, limits)]).into();
         let records = |limits: &str, validate_only| {
-            let asked = [alteration("user=a client-id=*", limits)];
-            alter(&image, &asked, validate_only).records.len()
+            let request = [alteration("user=a client-id=*", limits)];
+            alter(&image, &request, validate_only).records.len()
         };
         assert_eq!(records("producer_byte_rate=5", false), 0);
         assert_eq!(records("producer_byte_rate=6", false), 1);
@@ -281,16 +281,16 @@ mod tests {
 
     #[test]
     fn an_entity_is_altered_once_in_a_request() {
-        let asked = [
+        let request = [
             alteration("user=a", "producer_byte_rate=1"),
             alteration("user=a", "producer_byte_rate=2"),
         ];
-        let decision = alter(&ClusterImage::empty("c"), &asked, false);
+        let decision = alter(&ClusterImage::empty("c"), &request, false);
         assert!(decision.response()[0].is_ok() && decision.response()[1].is_err());
         assert_eq!(decision.records.len(), 1);
     }
 
-    /// What Apache Kafka 4.4.0 finds for the same filters.
+    /// Apache Kafka 4.4.0 returns the same entities for these filters.
     #[test]
     fn filters_find_what_they_name() {
         let all = [
@@ -346,7 +346,7 @@ mod tests {
         }
     }
 
-    /// `type=name ...`, where the name `*` is the default, and `key=limit ...`, where no limit removes it.
+    /// `entity` is `type=name ...`, where the name `*` is the default. `limits` is `key=limit ...`, where an empty limit removes the key.
     fn alteration(entity: &str, limits: &str) -> Alteration {
         let entity = parts(entity)
             .map(|(kind, name)| (kind.to_owned(), (name != "*").then(|| name.to_owned())));

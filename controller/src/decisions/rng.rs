@@ -1,8 +1,8 @@
-//! Chance for pure decisions: seeded once by the controller, and by a test with what it likes.
+//! The random number generator of the pure decisions. The controller seeds it once, and a test chooses its own seed.
 
 use uuid::Uuid;
 
-/// SplitMix64: two lines, and good enough to spread replicas and tell topics apart.
+/// SplitMix64. It is not cryptographic, but good enough for replica placement and unique ids.
 #[derive(Debug, Clone)]
 pub struct Rng {
     state: u64,
@@ -38,8 +38,7 @@ impl Rng {
         uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid()
     }
 
-    /// A topic id as Kafka makes them: random, and none that its text form would start with a dash,
-    /// which command line tools take for an option.
+    /// A random topic id. As in Kafka, its base64 form never starts with a dash, which command line tools would take for an option.
     pub fn topic_id(&mut self) -> Uuid {
         const DASH: u8 = 62;
         loop {

@@ -1,7 +1,7 @@
-//! Accounts of SCRAM users (pure).
+//! SCRAM credentials: AlterUserScramCredentials (pure).
 //!
-//! A client sends what it has made of the password, and the record keeps what is enough to check a login. Each user of a request is
-//! answered on its own, in the order of Apache Kafka: deletions, then new credentials, then refusals.
+//! The client sends a salted password. The record keeps only the keys derived from it, which suffice for authentication. Each user of a
+//! request has its own result. The results are in Apache Kafka's order: deletions, then new credentials, then refusals.
 
 use std::collections::BTreeMap;
 
@@ -15,13 +15,13 @@ use security::sasl::scram::{Credential, Hash, ITERATIONS};
 use super::Decision;
 use crate::error::{Reason, Refusal};
 
-/// The first metadata version with records of SCRAM.
+/// The first metadata version with SCRAM records.
 const METADATA_VERSION_FOR_SCRAM: i16 = 11;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Change {
     pub user: String,
-    /// As Kafka numbers them; it may be unknown.
+    /// Kafka's code for the mechanism. A client may send an unknown one.
     pub mechanism: i8,
     /// `None` deletes the credential.
     pub new: Option<NewCredential>,
@@ -40,18 +40,18 @@ impl std::fmt::Debug for NewCredential {
     }
 }
 
-/// What became of each user.
+/// The result for each user.
 pub type Altered = Vec<(String, Result<(), Refusal>)>;
 
 pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altered> {
     let mut decided: Vec<(&str, Result<MetadataRecord, Refusal>)> = Vec::new();
-    let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut indexes: BTreeMap<&str, usize> = BTreeMap::new();
     let (deletions, others): (Vec<_>, Vec<_>) = changes.iter().partition(|it| it.new.is_none());
     for change in deletions.into_iter().chain(others) {
         let user = change.user.as_str();
-        match places.get(user).map(|place| &mut decided[*place].1) {
+        match indexes.get(user).map(|index| &mut decided[*index].1) {
             None => {
-                places.insert(user, decided.len());
+                indexes.insert(user, decided.len());
                 decided.push((user, record(image, change)));
             }
             Some(first @ Ok(_)) => {
@@ -123,7 +123,7 @@ fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refus
     )))
 }
 
-/// What the metadata log keeps of an account.
+/// The metadata record that stores a credential.
 pub fn credential_record(
     user: &str,
     hash: Hash,
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn each_user_is_answered_on_its_own() {
+    fn each_user_has_its_own_result() {
         let before = alter(&image(&[]), &[set("old", 1, 4096), set("old2", 2, 4096)]);
         let image = image(&before.records);
         let changes = [
@@ -198,7 +198,7 @@ mod tests {
             set("e", 2, 4096),
             delete("old", 1),
             delete("old2", 1),
-            delete("nobody", 1),
+            delete("missing", 1),
         ];
         let (records, response) = alter(&image, &changes).into_parts();
         assert_eq!(
@@ -207,7 +207,7 @@ mod tests {
                 ("old", None),
                 ("a", None),
                 ("old2", Some(Reason::ResourceNotFound)),
-                ("nobody", Some(Reason::ResourceNotFound)),
+                ("missing", Some(Reason::ResourceNotFound)),
                 ("b", Some(Reason::UnacceptableCredential)),
                 ("c", Some(Reason::UnacceptableCredential)),
                 ("", Some(Reason::UnacceptableCredential)),

@@ -1,42 +1,43 @@
-//! Tests of the pure decisions, as scripts: one command a line, and after `=>` what came of it.
+//! A script language for tests of the pure decisions. Each line has one command, and after `=>` its expected output (default: `ok`).
 //!
 //! ```text
-//! broker 1 [RACK | dirs=ID,ID]             a broker registers and may serve
-//! restart 1 [dirs=ID,ID]                   the same after it stopped in good order
+//! broker 1 [RACK | dirs=ID,ID]             a broker registers, and is unfenced
+//! restart 1 [dirs=ID,ID]                   the same after a clean shutdown
+//! crash 1                                  the same after a crash, before the controller has fenced the broker
 //! register 1 clean|killed                  a new process registers, and stays fenced
 //! register 1 intact|tail|old               the same after a kill, after a power cut, and on an old copy of its disk
 //! brokers-report                           brokers that register from now on take part in unclean recovery
 //! report BROKER NAME-INDEX END|none [EPOCH:FIRST ...]
-//!                                          a broker says where its log ends
-//! starting BROKER | synced BROKER FENCED   it is opening its logs; it has synced them after the fencing of another broker
+//!                                          a broker reports its log end offset and its leader epochs
+//! starting BROKER | synced BROKER FENCED   a broker is opening its logs; a broker has synced them after FENCED was fenced
 //! later                                    two seconds pass, and all brokers repeat their reports
-//! describe NAME-INDEX                      each replica's state, its end, and what its election would give up
-//! claim 1                                  a process registers that has found the id free
-//! place BROKER NAME-INDEX DIR              a broker says where its replica is
-//! online BROKER ID,ID                      the directories a broker has left
+//! describe NAME-INDEX                      each replica's state, its end offset, and how many offsets its election would lose
+//! claim 1                                  a process registers, and expects the id to be unused
+//! place BROKER NAME-INDEX DIR              a broker assigns its replica to a log directory
+//! online BROKER ID,ID                      a broker's log directories that have not failed
 //! cordon BROKER ID,ID|none                 the directories that take no new partitions
 //! create NAME COUNT FACTOR [KEY=VALUE]     also: create NAME 0:1,2 1:2,1 (replicas of each partition)
 //! delete NAME | grow NAME COUNT [2,1 ...]  (replicas of each new partition)
 //! set|append|subtract|unset RESOURCE KEY[=VALUE], replace RESOURCE [KEY=VALUE]
 //! fence|unfence|stop|kill|unregister ID
-//! disks ID DIR=STATE ...                   a broker reports: healthy, low, full, slow, cannot-lead or hung
-//! witness ID                               its witnesses find a broker silent
+//! disks ID DIR=STATE ...                   a broker reports its disks: healthy, low, full, slow, cannot-lead or hung
+//! witness ID                               fences a broker that its witnesses cannot reach
 //! elect preferred|unclean|BROKER NAME-INDEX
-//! balance                                  what the controller elects without being asked
+//! balance                                  runs the controller's periodic leader elections
 //! unclean                                  how many elections the metrics count as unclean
-//! offline                                  what it logs of partitions without a leader
+//! offline                                  the controller's log message about partitions without a leader
 //! isr LEADER NAME-INDEX 1,2 [leader=N] [partition=N] [recovering]
-//!                                          the leader wants this in-sync set; epochs are told off by N
-//! move NAME-INDEX 1,3 [fixed]              replicas go to other brokers; fixed: their number may not change
+//!                                          the leader proposes this ISR; N is added to the current epoch
+//! move NAME-INDEX 1,3 [fixed]              starts a reassignment; fixed: the replication factor may not change
 //! move NAME-INDEX cancel
 //! feature NAME LEVEL upgrade|safe|unsafe [bare]
 //!                                          bare: only the level is written, as by another version
-//! ids BROKER
+//! ids BROKER                               allocates a block of producer ids
 //! show NAME-INDEX | leader NAME-INDEX | replicas NAME-INDEX | show RESOURCE
 //! ```
 //!
-//! A resource is `topic:NAME`, `broker:ID` or `broker:`. What is decided is replayed before the next
-//! line; a refusal shows as its reason and message.
+//! A resource is `topic:NAME`, `broker:ID` or `broker:`. A command's records are replayed before the next line. A refusal is shown as its
+//! reason and message.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +86,7 @@ pub(super) fn check(script: &str) {
             None => assert_eq!(got, "ok", "after `{command}`"),
         }
     }
-    // Whatever the script did, a checkpoint of it says the same.
+    // A snapshot of the final image must replay to the same image.
     let mut again = ClusterImage::empty(CLUSTER);
     for record in cluster.image.records() {
         again.replay(0, &record).unwrap();
@@ -95,9 +96,9 @@ pub(super) fn check(script: &str) {
 
 struct Cluster {
     image: ClusterImage,
-    dice: Rng,
+    rng: Rng,
     incarnations: u128,
-    /// `None` while brokers are of a release that does not report.
+    /// `None` while the brokers run a release that does not report its logs.
     reports: Option<Reports>,
     logs: BTreeMap<i32, BrokerReport>,
     now: i64,
@@ -123,7 +124,7 @@ impl Cluster {
         }
         Cluster {
             image,
-            dice: Rng::new(7),
+            rng: Rng::new(7),
             incarnations: 0,
             reports: None,
             logs: BTreeMap::new(),
@@ -227,19 +228,19 @@ impl Cluster {
                     .unwrap_or_else(|| "none".to_owned())
             }
             ["crash", id] => {
-                // Back before anyone noticed.
+                // The broker registers again before it is fenced.
                 let registration = self.registration(number(id), -1, None);
                 self.decide(|ctx| shown(register(ctx, &registration), |_| ok()))
             }
             ["place", id, target, directory] => {
                 let (topic, index) = partition(target);
-                let place = Assignment {
+                let assignment = Assignment {
                     topic_id: self.image.topic(&topic).unwrap().id,
                     index,
                     directory: Uuid::from_u128(number(directory)),
                 };
                 self.broker(id, |ctx, id, epoch| {
-                    directories::assign(ctx, id, epoch, &[place])
+                    directories::assign(ctx, id, epoch, &[assignment])
                 })
             }
             ["online", id, ids] => self.broker(id, |ctx, id, epoch| {
@@ -503,15 +504,15 @@ impl Cluster {
         let (topic, index) = partition(target);
         let topic = self.image.topic(&topic).unwrap().clone();
         let known = topic.partitions.get(&index);
-        let off = |name: &str| {
+        let delta = |name: &str| {
             let found = more.iter().find_map(|word| word.strip_prefix(name));
             found.map_or(0, number::<i32>)
         };
         let proposal = IsrProposal {
             topic_id: topic.id,
             index,
-            leader_epoch: known.map_or(0, |it| it.leader_epoch) + off("leader="),
-            partition_epoch: known.map_or(0, |it| it.partition_epoch) + off("partition="),
+            leader_epoch: known.map_or(0, |it| it.leader_epoch) + delta("leader="),
+            partition_epoch: known.map_or(0, |it| it.partition_epoch) + delta("partition="),
             isr: ids
                 .iter()
                 .map(|&broker_id| Member {
@@ -580,7 +581,7 @@ impl Cluster {
             image: &self.image,
             rules: &Rules,
             node_id: 1,
-            dice: &mut self.dice,
+            dice: &mut self.rng,
         };
         let (records, response) = decide(&mut ctx);
         self.unclean_elections += unclean_elections(&self.image, &records);
@@ -627,8 +628,8 @@ impl Cluster {
             .values()
             .any(|broker| broker.log_dirs[0] < Uuid::from_u128(1000))
         {
-            let places: Vec<u128> = partition.directories.iter().map(Uuid::as_u128).collect();
-            shown += &format!(" in {places:?}");
+            let dirs: Vec<u128> = partition.directories.iter().map(Uuid::as_u128).collect();
+            shown += &format!(" in {dirs:?}");
         }
         shown
     }
@@ -643,7 +644,7 @@ impl Cluster {
     }
 }
 
-/// Knows a list, a number that must be one, and takes anything else.
+/// Rules for tests: `cleanup.policy` is a list, `retention.ms` must be a number, and every other config is valid.
 pub(crate) struct Rules;
 
 impl ConfigRules for Rules {
@@ -684,7 +685,7 @@ fn supported() -> Supported {
     .into()
 }
 
-/// Registers a broker in the place of whichever process has its id.
+/// Registers a broker, and replaces any existing registration of its id.
 fn register(ctx: &mut Context<'_>, registration: &Registration) -> Decision<Result<i64, Refusal>> {
     let known = ctx.image.brokers.get(&registration.broker_id);
     brokers::register(ctx, known.map(|it| it.epoch), registration, None)
@@ -704,7 +705,7 @@ fn first<T>(
 ) -> (Vec<MetadataRecord>, String) {
     let (records, responses) = decided.into_parts();
     let mut responses = responses.into_iter();
-    let response = responses.next().expect("one was asked");
+    let response = responses.next().expect("the request had one item");
     (records, response.map_or_else(refused, show))
 }
 

@@ -1,4 +1,4 @@
-//! Delegation tokens: who gets one, and how long it lives (pure).
+//! Delegation tokens: their creation, renewal and expiry (pure).
 
 pub use cluster::settings::Lifetimes;
 use cluster::{ClusterImage, METADATA_VERSION};
@@ -9,20 +9,20 @@ use protocol::records::metadata::{
 use super::Decision;
 use crate::error::{Reason, Refusal};
 
-/// The first metadata version with records of tokens.
+/// The first metadata version with delegation token records.
 const METADATA_VERSION_FOR_TOKENS: i16 = 14;
 
 /// How many expired tokens one decision removes.
 const REMOVED_MAX: usize = 1000;
 
-/// A token that somebody wants. Principals are `User:name`.
+/// A request for a token. Principals have the form `User:name`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewToken {
     pub id: String,
     pub owner: String,
     pub requester: String,
     pub renewers: Vec<String>,
-    /// 0 or less: as long as possible.
+    /// 0 or less selects the configured maximum.
     pub max_lifetime_ms: i64,
 }
 
@@ -35,7 +35,7 @@ pub(crate) fn create(
     if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_TOKENS {
         return Decision::refused(Err(Refusal::bare(Reason::UnsupportedVersion)));
     }
-    let max_timestamp = now.saturating_add(shortest(new.max_lifetime_ms, lifetimes.max));
+    let max_timestamp = now.saturating_add(capped(new.max_lifetime_ms, lifetimes.max));
     let record = DelegationTokenRecord {
         owner: new.owner.clone(),
         requester: new.requester.clone(),
@@ -49,7 +49,7 @@ pub(crate) fn create(
     Decision::accepted(records, record)
 }
 
-/// The answer is when the token expires now.
+/// The response is the token's new expiry time.
 pub(crate) fn renew(
     image: &ClusterImage,
     id: &str,
@@ -58,18 +58,18 @@ pub(crate) fn renew(
     lifetimes: Lifetimes,
     now: i64,
 ) -> Decision<Result<i64, Refusal>> {
-    let token = match found(image, id) {
+    let token = match find_token(image, id) {
         Ok(token) if has_expired(token, now) => Err(Refusal::bare(Reason::DelegationTokenExpired)),
-        found => found.and_then(|token| of_owner_or_renewer(token, principal)),
+        found => found.and_then(|token| check_owner_or_renewer(token, principal)),
     };
-    let period = shortest(period_ms, lifetimes.until_renewed);
+    let period = capped(period_ms, lifetimes.until_renewed);
     token.map_or_else(
         |err| Decision::refused(Err(err)),
         |token| expire_at(token, now.saturating_add(period)),
     )
 }
 
-/// A negative period ends the token at once.
+/// A negative period removes the token at once.
 pub(crate) fn expire(
     image: &ClusterImage,
     id: &str,
@@ -77,7 +77,7 @@ pub(crate) fn expire(
     period_ms: i64,
     now: i64,
 ) -> Decision<Result<i64, Refusal>> {
-    let token = found(image, id).and_then(|token| of_owner_or_renewer(token, principal));
+    let token = find_token(image, id).and_then(|token| check_owner_or_renewer(token, principal));
     match token {
         Err(refusal) => Decision::refused(Err(refusal)),
         Ok(token) if period_ms < 0 => Decision::accepted(vec![removal(token)], now),
@@ -88,7 +88,7 @@ pub(crate) fn expire(
     }
 }
 
-/// Removes tokens that have expired. Answers how many.
+/// Removes expired tokens. The response is their count.
 pub(crate) fn sweep(image: &ClusterImage, now: i64) -> Decision<usize> {
     let expired = image
         .tokens()
@@ -99,7 +99,7 @@ pub(crate) fn sweep(image: &ClusterImage, now: i64) -> Decision<usize> {
     Decision::new(records, response)
 }
 
-/// Is the token of no use any more?
+/// Whether the token is past its expiry time or its maximum lifetime.
 pub fn has_expired(token: &DelegationTokenRecord, now: i64) -> bool {
     token.max_timestamp.min(token.expiration_timestamp) < now
 }
@@ -108,12 +108,12 @@ pub fn is_owner_or_renewer(token: &DelegationTokenRecord, principal: &str) -> bo
     token.owner == principal || token.renewers.iter().any(|renewer| renewer == principal)
 }
 
-fn found<'a>(image: &'a ClusterImage, id: &str) -> Result<&'a DelegationTokenRecord, Refusal> {
+fn find_token<'a>(image: &'a ClusterImage, id: &str) -> Result<&'a DelegationTokenRecord, Refusal> {
     let token = image.tokens().get(id);
     token.ok_or_else(|| Refusal::bare(Reason::DelegationTokenNotFound))
 }
 
-fn of_owner_or_renewer<'a>(
+fn check_owner_or_renewer<'a>(
     token: &'a DelegationTokenRecord,
     principal: &str,
 ) -> Result<&'a DelegationTokenRecord, Refusal> {
@@ -138,11 +138,11 @@ fn removal(token: &DelegationTokenRecord) -> MetadataRecord {
     })
 }
 
-/// A wish of 0 or less is none.
-fn shortest(wished_ms: i64, max_ms: i64) -> i64 {
-    match wished_ms {
+/// The requested period, capped at `max_ms`. A request of 0 or less selects `max_ms`.
+fn capped(requested_ms: i64, max_ms: i64) -> i64 {
+    match requested_ms {
         ..=0 => max_ms,
-        wished => wished.min(max_ms),
+        requested => requested.min(max_ms),
     }
 }
 
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_lives_until_it_is_not_renewed_and_never_longer_than_its_longest_time() {
+    fn renewal_extends_a_token_up_to_its_max_lifetime() {
         let mut image = image();
         let token = image.delegation_tokens["t"].clone();
         assert_eq!(

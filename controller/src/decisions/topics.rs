@@ -1,7 +1,7 @@
-//! Topics: creating, growing and deleting them (pure).
+//! Topics: CreateTopics, CreatePartitions and DeleteTopics (pure).
 //!
-//! Refusals and their wording are those of Apache Kafka's `ReplicationControlManager`. Every topic of
-//! a request is answered on its own; one refusal never fails its neighbours.
+//! Refusals and their wording are those of Apache Kafka's `ReplicationControlManager`. Each topic of a request has its own result: a
+//! refusal of one does not fail the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use super::{
 };
 use crate::error::{Reason, Refusal};
 
-/// The longest name a directory `NAME-PARTITION` leaves room for.
+/// The longest topic name that still fits into a directory name `NAME-PARTITION`.
 const NAME_MAX: usize = 249;
 
 /// A broker registers with this feature if one of its log directories is on a file system that ignores case.
@@ -35,11 +35,11 @@ pub struct Created {
     pub id: Uuid,
     pub partition_count: i32,
     pub replication_factor: i16,
-    /// The overrides it was created with.
+    /// The config overrides that the topic was created with.
     pub configs: BTreeMap<String, String>,
 }
 
-/// What holds for a topic that leaves it open.
+/// The values for a topic whose request says -1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Defaults {
     pub partition_count: i32,
@@ -61,25 +61,25 @@ pub struct Deleted {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MorePartitions {
     pub topic: String,
-    /// How many there shall be in all.
+    /// The new total number of partitions.
     pub count: i32,
-    /// Replicas of each new partition; `None` leaves it to the controller.
+    /// The replicas of each new partition. With `None`, the controller places them.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
-/// Creates what can be created. With `validate_only` the answer is the same and nothing is written.
+/// Handles CreateTopics. With `validate_only`, the response is the same and there are no records.
 pub fn create(
     ctx: &mut Context<'_>,
     defaults: Defaults,
     topics: &[NewTopic],
     validate_only: bool,
 ) -> Decision<Vec<Result<Created, Refusal>>> {
-    let wanted = topics.iter().map(|topic| match topic.partition_count {
+    let requested = topics.iter().map(|topic| match topic.partition_count {
         _ if !topic.assignments.is_empty() => size(topic.assignments.len()),
         -1 => i64::from(defaults.partition_count),
         count => i64::from(count.max(0)),
     });
-    if PARTITIONS_MAX < wanted.sum() {
+    if PARTITIONS_MAX < requested.sum() {
         let refusal = Refusal::new(
             Reason::PolicyViolation,
             "Excessively large number of partitions per request.",
@@ -112,9 +112,9 @@ fn create_one(
 ) -> Result<(Created, Vec<MetadataRecord>), Refusal> {
     let configs = creation_configs(ctx, topic)?;
     let partitions = if topic.assignments.is_empty() {
-        placed(ctx, defaults, topic)?
+        automatic_placements(ctx, defaults, topic)?
     } else {
-        assigned(ctx.image, topic)?
+        manual_placements(ctx.image, topic)?
     };
     let id = ctx.dice.topic_id();
     let created = Created {
@@ -132,8 +132,7 @@ fn create_one(
         name: topic.name.clone(),
         topic_id: id,
     })];
-    // Kafka's order: the configs come after the topic and before its partitions, so that who
-    // creates a partition's log knows them.
+    // Kafka's order: the topic, its configs, then its partitions. So a broker knows the configs when it creates a partition's log.
     records.extend(configs);
     records.extend((0..).zip(&partitions).map(|(index, placement)| {
         MetadataRecord::Partition(partition_record(ctx.image, id, index, placement))
@@ -177,13 +176,13 @@ fn creation_configs(ctx: &Context<'_>, topic: &NewTopic) -> Result<Vec<MetadataR
     )
 }
 
-/// A partition's replicas, in order, and those of them that are in sync from the start.
+/// A new partition's replicas, in order, and its initial ISR.
 struct Placement {
     replicas: Vec<i32>,
     isr: Vec<i32>,
 }
 
-fn placed(
+fn automatic_placements(
     ctx: &mut Context<'_>,
     defaults: Defaults,
     topic: &NewTopic,
@@ -217,16 +216,16 @@ fn placed(
 
 fn place(
     image: &ClusterImage,
-    dice: &mut Rng,
+    rng: &mut Rng,
     count: i32,
     factor: i16,
 ) -> Result<Vec<Placement>, Refusal> {
     let unable = |why: String| Refusal::new(Reason::InvalidReplicationFactor, why);
-    let places = placement::place(image, dice, count, factor).map_err(unable)?;
-    places
+    let assignments = placement::place(image, rng, count, factor).map_err(unable)?;
+    assignments
         .into_iter()
         .map(|replicas| {
-            let isr = active(image, &replicas);
+            let isr = active_replicas(image, &replicas);
             if isr.is_empty() {
                 return Err(unable(
                     "All brokers are currently fenced or in controlled shutdown.".to_owned(),
@@ -237,7 +236,7 @@ fn place(
         .collect()
 }
 
-fn assigned(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Placement>, Refusal> {
+fn manual_placements(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Placement>, Refusal> {
     if topic.replication_factor != -1 {
         return Err(Refusal::invalid_request(
             "A manual partition assignment was specified, but replication factor was not set to -1.",
@@ -270,8 +269,7 @@ fn assigned(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Placement>, Re
     Ok(placements.into_values().collect())
 }
 
-/// Checks replicas that a client chose.
-/// Whether these brokers can have the replicas of a partition, as far as that does not depend on who serves now.
+/// Checks a manual assignment of one partition. The result does not depend on which brokers are fenced.
 pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), Refusal> {
     let invalid = |message: String| Refusal::new(Reason::InvalidReplicaAssignment, message);
     if replicas.is_empty() {
@@ -339,7 +337,7 @@ fn assign(
             replicas.len()
         )));
     }
-    let isr = active(image, replicas);
+    let isr = active_replicas(image, replicas);
     if isr.is_empty() {
         return Err(invalid(format!(
             "All brokers specified in the manual partition assignment for partition {index} are \
@@ -352,7 +350,7 @@ fn assign(
     })
 }
 
-fn active(image: &ClusterImage, replicas: &[i32]) -> Vec<i32> {
+fn active_replicas(image: &ClusterImage, replicas: &[i32]) -> Vec<i32> {
     replicas
         .iter()
         .copied()
@@ -387,13 +385,13 @@ fn replication_factor(placement: Option<&Placement>) -> i16 {
     placement.map_or(0, |p| i16::try_from(p.replicas.len()).unwrap_or(i16::MAX))
 }
 
-/// Deletes topics, with their configs. Two references to one topic are the caller's to refuse.
+/// Deletes topics, with their configs. The caller must refuse two references to the same topic.
 pub fn delete(
     image: &ClusterImage,
     topics: &[TopicRef],
 ) -> Decision<Vec<Result<Deleted, Refusal>>> {
     let mut records = Vec::new();
-    let mut gone = BTreeSet::new();
+    let mut removed = BTreeSet::new();
     let response = topics
         .iter()
         .map(|topic| {
@@ -402,7 +400,7 @@ pub fn delete(
                 TopicRef::Id(id) => (image.topic_by_id(*id), Reason::UnknownTopicId),
             };
             let topic = found
-                .filter(|topic| gone.insert(topic.id))
+                .filter(|topic| removed.insert(topic.id))
                 .ok_or_else(|| Refusal::bare(reason))?;
             records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord {
                 topic_id: topic.id,
@@ -421,12 +419,12 @@ pub fn create_partitions(
     topics: &[MorePartitions],
     validate_only: bool,
 ) -> Decision<Vec<Result<(), Refusal>>> {
-    let wanted = topics.iter().map(|more| {
+    let requested = topics.iter().map(|more| {
         let have = ctx.image.topic(&more.topic);
         let have = have.map_or(i64::MAX, |topic| size(topic.partitions.len()));
         i64::from(more.count).saturating_sub(have).max(0)
     });
-    if PARTITIONS_MAX < wanted.sum() {
+    if PARTITIONS_MAX < requested.sum() {
         let refusal = Refusal::new(
             Reason::PolicyViolation,
             "Excessively large number of additional partitions per request.",
@@ -506,7 +504,7 @@ fn size(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// The names of a request against those that exist.
+/// Checks the topic names of one request against each other and against the existing topics.
 struct Names<'a> {
     image: &'a ClusterImage,
     taken: BTreeSet<String>,
@@ -547,7 +545,7 @@ impl<'a> Names<'a> {
     }
 }
 
-/// Why a broker could not keep the folders of this topic apart from those of an existing one, or of one of `others`.
+/// Why this topic's directories would collide with those of an existing topic, or of one of `others`, on a broker that ignores case.
 pub(super) fn why_shares_folders<'a>(
     image: &'a ClusterImage,
     others: impl IntoIterator<Item = &'a str>,
@@ -588,7 +586,7 @@ mod tests {
     use crate::decisions::script::check;
 
     #[test]
-    fn what_is_left_open_takes_the_defaults() {
+    fn minus_one_selects_the_defaults() {
         check(
             "broker 1
              create orders -1 -1 => 1x1
@@ -598,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_must_be_one_and_differ_from_others_in_more_than_a_dot() {
+    fn a_name_must_be_valid_and_must_not_collide() {
         check(
             r#"broker 1
              create "" 1 1 => InvalidTopic: Topic name is invalid: the empty string is not allowed
@@ -618,7 +616,7 @@ mod tests {
     }
 
     #[test]
-    fn counts_and_replicas_must_be_possible() {
+    fn an_invalid_partition_count_or_replication_factor_is_refused() {
         check(
             "create orders 1 1 => InvalidReplicationFactor: Unable to replicate the partition 1 time(s): All brokers are currently fenced, or have all their log directories cordoned.
              broker 1
@@ -651,7 +649,7 @@ mod tests {
     }
 
     #[test]
-    fn configs_are_checked_and_go_with_the_topic() {
+    fn configs_are_validated_and_are_deleted_with_the_topic() {
         check(
             "broker 1
              create orders 1 1 retention.ms=soon => InvalidConfig: not a number

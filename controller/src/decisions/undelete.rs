@@ -1,7 +1,7 @@
 //! The last step of an [undelete](self::plan): the records that create a deleted topic again (pure).
 //!
-//! They are ordinary records with the topic's old id. All epochs go on from the old ones, so replicas and clients notice only an
-//! election. A reassignment that was under way is cancelled, and a replica of a broker that is no longer registered goes to another.
+//! They are ordinary records with the topic's old id. All epochs continue from the old ones, so replicas and clients notice only a leader
+//! election. A reassignment in progress is cancelled. A replica on a broker that is no longer registered moves to another broker.
 
 pub mod plan;
 
@@ -13,13 +13,13 @@ use self::plan::{Deletion, Holder, LastState, Plan};
 use super::{Decision, directories, topics};
 use crate::error::{Reason, Refusal};
 
-/// Repeating a plan that was carried out succeeds, and writes nothing.
+/// Idempotent: repeating a plan that was already applied succeeds, and writes nothing.
 pub fn decide(image: &ClusterImage, plan: &Plan, now: i64) -> Decision<Result<(), Refusal>> {
     let deletion = &plan.deletion;
-    let is_undone = image
+    let is_undeleted = image
         .undeleted(deletion.topic_id)
         .is_some_and(|it| it.offset == deletion.offset);
-    if is_undone && image.topic_by_id(deletion.topic_id).is_some() {
+    if is_undeleted && image.topic_by_id(deletion.topic_id).is_some() {
         return Decision::accepted(Vec::new(), ());
     }
     match check(image, deletion).and_then(|()| records(image, plan, now)) {
@@ -28,7 +28,7 @@ pub fn decide(image: &ClusterImage, plan: &Plan, now: i64) -> Decision<Result<()
     }
 }
 
-/// Whether the metadata allows the topic to come back.
+/// Checks that the current metadata allows the topic to be undeleted.
 pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
     let name = &deletion.topic;
     if let Some(why) = topics::why_invalid(name) {
@@ -43,8 +43,8 @@ pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
     }
     if image.topic(name).is_some() {
         let why = format!(
-            "The name is taken: a new topic '{name}' exists, which a client may have created automatically. Stop its clients and delete it \
-             first."
+            "The name is taken: a new topic '{name}' exists, which a client may have created automatically. Stop its clients, save the \
+             records that you need from it, and delete it first."
         );
         return Err(Refusal::new(Reason::TopicAlreadyExists, why));
     }
@@ -58,7 +58,7 @@ pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Whether the topic has come back since this deletion, so that the copies of it may lack records.
+/// Whether the topic has been undeleted since this deletion. If so, the copies from this deletion may lack records.
 pub fn is_outdated(image: &ClusterImage, deletion: &Deletion) -> bool {
     let id = deletion.topic_id;
     image.topic_by_id(id).is_some()
@@ -71,15 +71,15 @@ pub fn is_outdated(image: &ClusterImage, deletion: &Deletion) -> bool {
 }
 
 fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRecord>, Refusal> {
-    let again = |why: String| {
+    let retriable = |why: String| {
         Refusal::new(
             Reason::RequestTimedOut,
             format!("{why} Nothing was changed: try again."),
         )
     };
     if plan.deadline < now {
-        return Err(again(
-            "The time for which the brokers keep their copies is over.".to_owned(),
+        return Err(retriable(
+            "The undelete took too long, and the brokers may have removed their copies.".to_owned(),
         ));
     }
     let Deletion {
@@ -136,7 +136,7 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
             !broker.is_some_and(|it| it.is_active() && it.epoch == holder.broker_epoch)
         };
         if let Some(Holder { broker_id, .. }) = isr.iter().find(has_left) {
-            return Err(again(format!(
+            return Err(retriable(format!(
                 "Broker {broker_id} has stopped or restarted meanwhile."
             )));
         }
@@ -149,7 +149,7 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
     Ok(records)
 }
 
-/// Without an `isr`, a running broker leads with an empty log.
+/// The restored partition. If `isr` is empty, the first replica on an active broker leads, with an empty log.
 fn partition(
     image: &ClusterImage,
     index: i32,
@@ -172,7 +172,7 @@ fn partition(
     }
     let leader = *ids.first().ok_or_else(|| {
         Refusal::invalid_request(format!(
-            "No broker of partition {index} runs. Start one of {replicas:?}, or unregister them if they are gone for good."
+            "No broker of partition {index} is running. Start one of {replicas:?}, or unregister them if they are gone for good."
         ))
     })?;
     let directory = |id: &i32| match holder(*id).filter(|_| directories::knows_directories(image)) {
@@ -190,7 +190,7 @@ fn partition(
     })
 }
 
-/// A further broker for a partition, in another rack if possible. The partitions of a topic take turns among equal brokers.
+/// A broker for one more replica: active if possible, then in another rack if possible. The partition index breaks ties round-robin.
 fn replacement(image: &ClusterImage, index: i32, replicas: &[i32]) -> Option<i32> {
     let is_usable = |it: &&Broker| {
         !it.is_cordoned() && !is_decommissioned(image, it.id) && !replicas.contains(&it.id)

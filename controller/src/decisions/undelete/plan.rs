@@ -1,17 +1,17 @@
-//! What brokers know of a deleted topic, and the choice of the replicas with which it comes back (pure).
+//! The plan of an undelete: the brokers' reports on a deleted topic, and the choice of the replicas to restore (pure).
 //!
 //! ```text
 //! delete     each broker renames its logs, and leaves a note with them             partitions::keeping
 //! hold       each broker checks and syncs its copies, and keeps them for a while   partitions::undeleting
 //! choose     the broker that serves the client picks the complete copies           here
 //! search     it finds the outcomes of the transactions that are open in them       coordinator::transaction::outcomes
-//! decide     the controller creates the topic with its old id and later epochs     controller::undelete
+//! decide     the controller creates the topic with its old id and later epochs     decisions::undelete
 //! restore    each broker renames its logs back, and opens them                     partitions::undeleting
 //! end        each leader writes the markers that its log lacks                     partition::ending
 //! ```
 //!
-//! The id stays, so a broker that has missed all this just follows the new leaders, and remote segments keep their metadata. Nothing
-//! changes before the decision, and a broker restores by the metadata alone, so any process may die between two steps.
+//! The topic keeps its id. So a broker that missed the undelete just follows the new leaders, and remote segments keep their metadata.
+//! Nothing changes before the decision, and a broker restores from the metadata alone, so any process may crash between two steps.
 //!
 //! These types are stored and sent as JSON. A new field needs a default.
 
@@ -21,7 +21,7 @@ use cluster::{Configs, NO_LEADER, Removal};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// How long a broker keeps the copies that an undelete has asked for, whatever their retention and the disk say.
+/// How long a broker holds its copies for an undelete, regardless of their retention and of free disk space.
 pub const HOLD_MS: i64 = 10 * 60 * 1000;
 
 /// The metadata that a deletion has removed.
@@ -29,14 +29,14 @@ pub const HOLD_MS: i64 = 10 * 60 * 1000;
 pub struct Deletion {
     pub topic: String,
     pub topic_id: Uuid,
-    /// Of its record in the metadata log.
+    /// The offset of the deletion's record in the metadata log.
     pub offset: i64,
     pub timestamp: i64,
     pub configs: Configs,
     pub partitions: BTreeMap<i32, LastState>,
 }
 
-/// A partition at its deletion.
+/// A partition's state when it was deleted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct LastState {
     pub replicas: Vec<i32>,
@@ -53,7 +53,7 @@ pub struct LastState {
 pub struct LogCopy {
     /// `None` once its files are gone.
     pub folder: Option<String>,
-    /// Why it cannot be used. The text continues "the copy on broker 1".
+    /// Why the copy cannot be used. The text continues "the copy on broker 1".
     pub flaw: Option<String>,
     pub start_offset: i64,
     pub local_start_offset: i64,
@@ -63,12 +63,12 @@ pub struct LogCopy {
     /// The leader epoch of its last record.
     pub last_epoch: Option<i32>,
     pub size_bytes: u64,
-    /// The first offset of its oldest open transaction. Known once it is held.
+    /// The first offset of its oldest open transaction. Known once the copy is held.
     pub open_transaction: Option<i64>,
-    /// Known once it is held. Empty in the report of an earlier release.
+    /// Known once the copy is held. Empty in a report from an earlier release.
     #[serde(default)]
     pub open_transactions: Vec<OpenTransaction>,
-    /// What the files of a flawed copy still have. Known once it is held.
+    /// The part of a flawed copy that is still readable. Known once the copy is held.
     #[serde(default)]
     pub remains: Option<Box<LogCopy>>,
 }
@@ -88,13 +88,13 @@ pub struct Ending {
     pub is_committed: bool,
 }
 
-/// What one log directory has of a deletion.
+/// One log directory's copies of a deleted topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Report {
     pub holder: Holder,
     pub deletion: Deletion,
     pub kept_until: i64,
-    /// The broker has left the topic's remote segments alone.
+    /// Whether the broker has kept the topic's remote segments.
     pub keeps_remote: bool,
     pub copies: BTreeMap<i32, LogCopy>,
 }
@@ -107,25 +107,25 @@ pub struct Holder {
     pub directory: Uuid,
 }
 
-/// The replicas with which a partition comes back.
+/// The replicas from which a partition is restored.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Choice {
     pub index: i32,
-    /// The new ISR, with the leader first. These copies have the same records. Empty if the partition comes back without any.
+    /// The new ISR, with the leader first. These copies have the same records. Empty if the partition is restored without records.
     pub isr: Vec<Holder>,
-    /// The leader's.
+    /// The leader's copy.
     pub copy: LogCopy,
     /// The highest local start offset in the ISR. Earlier records must be in remote storage.
     pub local_start_offset: i64,
-    /// Until when any complete copy is kept.
+    /// The time until which at least one complete copy is kept.
     pub kept_until: i64,
-    /// A broker without a usable copy, which may have had later records. They were not committed.
+    /// A broker that may have been the leader and has no usable copy. It may have had later records, which were not committed.
     pub absent_leader: Option<i32>,
-    /// Sentences about the committed records that the copy lacks.
+    /// A message for the operator about the committed records that the copy lacks.
     pub loss: Option<String>,
 }
 
-/// What the controller is asked to write.
+/// The request to the controller to undelete a topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Plan {
     pub deletion: Deletion,
@@ -182,13 +182,13 @@ impl Deletion {
     }
 }
 
-/// Chooses the replicas of every partition. The brokers that are not `responding` may have copies too. A partition without a complete copy
-/// gets the best that is left, and a [`Choice::loss`].
+/// Chooses the replicas of every partition. Brokers that are not in `responding` may have copies too. A partition without a complete
+/// copy gets the best remaining one, and a [`Choice::loss`].
 pub fn choose(deletion: &Deletion, reports: &[Report], responding: &[i32]) -> Vec<Choice> {
-    let is_meant = |it: &&Report| {
+    let is_same_deletion = |it: &&Report| {
         (it.deletion.topic_id, it.deletion.offset) == (deletion.topic_id, deletion.offset)
     };
-    let reports: Vec<&Report> = reports.iter().filter(is_meant).collect();
+    let reports: Vec<&Report> = reports.iter().filter(is_same_deletion).collect();
     let choose = |(index, state): (&i32, &LastState)| {
         choose_complete(*index, state, &reports, responding)
             .unwrap_or_else(|why| choose_remains(*index, state, &reports, &why))
@@ -196,7 +196,7 @@ pub fn choose(deletion: &Deletion, reports: &[Report], responding: &[i32]) -> Ve
     deletion.partitions.iter().map(choose).collect()
 }
 
-/// `why` says why no copy is complete.
+/// Chooses the best readable copy. `why` is the reason that no copy is complete.
 fn choose_remains(index: i32, state: &LastState, reports: &[&Report], why: &str) -> Choice {
     let own = reports
         .iter()
