@@ -1,7 +1,7 @@
-//! A broker follows the metadata of Apache Kafka's controllers. These are sockets here, and answer what Apache Kafka 4.4.0 does.
+//! A broker follows the metadata of Apache Kafka's controllers. The controllers here are mocks that respond as Apache Kafka 4.4.0 does.
 //!
-//! `kafka/` has the metadata log of such a cluster, and a snapshot that it has made of it. Its quorum can change
-//! (`kraft.version` 1), and there are an ACL, a quota and a SCRAM user.
+//! `kafka/` has the metadata log of such a cluster, and one of its snapshots. Its quorum is dynamic (`kraft.version` 1). The metadata
+//! includes an ACL, a quota and a SCRAM user.
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -49,15 +49,15 @@ const END: i64 = 179;
 const BROKER: i32 = 11;
 
 /// Longer than any step takes, for a test that would otherwise never end.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_that_is_told_of_one_controller_finds_the_active_one_and_its_metadata() {
     let quorum = Quorum::start(2).await;
     quorum.commit(-1);
     let follow = tokio::spawn(metadata::follow(quorum.setup(&[1])));
-    quorum.until_asked(SNAPSHOT_END).await;
-    assert!(!follow.is_finished(), "nobody knows what is committed yet");
+    quorum.until_fetched(SNAPSHOT_END).await;
+    assert!(!follow.is_finished(), "the high watermark is still unknown");
     quorum.commit(BEFORE_TOPIC);
     let Followed { images, active, .. } = follow.await.expect("no panic").expect("the metadata");
 
@@ -101,7 +101,7 @@ async fn a_log_that_has_lost_what_was_committed_is_not_followed() {
     let quorum = Quorum::start(1).await;
     let followed = quorum.follow(&[1]).await;
     quorum.state.send_modify(|state| state.is_cut = true);
-    let why = tokio::time::timeout(PATIENCE, followed.task.failed()).await;
+    let why = tokio::time::timeout(TIMEOUT, followed.task.failed()).await;
     let why = why.expect("the broker finds it").to_string();
     assert!(why.contains("has lost records"), "{why}");
 }
@@ -131,14 +131,14 @@ async fn a_broker_with_the_id_of_a_controller_is_refused() {
 async fn until(images: &Images, is_so: impl Fn(&ClusterImage) -> bool) {
     let mut images = images.watch();
     let wait = images.wait_for(|image| is_so(image));
-    tokio::time::timeout(PATIENCE, wait)
+    tokio::time::timeout(TIMEOUT, wait)
         .await
         .expect("it becomes so")
         .expect("it is followed");
 }
 
 async fn left(active: &ActiveController, location: Location) {
-    let left = tokio::time::timeout(PATIENCE, active.moved_from(&location));
+    let left = tokio::time::timeout(TIMEOUT, active.moved_from(&location));
     left.await.expect("another controller is found");
 }
 
@@ -146,8 +146,8 @@ async fn left(active: &ActiveController, location: Location) {
 struct Quorum {
     addresses: BTreeMap<i32, SocketAddr>,
     state: watch::Sender<State>,
-    /// The largest offset that the broker has asked for.
-    asked: watch::Sender<i64>,
+    /// The highest fetch offset that the broker has sent.
+    fetch_offset: watch::Sender<i64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -175,7 +175,7 @@ impl Quorum {
                 high_watermark: BEFORE_TOPIC,
                 is_cut: false,
             }),
-            asked: watch::Sender::new(0),
+            fetch_offset: watch::Sender::new(0),
         });
         for (id, listener) in listeners {
             let quorum = Arc::clone(&quorum);
@@ -222,15 +222,15 @@ impl Quorum {
 
     async fn follow(&self, known: &[i32]) -> Followed {
         let follow = metadata::follow(self.setup(known));
-        let followed = tokio::time::timeout(PATIENCE, follow).await;
+        let followed = tokio::time::timeout(TIMEOUT, follow).await;
         followed.expect("in time").expect("the metadata")
     }
 
-    async fn until_asked(&self, offset: i64) {
-        let mut asked = self.asked.subscribe();
-        let wait = asked.wait_for(|asked| offset <= *asked);
-        let asked = tokio::time::timeout(PATIENCE, wait).await;
-        asked.expect("in time").expect("it is served");
+    async fn until_fetched(&self, offset: i64) {
+        let mut offsets = self.fetch_offset.subscribe();
+        let wait = offsets.wait_for(|it| offset <= *it);
+        let fetched = tokio::time::timeout(TIMEOUT, wait).await;
+        fetched.expect("in time").expect("it is served");
     }
 
     async fn serve(self: Arc<Self>, id: i32, mut socket: TcpStream) {
@@ -239,25 +239,27 @@ impl Quorum {
             socket.read_exact(&mut frame).await.expect("a request");
             let mut frame = Bytes::from(frame);
             let (key, version) = (frame.slice(0..2).get_i16(), frame.slice(2..4).get_i16());
-            let mut answer = BytesMut::new();
-            answer.put_i32(frame.slice(4..8).get_i32());
+            let mut response = BytesMut::new();
+            response.put_i32(frame.slice(4..8).get_i32());
             let encoded = match key {
-                ApiVersionsRequest::KEY => versions().encode(&mut answer, version),
+                ApiVersionsRequest::KEY => versions().encode(&mut response, version),
                 FetchRequest::KEY => {
                     let request: FetchRequest = request(&mut frame, version);
-                    answer.put_u8(0);
-                    self.fetch(id, &request).await.encode(&mut answer, version)
+                    response.put_u8(0);
+                    self.fetch(id, &request)
+                        .await
+                        .encode(&mut response, version)
                 }
                 _ => {
                     let request: FetchSnapshotRequest = request(&mut frame, version);
-                    answer.put_u8(0);
-                    snapshot(&request).encode(&mut answer, version)
+                    response.put_u8(0);
+                    snapshot(&request).encode(&mut response, version)
                 }
             };
             encoded.expect("it encodes");
-            let size = u32::try_from(answer.len()).expect("a small answer");
+            let size = u32::try_from(response.len()).expect("a small response");
             let mut frame = size.to_be_bytes().to_vec();
-            frame.extend_from_slice(&answer);
+            frame.extend_from_slice(&response);
             if socket.write_all(&frame).await.is_err() {
                 return;
             }
@@ -271,26 +273,26 @@ impl Quorum {
             return FetchResponse::default().with_error_code(code);
         }
         assert!(0 < request.replica_state.replica_id.0);
-        let asked = &request.topics[0].partitions[0];
+        let requested = &request.topics[0].partitions[0];
         let mut states = self.state.subscribe();
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).expect("a time"));
         let deadline = tokio::time::Instant::now() + wait;
         loop {
             let state = *states.borrow_and_update();
-            let data = partition(id, asked, state);
+            let data = partition(id, requested, state);
             let is_news = data.error_code != 0
                 || data.snapshot_id != SnapshotId::default()
                 || data.diverging_epoch != EpochEndOffset::default()
                 || data.records.as_ref().is_some_and(|it| !it.is_empty())
-                || asked.high_watermark < data.high_watermark;
+                || requested.high_watermark < data.high_watermark;
             if is_news
                 || tokio::time::timeout_at(deadline, states.changed())
                     .await
                     .is_err()
             {
-                self.asked.send_if_modified(|known| {
-                    let is_more = *known < asked.fetch_offset;
-                    *known = asked.fetch_offset.max(*known);
+                self.fetch_offset.send_if_modified(|known| {
+                    let is_more = *known < requested.fetch_offset;
+                    *known = requested.fetch_offset.max(*known);
                     is_more
                 });
                 let address = self.addresses[&state.leader];
@@ -309,16 +311,16 @@ impl Quorum {
     }
 }
 
-fn partition(id: i32, asked: &FetchPartition, state: State) -> PartitionData {
+fn partition(id: i32, requested: &FetchPartition, state: State) -> PartitionData {
     let leader = LeaderIdAndEpoch::default()
         .with_leader_id(BrokerId(state.leader))
         .with_leader_epoch(state.epoch);
     let data = PartitionData::default().with_current_leader(leader);
     let refused = |code: ErrorCode| data.clone().with_error_code(code.code());
-    if asked.current_leader_epoch < state.epoch {
+    if requested.current_leader_epoch < state.epoch {
         return refused(ErrorCode::FencedLeaderEpoch);
     }
-    assert_eq!(asked.current_leader_epoch, state.epoch);
+    assert_eq!(requested.current_leader_epoch, state.epoch);
     if id != state.leader {
         return refused(ErrorCode::NotLeaderOrFollower);
     }
@@ -329,17 +331,17 @@ fn partition(id: i32, asked: &FetchPartition, state: State) -> PartitionData {
         return data.with_diverging_epoch(end);
     }
     let data = data.with_high_watermark(state.high_watermark);
-    if asked.fetch_offset == 0 {
+    if requested.fetch_offset == 0 {
         let id = SnapshotId::default()
             .with_end_offset(SNAPSHOT_END)
             .with_epoch(EPOCH);
         return data.with_snapshot_id(id);
     }
-    assert_eq!(asked.last_fetched_epoch, EPOCH);
+    assert_eq!(requested.last_fetched_epoch, EPOCH);
     // Also what is not committed yet.
     let batches = Batch::split(Bytes::from_static(LOG)).expect("batches");
     let new = batches.iter();
-    let new = new.filter(|batch| asked.fetch_offset <= batch.header().last_offset());
+    let new = new.filter(|batch| requested.fetch_offset <= batch.header().last_offset());
     let records: Vec<u8> = new.flat_map(|batch| batch.bytes().to_vec()).collect();
     data.with_records(Some(records.into()))
 }
@@ -347,13 +349,13 @@ fn partition(id: i32, asked: &FetchPartition, state: State) -> PartitionData {
 /// In pieces that end anywhere.
 fn snapshot(request: &FetchSnapshotRequest) -> FetchSnapshotResponse {
     const PIECE: usize = 1000;
-    let asked = &request.topics[0].partitions[0];
-    assert_eq!(asked.snapshot_id.end_offset, SNAPSHOT_END);
-    let from = usize::try_from(asked.position).expect("a position");
+    let requested = &request.topics[0].partitions[0];
+    assert_eq!(requested.snapshot_id.end_offset, SNAPSHOT_END);
+    let from = usize::try_from(requested.position).expect("a position");
     let to = SNAPSHOT.len().min(from + PIECE);
     let partition = PartitionSnapshot::default()
         .with_size(i64::try_from(SNAPSHOT.len()).expect("a small file"))
-        .with_position(asked.position)
+        .with_position(requested.position)
         .with_unaligned_records(Bytes::from_static(&SNAPSHOT[from..to]));
     let topic = TopicSnapshot::default()
         .with_name(request.topics[0].name.clone())

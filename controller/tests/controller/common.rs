@@ -1,5 +1,5 @@
-//! Controllers of several nodes in one process. Each has a directory, and an address on loopback that is refused while it
-//! does not run. Connections can be cut.
+//! A test cluster of controllers in one process. Each node has a directory and a loopback address, which refuses connections while the
+//! node is down. Tests can partition the network.
 
 #[path = "../../../storage/tests/storage/watched.rs"]
 #[allow(dead_code, reason = "a part of it is used here")]
@@ -51,7 +51,7 @@ use self::watched::{Call, watched};
 pub(crate) const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 
 /// Longer than anything here takes on a slow machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What is slow on a slow link: more bytes than these.
 const LIGHT: usize = 100_000;
@@ -59,7 +59,7 @@ const LIGHT: usize = 100_000;
 /// The keys of what only a leader sends: entries and checkpoints.
 const FROM_LEADER: [i16; 2] = [20_002, 20_003];
 
-/// How many other requests are answered while one is on a slow link.
+/// How many other requests a node handles while one is on a slow link.
 const MEANWHILE: usize = 5;
 
 /// Every cluster has addresses of its own, so that a port that was let go is there again.
@@ -81,12 +81,12 @@ pub(crate) struct Cluster {
     parted: watch::Sender<BTreeSet<(i32, i32)>>,
     /// A sync of a node's disk waits until the sender of its channel is dropped.
     stalls: BTreeMap<i32, Arc<Mutex<Option<mpsc::Receiver<()>>>>>,
-    /// Large requests take longer than anybody is silent.
+    /// Whether a large request is delayed until the node has handled `MEANWHILE` others.
     is_slow: Arc<AtomicBool>,
     /// Nodes that no entries or checkpoints come to.
     starved: watch::Sender<BTreeSet<i32>>,
-    /// How many requests each node has answered.
-    answered: BTreeMap<i32, watch::Sender<usize>>,
+    /// How many responses each node has sent.
+    response_count: BTreeMap<i32, watch::Sender<usize>>,
     /// How many times all of them were started.
     starts: i32,
 }
@@ -124,7 +124,7 @@ impl Cluster {
             stalls: (1..=count).map(|id| (id, Arc::default())).collect(),
             is_slow: Arc::default(),
             starved: watch::Sender::default(),
-            answered: (1..=count).map(|id| (id, watch::Sender::new(0))).collect(),
+            response_count: (1..=count).map(|id| (id, watch::Sender::new(0))).collect(),
             starts: 0,
         }
     }
@@ -214,7 +214,7 @@ impl Cluster {
             parted: self.parted.subscribe(),
             is_slow: self.is_slow.clone(),
             starved: self.starved.subscribe(),
-            answered: self.answered[&id].clone(),
+            response_count: self.response_count[&id].clone(),
         };
         let snapshot_bytes = self.snapshot_bytes;
         let stall = self.stalls[&id].clone();
@@ -269,7 +269,7 @@ impl Cluster {
         }
     }
 
-    /// As the others see it, the process ends: its connections do, and new ones are refused.
+    /// The other nodes see a killed process: its connections close, and new ones are refused.
     pub(crate) async fn kill(&mut self, id: i32) {
         self.kill_all(&[id]).await;
     }
@@ -332,7 +332,7 @@ impl Cluster {
         );
     }
 
-    /// Nobody hears from the node any more, nor it from anybody.
+    /// Partitions the node from all others, in both directions.
     pub(crate) fn cut_off(&self, id: i32) {
         self.cut.send_modify(|cut| {
             cut.insert(id);
@@ -352,9 +352,9 @@ impl Cluster {
 
     /// Returns when the node has responded to `count` more requests.
     pub(crate) async fn wait_for_responses(&self, id: i32, count: usize) {
-        let mut answered = self.answered[&id].subscribe();
-        let end = *answered.borrow() + count;
-        let responses = answered.wait_for(|count| end <= *count);
+        let mut response_count = self.response_count[&id].subscribe();
+        let end = *response_count.borrow() + count;
+        let responses = response_count.wait_for(|count| end <= *count);
         within(responses, "responses").await.unwrap();
     }
 
@@ -467,7 +467,7 @@ impl Cluster {
     async fn try_decide_all(&self, id: i32, changes: Vec<Operation>) -> Result<(), Error> {
         let changes = vec![(Resource::all_brokers(), changes)];
         let altered = self.nodes[&id].controller.alter_configs(changes, false);
-        let mut altered = within(altered, "an answer").await?;
+        let mut altered = within(altered, "a response").await?;
         altered.remove(0).unwrap();
         Ok(())
     }
@@ -477,7 +477,7 @@ impl Cluster {
         find(&self.image(id), name)
     }
 
-    /// Whom a node that does not decide names instead.
+    /// The leader that a standby controller names in its refusal.
     pub(crate) async fn refusal(&self, id: i32) -> Option<i32> {
         match self.try_decide(id, "nothing", "").await {
             Err(Error::NotController { leader }) => leader,
@@ -508,8 +508,8 @@ impl Cluster {
         }
     }
 
-    /// What a node says to a request of its third voter, as one of this cluster that knows these voters.
-    pub(crate) async fn ask_as(&self, cluster_id: &str, voters: &[i32], id: i32) -> String {
+    /// Node `id`'s response to a request from another voter, which claims this cluster id and these voters.
+    pub(crate) async fn request_as(&self, cluster_id: &str, voters: &[i32], id: i32) -> String {
         let sender = *voters.iter().find(|it| **it != id).expect("another");
         let mut body = BytesMut::new();
         body.extend(sender.to_be_bytes());
@@ -526,10 +526,10 @@ impl Cluster {
         request.extend(body);
         let mut socket = TcpStream::connect(self.addresses[&id]).await.unwrap();
         socket.write_all(&request).await.unwrap();
-        let answer = next_frame(&mut socket, &mut Inbox::default())
+        let response = next_frame(&mut socket, &mut Inbox::default())
             .await
             .unwrap();
-        String::from_utf8_lossy(&answer[4..]).into_owned()
+        String::from_utf8_lossy(&response[4..]).into_owned()
     }
 }
 
@@ -552,7 +552,7 @@ pub(crate) fn find(image: &ClusterImage, name: &str) -> Option<String> {
 }
 
 pub(crate) async fn within<T>(work: impl Future<Output = T>, what: &str) -> T {
-    let done = tokio::time::timeout(PATIENCE, work).await;
+    let done = tokio::time::timeout(TIMEOUT, work).await;
     done.unwrap_or_else(|_| panic!("waiting for {what}"))
 }
 
@@ -563,8 +563,8 @@ struct Network {
     parted: watch::Receiver<BTreeSet<(i32, i32)>>,
     is_slow: Arc<AtomicBool>,
     starved: watch::Receiver<BTreeSet<i32>>,
-    /// How many requests the node has answered.
-    answered: watch::Sender<usize>,
+    /// How many responses the node has sent.
+    response_count: watch::Sender<usize>,
 }
 
 impl Network {
@@ -583,9 +583,9 @@ impl Network {
             return false;
         }
         if self.is_slow.load(Relaxed) && LIGHT < request.len() {
-            let mut answered = self.answered.subscribe();
-            let end = *answered.borrow_and_update() + MEANWHILE;
-            let _ = answered.wait_for(|count| end <= *count).await;
+            let mut response_count = self.response_count.subscribe();
+            let end = *response_count.borrow_and_update() + MEANWHILE;
+            let _ = response_count.wait_for(|count| end <= *count).await;
         }
         true
     }
@@ -615,15 +615,15 @@ async fn connection(mut socket: TcpStream, id: i32, voters: Voters, network: Net
             let _ = cut.wait_for(is_there).await;
             return;
         }
-        // Whoever has given up has not sent all of it.
+        // If the sender has closed the connection, the request counts as incomplete.
         if !network.carry(id, &request).await || matches!(socket.try_read(&mut [0]), Ok(0)) {
             return;
         }
-        let Ok(answer) = voters.handle(request).await else {
+        let Ok(response) = voters.handle(request).await else {
             return;
         };
-        network.answered.send_modify(|count| *count += 1);
-        if !is_there(&cut.borrow()) || socket.write_all(&answer).await.is_err() {
+        network.response_count.send_modify(|count| *count += 1);
+        if !is_there(&cut.borrow()) || socket.write_all(&response).await.is_err() {
             return;
         }
     }

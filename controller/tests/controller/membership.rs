@@ -1,4 +1,4 @@
-//! Voters that are added and removed, also while nodes are killed and cut off.
+//! Membership changes: adding and removing voters, also while nodes are killed or partitioned.
 
 use std::{collections::BTreeSet, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Several controllers in one process, over loopback: who decides, and what is left when some of them are gone.
+//! A quorum of controllers in one process, over loopback: leader election, and which records survive the loss of nodes.
 
 use std::time::{Duration, Instant};
 
@@ -52,7 +52,7 @@ async fn a_quorum_that_was_stopped_goes_on() {
     }
 }
 
-/// Nobody waits for a timeout: the time-outs here are longer than the test may take.
+/// No node waits for a timeout: the timeouts here are longer than the test may take.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_end_of_the_leaders_process_is_noticed_at_once() {
     let mut cluster = Cluster::new(3);
@@ -76,7 +76,7 @@ async fn the_end_of_the_leaders_process_is_noticed_at_once() {
     cluster.stop().await;
 }
 
-/// At once, so that whoever would be next goes with the leader, and one after the other.
+/// The two are killed either together, so that the next candidate dies with the leader, or one after the other.
 #[tokio::test(flavor = "multi_thread")]
 async fn five_voters_go_on_when_two_end() {
     let mut cluster = Cluster::new(5);
@@ -105,7 +105,7 @@ async fn five_voters_go_on_when_two_end() {
         eprintln!(
             "two of five ended, at once: {at_once}, and the next decision came after {time:?}"
         );
-        assert!(time < SOON, "nobody waits for the end of a time-out");
+        assert!(time < SOON, "no node waits for a timeout");
         cluster.agree_on("before", &first.to_string()).await;
         for id in [first, second] {
             cluster.start(id).await;
@@ -123,7 +123,7 @@ async fn a_leader_that_is_cut_off_decides_nothing_and_follows_when_it_is_back() 
     let old = cluster.active().await;
     cluster.decide(old, "orders", "1").await;
     cluster.cut_off(old);
-    // Its own answer comes when it has noticed, or when the others have told it.
+    // The old leader responds once it notices the lost quorum, or learns of the new leader.
     let refused = cluster.try_decide(old, "lost", "1");
     assert!(refused.await.is_err());
     let new = cluster.active_but(old).await;
@@ -133,7 +133,7 @@ async fn a_leader_that_is_cut_off_decides_nothing_and_follows_when_it_is_back() 
     cluster.connect(old);
     cluster.agree_on("more", "1").await;
     assert_eq!(cluster.decided(old, "lost"), None);
-    assert_eq!(cluster.image(old).epoch, epoch, "it has disturbed nobody");
+    assert_eq!(cluster.image(old).epoch, epoch, "it has forced no election");
     assert_eq!(cluster.active().await, new);
     cluster.stop().await;
 }
@@ -231,12 +231,12 @@ async fn a_decision_may_take_longer_than_a_silent_leader_has() {
     cluster.slow_down();
     cluster.decide_much(leader, "1").await;
     cluster.agree_on("much", "1").await;
-    assert_eq!(cluster.image(leader).epoch, epoch, "nobody was elected");
+    assert_eq!(cluster.image(leader).epoch, epoch, "there was no election");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_minority_elects_nobody() {
+async fn a_minority_elects_no_leader() {
     let mut cluster = Cluster::new(5);
     cluster.start_all().await;
     let first = cluster.active().await;
@@ -275,7 +275,7 @@ async fn a_voter_that_comes_back_empty_is_caught_up_before_it_votes() {
     cluster.kill(leader).await;
     cluster.lose_disk(empty);
 
-    // It asks all others before it does anything, and the two that are there could elect the one that lacks the topic.
+    // The empty voter first waits for the status of all others. Otherwise the two running nodes could elect the one that lacks the topic.
     let starting = cluster.begin_to_start(empty);
     cluster.start(behind).await;
     cluster.wait_for_leader(behind, None).await;
@@ -320,7 +320,7 @@ async fn a_voter_that_has_nothing_yet_helps_to_replace_the_leader() {
 
 /// The other one lacks what the leader and the lost disk had agreed on. Everything goes on when the leader is back.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_voter_that_has_nothing_yet_votes_for_nobody_who_lacks_something() {
+async fn an_empty_voter_does_not_vote_for_a_candidate_that_lacks_committed_entries() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
     let leader = cluster.active().await;
@@ -379,7 +379,7 @@ async fn controllers_that_were_alone_do_not_join_each_other() {
         cluster.kill(id).await;
     }
     let [_third, first, second] = [3, 1, 2].map(|id| cluster.begin_to_start(id));
-    // Whoever notices it ends, and the other one waits for it.
+    // The first node to notice the conflict exits, and the other one waits for it.
     let (id, why) = tokio::select! {
         why = cluster.why_not(first) => (1, why),
         why = cluster.why_not(second) => (2, why),
@@ -431,9 +431,13 @@ async fn a_node_of_another_cluster_is_refused() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
     let leader = cluster.active().await;
-    let why = cluster.ask_as("another-cluster", &[1, 2, 3], leader).await;
+    let why = cluster
+        .request_as("another-cluster", &[1, 2, 3], leader)
+        .await;
     assert!(why.contains("belongs to the cluster"), "{why}");
-    let why = cluster.ask_as(common::CLUSTER, &[1, 2, 4], leader).await;
+    let why = cluster
+        .request_as(common::CLUSTER, &[1, 2, 4], leader)
+        .await;
     assert!(why.contains("must be the same everywhere"), "{why}");
     cluster.stop().await;
 }

@@ -1,4 +1,4 @@
-//! A controller on a real directory: what it decides is there after a stop, and after a crash.
+//! One controller on a real directory. Its decisions survive a shutdown and a crash.
 
 use std::{
     collections::BTreeMap,
@@ -216,7 +216,7 @@ async fn old_history_goes_once_a_checkpoint_has_it() {
     node.stop(epoch).await;
 }
 
-/// A disk that is full, say. Nothing could be decided any more, and nobody would know.
+/// For example, the disk is full. A controller that kept running could commit nothing, and the operator would not notice.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_checkpoint_that_cannot_be_written_ends_the_controller() {
     let dir = tempfile::tempdir().unwrap();

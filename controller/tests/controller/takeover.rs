@@ -1,4 +1,4 @@
-//! Controllers that find the logs of Apache Kafka's voters, and the way back. No Apache Kafka runs: its voters are just down.
+//! The takeover of the logs of Apache Kafka's voters, and its revert. No Apache Kafka runs here: its voters are just down.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -95,7 +95,7 @@ async fn an_open_metadata_transaction_is_aborted() {
     cluster.stop().await;
 }
 
-/// The winner has begun its epoch and sent its log to nobody. The other two go on without it.
+/// The winner has begun its epoch, but has not replicated its log. The other two continue without it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_take_over_that_broke_off_is_repeated_by_another_majority() {
     let mut cluster = Cluster::new(3);

@@ -1,23 +1,23 @@
-//! A deterministic simulation of the controllers' quorum: real controllers with Raft, elections and changes of voters, on one thread
-//! with a paused clock, disks in memory and a network in memory.
+//! A deterministic simulation of the controller quorum. Real controllers run Raft, elections and membership changes on one thread, with
+//! a paused clock, in-memory disks and an in-memory network.
 //!
 //! ```text
 //! world     the faults, a client, an operator, and the checks
-//! process   one run of a controller on a disk
+//! process   a simulated controller process
 //! logs      prints what the controllers log
-//! wires     delays, cuts and refused connections
+//! wires     the network: delays, partitions and refused connections
 //! ```
 //!
-//! It checks that an epoch has one active controller, that no active controller lacks an acknowledged topic, that no controller fails
-//! on a sound disk, and that the quorum works again when the faults are over.
+//! It checks that an epoch has at most one active controller, that no active controller lacks an acknowledged topic, that no controller
+//! fails on a healthy disk, and that the quorum recovers once the faults stop.
 //!
 //! `PROPTEST_CASES` is the number of seeds. `SIMULATION_SEED` runs one, and prints its events and the controllers' logs.
 //!
 //! tokio seeds `select!` from the system's randomness and from a counter of the process. So each seed runs in a process of its own,
 //! and this binary replaces `getrandom`.
 //!
-//! The faults are kills, power cuts, network cuts, changes of the voters, and replaced disks that come back. The simulation has none of
-//! Apache Kafka's requests, so observers do not fetch and controllers do not announce themselves.
+//! The faults are kills, power cuts, network partitions, membership changes, and replaced disks that come back. The simulation serves
+//! none of Apache Kafka's requests, so observers do not fetch and controllers do not register.
 
 #![cfg(target_os = "linux")]
 #![allow(clippy::print_stdout, reason = "a seed's trace is its output")]

@@ -1,4 +1,4 @@
-//! One run of a controller on a disk.
+//! A simulated controller process, from its start on a disk until it is killed.
 
 use std::{
     collections::BTreeMap,
@@ -71,7 +71,7 @@ impl Process {
         drop(self.has_ended.subscribe().wait_for(|it| *it).await);
     }
 
-    /// Returns when the process has ended, and its tasks with it.
+    /// Returns once the process has been killed and its tasks have stopped.
     pub(crate) async fn run(self: Arc<Self>, world: Arc<World>) {
         let why = tokio::select! {
             why = self.work(&world) => why,

@@ -1,4 +1,4 @@
-//! The network. As with TCP, a cut delays bytes until it is over, and loses them only with their connection.
+//! The simulated network. As with TCP, a network partition delays bytes until it heals. Bytes are lost only if their connection closes.
 
 use std::{
     hash::{Hash, Hasher},
