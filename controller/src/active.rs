@@ -1,9 +1,9 @@
-//! The controller at run time: its handle, and the task that decides and proposes.
+//! The running controller: its handle, and the task that decides and proposes.
 //!
-//! - Proposals go one at a time, so a decision never races another. What queued up meanwhile goes
-//!   together: each is decided on what the one before it leaves, and one fsync carries them all.
-//! - An answer is given when everything it saw is agreed on, also one that changes nothing.
-//! - Of several voters, the one that leads is the active controller. The others refuse to decide, and say who it is.
+//! - One task makes all decisions, so they never race. Proposals that queue up during a commit share the next Raft entry and its fsync.
+//!   Each is decided on the image that the previous one leaves.
+//! - A response is sent only when everything that its decision has read is committed, even if the decision changes nothing.
+//! - The Raft leader is the active controller. The other voters refuse proposals, and name the leader.
 //! - A single node is a quorum of one voter, and decides in the same way.
 
 mod activation;
@@ -53,9 +53,9 @@ pub struct ControllerConfig {
     /// The quorum, with this node in it.
     pub voters: Voters,
     pub cluster_id: String,
-    /// What holds the metadata log: `metadata.log.dir`, or the first of `log.dirs`.
+    /// The directory of the metadata log: `metadata.log.dir`, or the first of `log.dirs`.
     pub directory: Arc<Directory>,
-    /// The disk it is on.
+    /// The disk of `directory`.
     pub disk: Arc<dyn Disk>,
     pub log: storage::config::Config,
     pub history: History,
@@ -63,20 +63,20 @@ pub struct ControllerConfig {
     pub snapshot_bytes: u64,
     /// `metadata.log.max.snapshot.interval.ms`
     pub snapshot_interval_ms: u64,
-    /// Where this controller listens, as it registers itself.
+    /// The endpoints that this controller registers.
     pub endpoints: Vec<Endpoint>,
-    /// What this software can live with.
+    /// The feature levels that this release supports.
     pub supported_features: Supported,
-    /// What a new cluster starts with.
+    /// The feature levels of a new cluster.
     pub features: BTreeMap<String, i16>,
-    /// The accounts of a new cluster whose directory was not formatted with any.
+    /// The SCRAM credentials of a new cluster, unless its directory has bootstrap records.
     pub accounts: Vec<UserScramCredentialRecord>,
     /// `num.partitions` and `default.replication.factor`
     pub defaults: Defaults,
     pub rules: Arc<dyn ConfigRules>,
 }
 
-/// A handle on the controller; clones are the same controller.
+/// A handle on the controller. Clones share it.
 #[derive(Clone)]
 pub struct Controller {
     shared: Arc<Shared>,
@@ -93,15 +93,15 @@ struct Shared {
     failed: watch::Receiver<Option<Failed>>,
     /// Held while the voters change.
     changing: Arc<Semaphore>,
-    /// The brokers' logs of partitions without a leader.
+    /// The brokers' reports of their logs, for partitions without a leader.
     reports: Arc<Mutex<recovery::Reports>>,
-    /// Each heartbeat replaces its broker's.
+    /// The brokers' disk reports. Each heartbeat replaces the report of its broker.
     disks: Arc<Mutex<disks::Reports>>,
     voters: Voters,
     active: watch::Receiver<Option<i32>>,
 }
 
-/// How the quorum stands.
+/// The state of the quorum, as this node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Quorum {
     /// -1 if none is known.
@@ -127,7 +127,7 @@ impl ControllerConfig {
 }
 
 impl Controller {
-    /// The newest image. It never changes; ask again for a newer one.
+    /// The newest image. It is immutable: call again for a newer one.
     pub fn image(&self) -> Arc<ClusterImage> {
         self.shared.images.current()
     }
@@ -141,7 +141,7 @@ impl Controller {
         self.shared.images.watch()
     }
 
-    /// Completes when nothing is decided any more, and says why.
+    /// Completes with the reason when the controller has failed.
     pub fn failed(&self) -> impl Future<Output = Failed> + Send + 'static + use<> {
         let mut failed = self.shared.failed.clone();
         async move {
@@ -152,13 +152,13 @@ impl Controller {
                 .and_then(|why| why.clone());
             match why {
                 Some(why) => why,
-                // Closed, and in good order.
+                // The controller has shut down cleanly.
                 None => std::future::pending().await,
             }
         }
     }
 
-    /// The metadata log, for those who follow it by Fetch.
+    /// The metadata log, for brokers and observers that fetch it.
     pub fn log(&self) -> Arc<storage::log::Log> {
         self.shared.log.log().clone()
     }
@@ -169,17 +169,17 @@ impl Controller {
         &self.shared.directory
     }
 
-    /// The newest snapshot of the metadata, where it has one.
+    /// The newest snapshot of the metadata, if there is one.
     pub fn newest_snapshot(&self) -> Result<Option<SnapshotId>, Error> {
         self.shared.log.newest_snapshot()
     }
 
-    /// The epoch at which the metadata log begins, unless it has all records. A follower that is in an earlier one needs a snapshot.
+    /// The epoch at the log start offset, or `None` if the log has all records. A follower in an earlier epoch needs a snapshot.
     pub fn log_start_epoch(&self) -> Result<Option<i32>, Error> {
         self.shared.log.start_epoch()
     }
 
-    /// Some bytes of a snapshot from a position on, and how many it has. `None` if there is no such snapshot.
+    /// At most `size_max` bytes of a snapshot from `position` on, and its total size. `None` if there is no such snapshot.
     pub fn read_snapshot(
         &self,
         id: SnapshotId,
@@ -194,12 +194,12 @@ impl Controller {
         self.shared.voters.watch_leader()
     }
 
-    /// Is this node the active controller?
+    /// Whether this node is the active controller.
     pub fn is_active(&self) -> bool {
         self.shared.active.borrow().is_some()
     }
 
-    /// How long ago a majority of the voters has last confirmed this controller as their leader. `None` if it never has.
+    /// The time since a majority of the voters last acknowledged this controller as leader. `None` if no majority ever has.
     #[doc(hidden)]
     pub fn confirmed(&self) -> Option<Duration> {
         let voters = &self.shared.voters;
@@ -223,7 +223,7 @@ impl Controller {
         self.shared.voters.are_several()
     }
 
-    /// This controller's part in the quorum.
+    /// This controller's role in the quorum.
     pub fn part(&self) -> Part {
         self.shared.voters.part()
     }
@@ -233,12 +233,12 @@ impl Controller {
         &self.shared.voters
     }
 
-    /// `host:port` of another voter's controller listener. `None` for this node, and for a node that is no voter.
+    /// `host:port` of another voter's controller listener. `None` for this node, and for a node that is not a voter.
     pub fn voter_address(&self, id: i32) -> Option<String> {
         self.shared.voters.membership.address_of(id)
     }
 
-    /// The way to the active controller.
+    /// Tracks the location of the active controller.
     pub fn active_controller(&self) -> ActiveController {
         let (mut leader, mut active) = (self.leader(), self.active());
         let voters = self.shared.voters.clone();
@@ -257,9 +257,9 @@ impl Controller {
                         .map(Location::To),
                 };
                 locations.send_if_modified(|known| {
-                    let is_news = *known != location;
+                    let is_changed = *known != location;
                     *known = location;
-                    is_news
+                    is_changed
                 });
                 let changed = tokio::select! {
                     changed = leader.changed() => changed,
@@ -276,8 +276,7 @@ impl Controller {
         ActiveController::new(known)
     }
 
-    /// The epoch in which this node is the active controller: everything that was agreed on before is in its image. `None`
-    /// while it is not.
+    /// The epoch in which this node is the active controller, or `None`. An active controller's image has all earlier commits.
     pub fn active(&self) -> watch::Receiver<Option<i32>> {
         self.shared.active.clone()
     }
@@ -293,7 +292,7 @@ impl Controller {
             },
             _ => leader,
         };
-        // One that leads and is not active yet may still have to apply what was agreed on.
+        // A leader that is not active yet may still have committed entries to apply.
         let is_ready = leader.id != Some(self.shared.node_id) || self.is_active();
         Quorum {
             // Apache Kafka exits if it hears of two leaders of one epoch.
@@ -306,7 +305,7 @@ impl Controller {
         }
     }
 
-    /// Finishes what was proposed, and closes log and database. Later calls are refused.
+    /// Finishes the queued proposals, and closes the Raft log and the metadata log. Later calls are refused.
     pub async fn shutdown(&self) {
         let (stop, stopped) = oneshot::channel();
         if self
@@ -316,12 +315,12 @@ impl Controller {
             .await
             .is_ok()
         {
-            // An error means that it has stopped by itself.
+            // An error means that the controller has stopped by itself.
             let _ = stopped.await;
         }
     }
 
-    /// The answer to a decision, once everything it saw and wrote is agreed on.
+    /// Runs `decide`, and returns its response when everything that it has read and written is committed.
     pub(crate) async fn propose<T: Send + 'static>(
         &self,
         decide: impl FnOnce(&mut Context<'_>) -> Decision<T> + Send + 'static,

@@ -1,7 +1,7 @@
 //! The metadata log: its files on a controller, and its copy on a node that has no vote.
 //!
-//! A broker whose controllers are other processes follows the metadata log by Fetch, as Apache Kafka's brokers do, and keeps what it amounts to in memory: a
-//! start fetches a snapshot and what came after it.
+//! A broker whose controllers are other processes follows the metadata log by Fetch, as Apache Kafka's brokers do. It keeps only the
+//! resulting image, in memory, so each start fetches a snapshot and the records after it.
 
 mod active;
 pub(crate) mod batches;

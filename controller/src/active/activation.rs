@@ -1,4 +1,4 @@
-//! How a controller takes over: what a new term and a new cluster begin with.
+//! The first records of a new term, and of a new cluster.
 
 use std::path::Path;
 
@@ -31,11 +31,11 @@ pub(super) fn decide(
         let voters: Vec<i32> = config.voters.ids().collect();
         draft.add(&leader_change(config.node_id, &voters, draft.now))?;
     }
-    // A level that is found stays: Apache Kafka cannot lower it.
+    // An existing `kraft.version` is kept, because Apache Kafka cannot lower it.
     let mut kraft_version = draft.image.kraft_version();
     if draft.image.feature(METADATA_VERSION) == 0 {
-        let beginning = beginning(config, disk, dir)?;
-        let metadata_version = level(&beginning, METADATA_VERSION);
+        let bootstrap_records = bootstrap_records(config, disk, dir)?;
+        let metadata_version = level(&bootstrap_records, METADATA_VERSION);
         if voter_records::SINCE <= metadata_version
             && !config.voters.node.settings.initial.is_empty()
         {
@@ -43,15 +43,15 @@ pub(super) fn decide(
         }
         draft.add_records_of(
             metadata_version,
-            &bootstrap(config, &draft.image, beginning),
+            &bootstrap(config, &draft.image, bootstrap_records),
         )?;
     }
-    // An earlier version may have enabled the feature without this. A minimum of 1 here is safe whatever the brokers' files say, and
-    // must not replace a higher one there.
+    // An earlier release may have enabled ELR without a cluster-wide `min.insync.replicas`. If this node's value is 1, it is not written:
+    // 1 is safe for ELR whatever the brokers' config files say, and must not override a higher value in them.
     if tracks_eligible_leaders(&draft.image) && 1 < cluster_min_isr(&draft.image, &*config.rules) {
         draft.add_records(&unify_min_isr(&draft.image, &*config.rules))?;
     }
-    if let Some(voters) = voter_records::news(config, &draft.image, kraft_version, &[], draft.now)?
+    if let Some(voters) = voter_records::batch(config, &draft.image, kraft_version, &[], draft.now)?
     {
         draft.add(&voters)?;
     }
@@ -62,24 +62,24 @@ pub(super) fn decide(
     Ok(())
 }
 
-/// Does the metadata say the same of this controller, whichever process of it has registered?
+/// Whether `image` has this controller's endpoints and features. The incarnation id is ignored.
 pub(super) fn is_registered(image: &ClusterImage, own: &RegisterControllerRecord) -> bool {
     let known = image.controllers.get(&own.controller_id);
     known.is_some_and(|known| known.end_points == own.end_points && known.features == own.features)
 }
 
-/// What `kafka-storage format` left to begin with, or what is configured. Earlier versions of it put only who votes into the
-/// metadata log's first checkpoint, and the features beside the log.
-fn beginning(
+/// The bootstrap records that `kafka-storage format` has written, or else the configured ones. Older versions of that tool put only the
+/// voters into the snapshot at offset 0, and the features into `bootstrap.checkpoint`.
+fn bootstrap_records(
     config: &ControllerConfig,
     disk: &dyn Disk,
     dir: &Path,
 ) -> Result<Vec<MetadataRecord>, Error> {
     let first = SnapshotFile::list(disk, dir)?
         .into_iter()
-        .find(|checkpoint| checkpoint.end_offset == 0);
-    let beside = SnapshotFile::bootstrap(disk, config.directory.path())?;
-    for formatted in first.iter().chain(&beside) {
+        .find(|snapshot| snapshot.end_offset == 0);
+    let bootstrap_file = SnapshotFile::bootstrap(disk, config.directory.path())?;
+    for formatted in first.iter().chain(&bootstrap_file) {
         let records = formatted.records(disk)?;
         if level(&records, METADATA_VERSION) != 0 {
             return Ok(records);
@@ -91,8 +91,8 @@ fn beginning(
     Ok(records)
 }
 
-fn level(beginning: &[MetadataRecord], name: &str) -> i16 {
-    let levels = beginning.iter().filter_map(|record| match record {
+fn level(bootstrap_records: &[MetadataRecord], name: &str) -> i16 {
+    let levels = bootstrap_records.iter().filter_map(|record| match record {
         MetadataRecord::FeatureLevel(feature) if feature.name == name => {
             Some(feature.feature_level)
         }
@@ -101,18 +101,18 @@ fn level(beginning: &[MetadataRecord], name: &str) -> i16 {
     levels.last().unwrap_or(0)
 }
 
-/// The first records of a cluster, as Apache Kafka's controller writes them. An old metadata.version has no
-/// transactions, and then they come without.
+/// The first records of a cluster, as Apache Kafka's controller writes them. The transaction markers are dropped in encoding if the
+/// metadata.version has no transactions.
 fn bootstrap(
     config: &ControllerConfig,
     image: &ClusterImage,
-    beginning: Vec<MetadataRecord>,
+    bootstrap_records: Vec<MetadataRecord>,
 ) -> Vec<MetadataRecord> {
-    let has_eligible_leaders = 0 < level(&beginning, ELIGIBLE_LEADER_REPLICAS);
+    let has_eligible_leaders = 0 < level(&bootstrap_records, ELIGIBLE_LEADER_REPLICAS);
     let mut records = vec![MetadataRecord::BeginTransaction(BeginTransactionRecord {
         name: Some("Bootstrap records".to_owned()),
     })];
-    records.extend(beginning);
+    records.extend(bootstrap_records);
     if has_eligible_leaders {
         records.extend(unify_min_isr(image, &*config.rules));
     }
@@ -120,7 +120,7 @@ fn bootstrap(
     records
 }
 
-/// The metadata version first: it says how to read the others.
+/// The configured feature levels. metadata.version comes first, because it determines how the other records are read.
 fn features(config: &ControllerConfig) -> Vec<MetadataRecord> {
     let mut features: Vec<_> = config
         .features

@@ -7,22 +7,22 @@ use storage::error::Error as StorageError;
 use super::Controller;
 use crate::{error::Error, metadata::snapshot::SnapshotId};
 
-/// What a broker gets that fetches the metadata log.
+/// The result of a broker's Fetch of the metadata log.
 #[derive(Debug)]
 pub enum Fetched {
-    /// Batches with valid CRCs. There are none at the end of the log, or until a checkpoint covers a damaged part.
+    /// Batches with valid CRCs. Empty at the end of the log, and at a damaged part until a snapshot covers it.
     Records(Bytes),
-    /// The log cannot be read from this offset. The broker is to load this snapshot, and fetch what follows it.
+    /// The log cannot be read from this offset. The broker must load this snapshot, and fetch the records after it.
     Snapshot(SnapshotId),
 }
 
 impl Controller {
     /// Reads at most `size_max` bytes of the metadata log from `offset` up to `end`, but at least one batch. If the log is damaged
-    /// there, the controller logs that and writes a new checkpoint.
+    /// there, the controller logs that and writes a new snapshot.
     ///
     /// # Errors
     ///
-    /// If `offset` is behind the end of the log, or the disk fails.
+    /// If `offset` is past the end of the log, or the disk fails.
     pub fn fetch(&self, offset: i64, size_max: usize, end: i64) -> Result<Fetched, Error> {
         let log = &self.shared.log;
         let slice = log.log().read(offset, size_max, true, end);
@@ -37,7 +37,7 @@ impl Controller {
             Err(err @ StorageError::Corrupt { .. }) => err.to_string(),
             Err(StorageError::OffsetOutOfRange { start, .. }) if offset < start => {
                 format!(
-                    "no checkpoint in {} reaches offset {start}",
+                    "no snapshot in {} reaches offset {start}",
                     log.dir().display()
                 )
             }

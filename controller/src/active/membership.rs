@@ -1,10 +1,10 @@
-//! Requests that change the voters (KIP-853), and their checks.
+//! Requests that change the voter set (KIP-853), and their checks.
 //!
-//! One change is under way at a time. The errors are Apache Kafka's, with two differences:
+//! One change runs at a time. The errors are Apache Kafka's, with two differences:
 //!
 //! - A removal is refused if no majority of the remaining voters responds.
-//! - The active controller does not remove itself. It resigns, and its successor removes it. Otherwise a crash in between could leave the
-//!   newest log on a node that is no candidate any more.
+//! - The active controller does not remove itself. It resigns, and its successor removes it. Otherwise a crash during the change could
+//!   leave the newest log on a node that can no longer be elected.
 
 use std::{collections::BTreeMap, io, time::Duration};
 
@@ -38,10 +38,10 @@ use crate::{
 
 const LOG: &str = "sordini_replication::controller::membership";
 
-/// Between two looks at a node that is catching up.
+/// The pause between two checks of a node that is catching up.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// A node that is to vote, or a voter as it is now.
+/// A node to add as a voter, or the new details of a voter.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NewVoter {
     pub id: i32,
@@ -56,10 +56,10 @@ pub struct NewVoter {
 #[derive(Debug, Clone, PartialEq)]
 pub struct VoterState {
     pub id: i32,
-    /// Where its metadata log ends; -1 if that is not known.
+    /// The end offset of its metadata log, or -1 if unknown.
     pub end_offset: i64,
-    /// When it has answered last, and when it had everything. Both are now for the leader.
-    pub answered: Option<Duration>,
+    /// The time since its last response, and since it was last caught up. Both are zero for the leader.
+    pub answered: Option<Duration>, // A released name.
     pub caught_up: Option<Duration>,
     /// Zero at `kraft.version` 0.
     pub directory: Uuid,
@@ -75,45 +75,45 @@ enum Failure {
 }
 
 impl Controller {
-    /// Adds a voter, which must run as an observer. It gets `timeout` to catch up, and is refused with
-    /// [`Reason::RequestTimedOut`] if it does not.
+    /// Adds a voter. The node must be running as an observer. It is refused with [`Reason::RequestTimedOut`] unless it catches up within
+    /// `timeout`.
     pub async fn add_voter(
         &self,
         voter: NewVoter,
         timeout: Duration,
     ) -> Result<Result<(), Refusal>, Error> {
         let (this, deadline) = (self.clone(), Instant::now() + timeout);
-        finish(async move { this.add(voter.into(), deadline).await }).await
+        run_to_completion(async move { this.add(voter.into(), deadline).await }).await
     }
 
-    /// Removes a voter. The active controller only resigns for its own removal, and fails with [`Error::NotController`]: the request is to
-    /// be repeated at its successor.
+    /// Removes a voter. If that is the active controller, it only resigns and fails with [`Error::NotController`]. The caller must then
+    /// repeat the request at the successor.
     pub async fn remove_voter(
         &self,
         id: i32,
         directory: Uuid,
     ) -> Result<Result<(), Refusal>, Error> {
         let this = self.clone();
-        finish(async move { this.remove(id, directory).await }).await
+        run_to_completion(async move { this.remove(id, directory).await }).await
     }
 
-    /// Notes a voter's endpoints. Its directory id may change only if the voter has rejoined with that directory by itself.
+    /// Records a voter's endpoints. Its directory id may change only if the voter has rejoined with that directory by itself.
     pub async fn update_voter(&self, voter: NewVoter) -> Result<Result<(), Refusal>, Error> {
         let this = self.clone();
-        finish(async move { this.update(voter.into()).await }).await
+        run_to_completion(async move { this.update(voter.into()).await }).await
     }
 
-    /// Sets `kraft.version`, which is not among the other features' records.
+    /// Sets `kraft.version`, which is a control record and not a FeatureLevelRecord.
     pub(super) async fn update_kraft_version(
         &self,
         update: Update,
         validate_only: bool,
     ) -> Result<Result<(), Refusal>, Error> {
         let this = self.clone();
-        finish(async move { this.upgrade(&update, validate_only).await }).await
+        run_to_completion(async move { this.upgrade(&update, validate_only).await }).await
     }
 
-    /// How far each voter is, if this controller is active.
+    /// The replication progress of each voter. It is meaningful only on the active controller.
     pub async fn voter_states(&self) -> Result<Vec<VoterState>, Error> {
         let this = self.clone();
         blocking(move || this.voters().ids().map(|id| this.voter_state(id)).collect()).await
@@ -135,7 +135,7 @@ impl Controller {
         let mut state = VoterState {
             id,
             end_offset: image.offset + 1,
-            answered: Some(Duration::ZERO),
+            answered: Some(Duration::ZERO), // A released name.
             caught_up: Some(Duration::ZERO),
             directory: recorded.map_or(Uuid::nil(), |it| it.voter_directory_id),
             endpoints: recorded
@@ -151,7 +151,7 @@ impl Controller {
                 None => None,
             };
             state.end_offset = lag.map_or(-1, |lag| state.end_offset - lag);
-            state.answered = progress.acknowledged_at.map(|at| at.elapsed());
+            state.answered = progress.acknowledged_at.map(|at| at.elapsed()); // A released name.
             state.caught_up = progress.caught_up_at.map(|at| at.elapsed());
         }
         Ok(state)
@@ -159,7 +159,7 @@ impl Controller {
 
     async fn add(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
         let (_changing, voters, id) = (self.begin_change()?, self.voters(), node.voter_id);
-        self.check_level("add")?;
+        self.check_kraft_version("add")?;
         let address = self.address_of(&node)?;
         let ids = voters.membership.voter_set().ids();
         if ids.contains(&id) {
@@ -178,22 +178,22 @@ impl Controller {
         voters.membership.forget(id);
         voters.peers.set_address(id, &address);
         let added = match check_observer(&node, &address, voters.client.describe(id, false).await) {
-            Ok(()) => self.teach_and_promote(node, deadline).await,
+            Ok(()) => self.add_and_promote(node, deadline).await,
             refused => refused,
         };
         voters.membership.forget(id);
         added
     }
 
-    async fn teach_and_promote(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
+    async fn add_and_promote(&self, node: VoterNode, deadline: Instant) -> Result<(), Failure> {
         let (id, directory) = (node.voter_id, node.voter_directory_id);
         self.change(Change::AddLearner(node.clone())).await?;
         loop {
             let has_caught_up = self.voters().peers.progress(id).caught_up_at.is_some();
-            // The node may have been started on another disk meanwhile. The entries that promote it tell the other voters which
-            // journal it is.
+            // The node may have restarted on another disk meanwhile. The entries that promote it tell the other voters the identity of
+            // its Raft log.
             if has_caught_up
-                && self.has_journal_in(id, directory).await
+                && self.has_raft_log_in(id, directory).await
                 && self
                     .voters()
                     .identities
@@ -220,8 +220,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Whether node `id` responds, runs on `directory`, and has a journal there.
-    async fn has_journal_in(&self, id: i32, directory: Uuid) -> bool {
+    /// Whether node `id` responds, runs on `directory`, and has a Raft log there.
+    async fn has_raft_log_in(&self, id: i32, directory: Uuid) -> bool {
         let described = self.voters().client.describe(id, false).await;
         described.is_ok_and(|it| {
             it.directory == directory && matches!(it.state, ReportedState::Member { .. })
@@ -230,12 +230,12 @@ impl Controller {
 
     async fn remove(&self, id: i32, directory: Uuid) -> Result<(), Failure> {
         let _changing = self.begin_change()?;
-        self.check_level("remove")?;
-        let (image, mut left) = (self.image(), self.voters().membership.voter_set().ids());
+        self.check_kraft_version("remove")?;
+        let (image, mut remaining) = (self.image(), self.voters().membership.voter_set().ids());
         let known = image.voter(id).map(|it| it.voter_directory_id);
-        if !left.remove(&id) || known != Some(directory) || left.is_empty() {
+        if !remaining.remove(&id) || known != Some(directory) || remaining.is_empty() {
             let why = match known {
-                None => "it is no voter".to_owned(),
+                None => "it is not a voter".to_owned(),
                 Some(known) if known != directory => {
                     format!("the voter's directory id is {}", encode_uuid(known))
                 }
@@ -248,22 +248,22 @@ impl Controller {
             return refuse(Reason::VoterNotFound, why);
         }
         let responding = self.responding_voters().await?;
-        let silent: Vec<i32> = left
+        let down: Vec<i32> = remaining
             .iter()
             .copied()
             .filter(|id| responding.iter().all(|it| it.voter_id != *id))
             .collect();
-        if left.len() <= 2 * silent.len() {
+        if remaining.len() <= 2 * down.len() {
             let why = format!(
-                "Without node {id}, no majority of the voters {left:?} would run, because {silent:?} do not respond. Start them, or remove \
-                 them first. Nothing has been changed."
+                "Without node {id}, no majority of the voters {remaining:?} would run, because {down:?} do not respond. Start them, or \
+                 remove them first. Nothing has been changed."
             );
             return refuse(Reason::InvalidRequest, why);
         }
         if id == self.shared.node_id {
-            info!(target: LOG, "this controller is to be removed from the voters: it resigns");
+            info!(target: LOG, "this controller resigns, so that its successor can remove it from the voters");
             self.voters().election.resign().await;
-            // Until then this node's broker would take it for the active controller.
+            // Wait until this controller is inactive. Until then the local broker would take it for the active one.
             let _ = tokio::time::timeout(
                 self.voters().node.timeouts().election,
                 self.active().wait_for(Option::is_none),
@@ -274,17 +274,18 @@ impl Controller {
         self.change(Change::Remove(id)).await?;
         info!(target: LOG, "node {id} is removed from the voters");
         if responding.iter().any(|it| it.voter_id == id) {
-            // Otherwise it would wait for a silent leader before it fetches, and its broker with it.
+            // Let the node receive its removal. Otherwise it and its broker would wait for a silent leader before it starts to fetch.
             let _ =
-                tokio::time::timeout(self.voters().node.timeouts().fetch, self.has_all(id)).await;
+                tokio::time::timeout(self.voters().node.timeouts().fetch, self.replicated_to(id))
+                    .await;
         }
-        // The next leader does it otherwise.
+        // If this fails, the next leader removes the learner.
         let _ = self.change(Change::RemoveLearners).await;
         Ok(())
     }
 
-    /// Returns when node `id` has all entries that are in the journal now, or this node leads no more.
-    async fn has_all(&self, id: i32) {
+    /// Returns when node `id` has all entries that are in the Raft log now, or this controller is no longer active.
+    async fn replicated_to(&self, id: i32) {
         let last = self.voters().node.member().and_then(|it| it.log.last());
         while self.is_active() && self.voters().peers.progress(id).matched < last {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -307,11 +308,11 @@ impl Controller {
         let is_voter = self.voters().membership.voter_set().is_voter(id)
             && (known.is_nil()
                 || known == node.voter_directory_id
-                || self.has_journal_in(id, node.voter_directory_id).await);
+                || self.has_raft_log_in(id, node.voter_directory_id).await);
         if !is_voter {
             return refuse(
                 Reason::VoterNotFound,
-                format!("Node {id} with this directory id is no voter."),
+                format!("Node {id} with this directory id is not a voter."),
             );
         }
         match level == 0 || image.voter(id) == Some(&node) {
@@ -387,7 +388,7 @@ impl Controller {
         }
     }
 
-    fn check_level(&self, verb: &str) -> Result<(), Failure> {
+    fn check_kraft_version(&self, verb: &str) -> Result<(), Failure> {
         if 0 < self.image().kraft_version() {
             return Ok(());
         }
@@ -414,7 +415,7 @@ impl Controller {
         }
     }
 
-    /// The voters that take part in Raft now, with their directory ids alone. Refuses if one of them could not follow a change.
+    /// The voters that take part in Raft now, with directory ids but no endpoints. Refuses if one runs a release without dynamic quorums.
     async fn responding_voters(&self) -> Result<Vec<VoterNode>, Failure> {
         let node = |voter_id, voter_directory_id| VoterNode {
             voter_id,
@@ -466,7 +467,7 @@ impl Controller {
     }
 }
 
-/// Is the process at `address` the node that is to be added, and can it be?
+/// Checks that the process at `address` is the node to add, and is ready to be added.
 fn check_observer(
     node: &VoterNode,
     address: &str,
@@ -489,7 +490,8 @@ fn check_observer(
             (
                 Reason::RequestTimedOut,
                 format!(
-                    "Node {id} at {address} is no observer yet. It needs controller.quorum.bootstrap.servers, and no controller.quorum.voters"
+                    "Node {id} at {address} is not an observer yet. It needs controller.quorum.bootstrap.servers, and no \
+                     controller.quorum.voters"
                 ),
             )
         }
@@ -506,8 +508,8 @@ fn check_observer(
     refuse(reason, format!("{why}. Nothing has been changed."))
 }
 
-/// Runs a change to its end, even if the caller gives up.
-async fn finish(
+/// Runs a change to completion, even if the caller gives up.
+async fn run_to_completion(
     change: impl Future<Output = Result<(), Failure>> + Send + 'static,
 ) -> Result<Result<(), Refusal>, Error> {
     match task::spawn(change).await.map_err(|_| Error::Stopped)? {

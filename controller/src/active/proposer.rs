@@ -1,7 +1,7 @@
-//! The one task that decides and proposes: what is asked meanwhile waits, and goes together.
+//! The single task that decides and proposes. Proposals that arrive during a commit wait, and share the next Raft entry.
 //!
-//! Of several voters, the one that leads decides. It is active in its term once everything agreed on is in its image. An
-//! entry names the term that it was decided in, and counts in no other: between the two somebody else may have led.
+//! Only the leader decides. It becomes active in its term when its image has all committed entries. Each entry carries the term in which
+//! it was decided, and has no effect if it is appended in another: a different node may have led in between.
 
 mod changes;
 
@@ -43,18 +43,18 @@ use crate::{
 
 const LOG: &str = "sordini_replication::controller::proposer";
 
-/// No more joins an entry that has come to this size.
+/// An entry of this size takes no further proposals.
 const ENTRY_SIZE: usize = 4 << 20;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Between tries to become active while a majority does not answer.
-const ACTIVATION_PAUSE: Duration = Duration::from_millis(20);
+/// The pause between attempts to become active while no majority responds.
+const ACTIVATION_BACKOFF: Duration = Duration::from_millis(20);
 
 type Written =
     Result<ClientWriteResponse<TypeConfig>, RaftError<NodeId, ClientWriteError<NodeId, BasicNode>>>;
 
-/// What the proposer is asked.
+/// A request to the proposer.
 pub(super) enum Message {
     Propose(Proposal),
     Change(Change, oneshot::Sender<Result<(), Error>>),
@@ -62,46 +62,46 @@ pub(super) enum Message {
 }
 
 impl Message {
-    /// Tells the caller why nothing is done.
+    /// Fails the request with `err`.
     pub(super) fn refuse(self, err: Error) {
         match self {
             Message::Propose(proposal) => drop((proposal.0)(Err(err))),
-            Message::Change(_, waiting) => drop(waiting.send(Err(err))),
+            Message::Change(_, caller) => drop(caller.send(Err(err))),
             Message::Stop(_) => (),
         }
     }
 }
 
-/// A decision to be made, and who waits for it. If it cannot be made, who waits is told why.
-pub(super) struct Proposal(Box<dyn FnOnce(Chance<'_, '_>) -> Option<Decided> + Send>);
+/// A pending decision, with the channel to its caller. If the decision cannot be made, the caller receives the error.
+pub(super) struct Proposal(Box<dyn FnOnce(ContextOrError<'_, '_>) -> Option<Decided> + Send>);
 
-/// To decide, or why there is none.
-type Chance<'a, 'b> = Result<&'a mut Context<'b>, Error>;
+/// The context to decide in, or the error that prevents the decision.
+type ContextOrError<'a, 'b> = Result<&'a mut Context<'b>, Error>;
 
 struct Decided {
     records: Vec<MetadataRecord>,
-    response: Responder,
+    responder: Responder,
 }
 
-/// Gives the answer that was decided on, or says why there is none.
+/// Sends the decision's response to the caller, or the error if its records were not committed.
 type Responder = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
 impl Proposal {
     pub(super) fn new<T: Send + 'static>(
         decide: impl FnOnce(&mut Context<'_>) -> Decision<T> + Send + 'static,
-        waiting: oneshot::Sender<Result<T, Error>>,
+        caller: oneshot::Sender<Result<T, Error>>,
     ) -> Proposal {
-        // Who asked may have gone; what was decided stands.
+        // The decision stands even if the caller has gone.
         Proposal(Box::new(move |ctx| match ctx {
             Ok(ctx) => {
                 let (records, response) = decide(ctx).into_parts();
                 Some(Decided {
                     records,
-                    response: Box::new(move |agreed| drop(waiting.send(agreed.map(|()| response)))),
+                    responder: Box::new(move |result| drop(caller.send(result.map(|()| response)))),
                 })
             }
             Err(err) => {
-                let _ = waiting.send(Err(err));
+                let _ = caller.send(Err(err));
                 None
             }
         }))
@@ -115,14 +115,14 @@ pub(super) struct Proposer {
     log: Arc<MetadataLog>,
     journal_closed: Closed,
     queue: mpsc::Receiver<Message>,
-    dice: Rng,
-    checkpoints: CheckpointPolicy,
+    rng: Rng,
+    snapshots: SnapshotPolicy,
     leaders: watch::Receiver<Leader>,
-    /// The epoch in which this node decides, while it does.
+    /// The epoch in which this node is the active controller, or `None`.
     active: watch::Sender<Option<i32>>,
-    /// The last epoch in which it proposed anything.
+    /// The last epoch in which this node has proposed anything.
     proposed_in: i32,
-    /// Somebody waits for this to end.
+    /// Set when the proposer must stop. It notifies the caller after the shutdown.
     stopping: Option<oneshot::Sender<()>>,
 }
 
@@ -137,7 +137,7 @@ impl Proposer {
         active: watch::Sender<Option<i32>>,
     ) -> Proposer {
         let [seed, _] = halves(Uuid::new_v4());
-        let checkpoints = CheckpointPolicy {
+        let snapshots = SnapshotPolicy {
             size_max: config.snapshot_bytes,
             age_max: Duration::from_millis(config.snapshot_interval_ms),
             since: None,
@@ -152,33 +152,33 @@ impl Proposer {
             log,
             journal_closed,
             queue,
-            dice: Rng::new(seed),
-            checkpoints,
+            rng: Rng::new(seed),
+            snapshots,
             stopping: None,
         }
     }
 
-    /// Makes a new term known in the log, and a new cluster exist.
+    /// Commits the first records of a term, and of the cluster if it is new. This node is then the active controller.
     pub(super) async fn activate(&mut self) -> Result<(), Error> {
-        // Everything agreed on so far is in the image after this.
-        self.confirm().await?;
+        // After this, the image has all committed entries.
+        self.confirm_leadership().await?;
         let epoch = self.leaders.borrow().epoch;
         if self.proposed_in == epoch {
-            // This node has led before in this epoch, and what it proposed then may be on its way still.
+            // This node has led before in this epoch, and its earlier proposals may still be in flight.
             self.write(Batches(Bytes::new())).await?;
         }
         self.proposed_in = epoch;
-        self.settle_membership().await?;
+        self.finish_membership_change().await?;
         let mut draft = Draft::new(&self.images.current(), epoch, now());
         activation::decide(&self.config, self.log.disk(), self.log.dir(), &mut draft)?;
-        self.agree(draft).await?;
+        self.commit_draft(draft).await?;
         self.active.send_replace(Some(epoch));
         Ok(())
     }
 
     pub(super) async fn run(mut self) {
         let mut images = self.images.watch();
-        // Taken from the queue behind the last proposals.
+        // A message that was dequeued after the last proposals, and is not handled yet.
         let mut next = None;
         while self.stopping.is_none() {
             let are_several = self.config.voters.are_several();
@@ -193,16 +193,16 @@ impl Proposer {
                         next => next,
                     }
                 } => first,
-                () = self.checkpoints.aged() => {
-                    self.checkpoint().await;
+                () = self.snapshots.aged() => {
+                    self.trigger_snapshot().await;
                     continue;
                 }
                 () = self.log.damage().reported() => {
-                    self.checkpoint().await;
+                    self.trigger_snapshot().await;
                     continue;
                 }
                 Ok(()) = self.leaders.changed(), if are_several => continue,
-                // What another controller has decided makes the log grow, too.
+                // The log also grows by the entries of another leader.
                 Ok(()) = images.changed(), if !is_active => {
                     self.note_growth().await;
                     continue;
@@ -214,8 +214,8 @@ impl Proposer {
                 None => break,
                 Some(Message::Stop(stopped)) => self.stopping = Some(stopped),
                 Some(Message::Propose(first)) if is_active => next = self.propose(first).await,
-                Some(Message::Change(change, waiting)) if is_active => {
-                    drop(waiting.send(self.change(change).await))
+                Some(Message::Change(change, caller)) if is_active => {
+                    drop(caller.send(self.change(change).await))
                 }
                 Some(message) => message.refuse(self.not_controller()),
             }
@@ -224,12 +224,12 @@ impl Proposer {
         let stopping = self.stopping.take();
         self.close().await;
         if let Some(stopping) = stopping {
-            // Who asked may not have waited.
+            // The caller may have gone.
             let _ = stopping.send(());
         }
     }
 
-    /// Becomes active if this node leads, and nobody's controller if it does not.
+    /// Activates this controller if it is the leader, and deactivates it otherwise.
     async fn follow_leader(&mut self) {
         let leader = *self.leaders.borrow_and_update();
         let leads = leader.id == Some(self.config.node_id);
@@ -252,12 +252,12 @@ impl Proposer {
                 tracing::info!(target: LOG, epoch = leader.epoch, "this controller is active")
             }
             Err(Error::NotController { .. }) => {
-                tokio::time::sleep(ACTIVATION_PAUSE).await;
-                // It may still lead, and then nothing else says that it is time for another try.
+                tokio::time::sleep(ACTIVATION_BACKOFF).await;
+                // This node may still be the leader. No change of leader would then trigger the retry.
                 self.leaders.mark_changed();
             }
             Err(err) => {
-                // Another one may be able to.
+                // Stop, because another controller may be able to become active.
                 let why = format!("this controller cannot become active: {err}");
                 self.config.voters.node.fail(why);
                 self.stopping = Some(oneshot::channel().0);
@@ -271,24 +271,24 @@ impl Proposer {
         }
     }
 
-    /// Proposes `first` and the proposals that wait behind it. Returns the message that has ended their row, if any.
+    /// Proposes `first` and the proposals queued after it in one entry. Returns the first other message, if one was dequeued.
     async fn propose(&mut self, first: Proposal) -> Option<Message> {
         let image = self.images.current();
         let mut draft = Draft::new(&image, image.epoch, now());
         let mut responders = Vec::new();
-        let (mut next, mut behind) = (Some(first), None);
+        let (mut next, mut leftover) = (Some(first), None);
         while let Some(proposal) = next.take() {
             responders.extend(self.decide(&mut draft, proposal));
             if draft.bytes.len() < ENTRY_SIZE {
                 match self.queue.try_recv() {
                     Ok(Message::Propose(proposal)) => next = Some(proposal),
-                    other => behind = other.ok(),
+                    other => leftover = other.ok(),
                 }
             }
         }
-        let agreed = self.agree(draft).await;
-        for response in responders {
-            response(match &agreed {
+        let committed = self.commit_draft(draft).await;
+        for responder in responders {
+            responder(match &committed {
                 Ok(()) => Ok(()),
                 Err(Error::NotController { leader }) => {
                     Err(Error::NotController { leader: *leader })
@@ -296,34 +296,34 @@ impl Proposer {
                 Err(_) => Err(Error::Stopped),
             });
         }
-        behind
+        leftover
     }
 
-    /// Adds what is decided to the draft. `None` if it was answered already, with an error.
+    /// Adds the decision's records to the draft. `None` if the caller has already received an error.
     fn decide(&mut self, draft: &mut Draft, proposal: Proposal) -> Option<Responder> {
         let mut ctx = Context {
             image: &draft.image,
             rules: &*self.config.rules,
             node_id: self.config.node_id,
-            dice: &mut self.dice,
+            dice: &mut self.rng,
         };
-        let Decided { records, response } = (proposal.0)(Ok(&mut ctx))?;
+        let Decided { records, responder } = (proposal.0)(Ok(&mut ctx))?;
         match draft.add_records(&records) {
-            Ok(()) => Some(response),
+            Ok(()) => Some(responder),
             Err(err) => {
                 tracing::error!(target: LOG, error = %err, "cannot carry out a decision of the controller");
-                response(Err(err));
+                responder(Err(err));
                 None
             }
         }
     }
 
-    /// Returns when what was drafted is in the image.
-    async fn agree(&mut self, draft: Draft) -> Result<(), Error> {
+    /// Returns when the draft is committed and in the image.
+    async fn commit_draft(&mut self, draft: Draft) -> Result<(), Error> {
         if draft.bytes.is_empty() {
-            // What it was decided on may be out of date, if others have another leader.
+            // The image that the decisions have read is stale if the other voters have elected a new leader.
             return match self.config.voters.are_several() {
-                true => self.confirm().await,
+                true => self.confirm_leadership().await,
                 false => Ok(()),
             };
         }
@@ -339,8 +339,8 @@ impl Proposer {
         Ok(())
     }
 
-    /// Returns when everything that was agreed on before is in the image, and this node leads.
-    async fn confirm(&self) -> Result<(), Error> {
+    /// Returns when a majority has confirmed this node as leader, and the image has all entries committed before the call.
+    async fn confirm_leadership(&self) -> Result<(), Error> {
         match self.raft.ensure_linearizable().await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(_)) => Err(self.not_controller()),
@@ -352,7 +352,7 @@ impl Proposer {
         self.commit(self.raft.client_write(batches)).await
     }
 
-    /// Returns when an entry is applied, or when this node has lost the lead.
+    /// Returns when an entry is applied, or when this node has lost the leadership.
     async fn commit(&self, written: impl Future<Output = Written>) -> Result<(), Error> {
         let mut leaders = self.leaders.clone();
         let node_id = self.config.node_id;
@@ -365,7 +365,7 @@ impl Proposer {
         };
         let written = tokio::select! {
             written = written => written,
-            // It may be agreed on or not: nobody will say.
+            // The outcome is unknown: the entry may still be committed.
             true = has_lost => {
                 self.active.send_replace(None);
                 return Err(self.not_controller());
@@ -382,24 +382,24 @@ impl Proposer {
     }
 
     async fn note_growth(&mut self) {
-        let size = self.log.size_after_checkpoint();
+        let size = self.log.size_since_snapshot();
         if 0 < size {
-            self.checkpoints.grown();
+            self.snapshots.grown();
         }
-        if self.checkpoints.size_max <= size {
-            self.checkpoint().await;
+        if self.snapshots.size_max <= size {
+            self.trigger_snapshot().await;
         }
     }
 
-    async fn checkpoint(&mut self) {
-        self.checkpoints.taken();
-        // A checkpoint can wait, and a failed one stops the node.
+    async fn trigger_snapshot(&mut self) {
+        self.snapshots.taken();
+        // Postpone the snapshot if the disk is full, because a failed one stops the node.
         let file_system = self.log.disk().file_system(self.log.dir());
         if file_system.is_some_and(|it| !it.fits(Purpose::Compact(Class::Metadata), 0)) {
-            return self.checkpoints.grown();
+            return self.snapshots.grown();
         }
-        self.log.begin_checkpoint();
-        // Raft writes it in a task of its own, and stops if it cannot.
+        self.log.begin_snapshot();
+        // openraft writes the snapshot in a task of its own, and stops if that fails.
         if let Err(err) = self.raft.trigger().snapshot().await {
             fatal(&err);
         }
@@ -410,14 +410,14 @@ impl Proposer {
         if let Err(err) = self.raft.shutdown().await {
             tracing::error!(target: LOG, error = %err, "the controller's Raft did not stop cleanly");
         }
-        // Its last handle goes with one of Raft's tasks, soon after; who opens the directory next
-        // must be its only writer.
+        // One of openraft's tasks drops the last handle of the Raft log soon after this. Wait for that: the next controller to open the
+        // directory must be its only writer.
         drop(self.raft);
         if tokio::time::timeout(CLOSE_TIMEOUT, self.journal_closed)
             .await
             .is_err()
         {
-            tracing::error!(target: LOG, "the controller's journal is still in use");
+            tracing::error!(target: LOG, "the Raft log (raft.journal) is still open after the controller's shutdown");
         }
         let log = self.log;
         if let Err(err) = crate::blocking::blocking(move || log.close()).await {
@@ -426,7 +426,7 @@ impl Proposer {
     }
 }
 
-/// Batches that are about to be proposed, and the image as they leave it.
+/// Batches that are about to be proposed, and the image that results from them.
 pub(super) struct Draft {
     pub(super) image: ClusterImage,
     pub(super) epoch: i32,
@@ -454,7 +454,7 @@ impl Draft {
         Ok(())
     }
 
-    /// The same under a metadata.version that is only about to be the cluster's.
+    /// Adds records as one batch, encoded for `metadata_version`, which the image may not have yet.
     pub(super) fn add_records_of(
         &mut self,
         metadata_version: i16,
@@ -477,14 +477,14 @@ impl Draft {
     }
 }
 
-/// When the next checkpoint is due: after so many bytes, or so long after the first of them.
-struct CheckpointPolicy {
+/// When the next snapshot is due: after `size_max` new bytes, or `age_max` after the first of them.
+struct SnapshotPolicy {
     size_max: u64,
     age_max: Duration,
     since: Option<Instant>,
 }
 
-impl CheckpointPolicy {
+impl SnapshotPolicy {
     fn grown(&mut self) {
         self.since.get_or_insert_with(Instant::now);
     }
@@ -516,7 +516,7 @@ mod tests {
         quorum::{fixture::Fixture, raft},
     };
 
-    /// A majority may answer a moment later, and nothing else says so.
+    /// A majority may respond a moment later, and no event announces that.
     #[tokio::test]
     async fn a_leader_that_could_not_become_active_tries_again() {
         let fixture = Fixture::new();
@@ -554,8 +554,8 @@ mod tests {
         });
         proposer.leaders = leaders;
         proposer.follow_leader().await;
-        assert_eq!(*is_active.borrow(), None, "nobody has elected it");
-        assert!(proposer.leaders.has_changed().unwrap(), "it looks again");
+        assert_eq!(*is_active.borrow(), None, "no majority has elected it");
+        assert!(proposer.leaders.has_changed().unwrap(), "it retries");
         proposer.close().await;
     }
 }

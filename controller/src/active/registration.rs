@@ -1,7 +1,7 @@
-//! What a controller tells the active one of itself, by Apache Kafka's requests.
+//! A controller's registration with the active controller, by Apache Kafka's requests.
 //!
-//! It registers, keeps its entry among the voters true, and adds itself if `controller.quorum.auto.join.enable` is set. It tells an active
-//! controller of Apache Kafka nothing: that one would count on a log that this node does not write.
+//! The controller registers, keeps its voter entry up to date, and adds itself as a voter if `controller.quorum.auto.join.enable` is set.
+//! It sends none of this to an active controller of Apache Kafka, which would then rely on a log that this node does not write.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -36,14 +36,14 @@ const LOG: &str = "sordini_replication::controller::announcing";
 /// The first metadata.version in which controllers register, 3.7-IV0.
 const REGISTRATION_SINCE: i16 = 15;
 
-/// How long a request may take. Adding a voter includes its catching up.
+/// The request timeout. AddRaftVoter includes the time that the new voter takes to catch up.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The pause after a request, in which its outcome reaches this node's image. It doubles after a failure, up to [`BACKOFF_MAX`].
 const BACKOFF: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
-pub(super) struct Announcer {
+pub(super) struct Registrar {
     voters: Voters,
     images: Arc<Images>,
     active: ActiveController,
@@ -55,18 +55,18 @@ pub(super) struct Announcer {
 enum Step {
     Register,
     Update,
-    /// The voter with this node's id, and with this other directory.
+    /// Removes the voter that has this node's id but this other directory id.
     Remove(Uuid),
     Add,
 }
 
-impl Announcer {
+impl Registrar {
     pub(super) fn new(
         config: &ControllerConfig,
         images: Arc<Images>,
         active: ActiveController,
-    ) -> Announcer {
-        Announcer {
+    ) -> Registrar {
+        Registrar {
             voters: config.voters.clone(),
             images,
             active,
@@ -100,7 +100,7 @@ impl Announcer {
                     debug!(
                         target: LOG,
                         ?step,
-                        why, "the active controller has not taken a request of this one"
+                        why, "a request to the active controller has failed"
                     );
                     BACKOFF_MAX.min(backoff * 2)
                 }
@@ -137,7 +137,7 @@ impl Announcer {
         let is_own = |it: &VoterNode| it.voter_directory_id == self.own.voter_directory_id;
         match known {
             Some(known) if part == Part::Voter => {
-                // An address in a file counts more than the one that this node advertises.
+                // An address in `controller.quorum.voters` overrides the one that this node advertises.
                 let has_moved = settings.voters.is_empty() && known.endpoints != self.own.endpoints;
                 (has_moved || !is_own(known)).then_some(Step::Update)
             }
@@ -148,7 +148,7 @@ impl Announcer {
         }
     }
 
-    /// Returns whether it has warned.
+    /// Warns if the voter with this node's id is on another disk. Returns whether it has warned.
     fn warn_of_other_directory(&self, image: &ClusterImage) -> bool {
         let is_outside = self.voters.part() == Part::Observer
             && self.voters.node.member().is_none()
@@ -159,15 +159,15 @@ impl Announcer {
         let (id, directory) = (known.voter_id, encode_uuid(known.voter_directory_id));
         warn!(
             target: LOG,
-            "node {id} is a voter with the directory {directory}, and this disk has none of that voter's promises: this controller is \
-             only an observer. If that disk is lost, run `sordini metadata-quorum remove-controller --controller-id {id} \
+            "node {id} is a voter with the directory {directory}, and this disk does not have that voter's Raft log: this controller is \
+             only an observer. If the voter's disk is lost, run `sordini metadata-quorum remove-controller --controller-id {id} \
              --controller-directory-id {directory}`, and then `add-controller`. Both need an active controller: if the \
              disks of a majority of the voters are lost, see `sordini metadata recover` in docs/recovery.md"
         );
         true
     }
 
-    /// An error says why the step has not been taken.
+    /// Sends the request for `step`. The error is the reason for a failure.
     async fn send(&self, address: &str, step: Step, image: &ClusterImage) -> Result<(), String> {
         let caller = self
             .voters

@@ -1,4 +1,4 @@
-//! The requests that the controller decides on. Each is a pure decision, proposed in its turn.
+//! The requests that the controller decides on. Each queues a pure decision for the proposer.
 
 use std::sync::Arc;
 
@@ -43,7 +43,7 @@ impl Controller {
         topics: Vec<NewTopic>,
         validate_only: bool,
     ) -> Result<Vec<Result<Created, Refusal>>, Error> {
-        if let Some(refusal) = self.lack_of_room(topics.iter().map(|it| &*it.name)) {
+        if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.name)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
         let defaults = self.shared.defaults;
@@ -65,7 +65,8 @@ impl Controller {
             .await
     }
 
-    /// Replaces the report of broker `id`, and has other replicas take over. Returns the number of changed partitions.
+    /// Replaces the disk report of broker `id`, and has other replicas take over from the reported ones. Returns the number of changed
+    /// partitions.
     #[doc(hidden)]
     pub async fn report_disks(
         &self,
@@ -92,7 +93,7 @@ impl Controller {
         topics: Vec<MorePartitions>,
         validate_only: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        if let Some(refusal) = self.lack_of_room(topics.iter().map(|it| &*it.topic)) {
+        if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.topic)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
         self.propose(move |ctx| topics::create_partitions(ctx, &topics, validate_only))
@@ -101,7 +102,7 @@ impl Controller {
 
     /// Refuses new partitions when most of the reserve of the metadata's disk is used, so that topics can still be deleted. Internal topics
     /// are exempt.
-    fn lack_of_room<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Option<Refusal> {
+    fn refuse_if_full<'a>(&self, mut topics: impl Iterator<Item = &'a str>) -> Option<Refusal> {
         let disk = self.shared.log.disk();
         topics.find(|name| disk.class_of(&format!("{name}-0")) == Class::Records)?;
         let file_system = disk.file_system(self.shared.log.dir())?;
@@ -114,7 +115,7 @@ impl Controller {
         self.propose(move |ctx| acls::create(ctx, &wanted)).await
     }
 
-    /// Removes the entries that each filter finds, and returns them.
+    /// Deletes the ACLs that each filter matches, and returns them.
     pub async fn delete_acls(
         &self,
         filters: Vec<Filter>,
@@ -142,7 +143,7 @@ impl Controller {
             .await
     }
 
-    /// Sets and removes the limits of clients.
+    /// Sets and removes client quotas.
     pub async fn alter_client_quotas(
         &self,
         alterations: Vec<quotas::Alteration>,
@@ -164,11 +165,16 @@ impl Controller {
             .await
     }
 
-    /// Takes a broker's reports in the place of its earlier ones, and elects the leaders that have waited for them.
+    /// Replaces a broker's log reports, and runs the leader elections that have waited for them.
     #[doc(hidden)]
-    pub async fn report_logs(&self, id: i32, epoch: i64, news: BrokerReport) -> Result<(), Error> {
+    pub async fn report_logs(
+        &self,
+        id: i32,
+        epoch: i64,
+        report: BrokerReport,
+    ) -> Result<(), Error> {
         let (image, reports) = (self.image(), Arc::clone(&self.shared.reports));
-        lock(&reports).note(&image, id, epoch, news, clock::steady_now());
+        lock(&reports).note(&image, id, epoch, report, clock::steady_now());
         if !lock(&reports).are_decisive(&image) {
             return Ok(());
         }
@@ -233,18 +239,18 @@ impl Controller {
             .await
     }
 
-    /// Notes where replicas of a broker are.
+    /// Records the log directories of a broker's replicas (AssignReplicasToDirs).
     pub async fn assign_directories(
         &self,
         broker_id: i32,
         broker_epoch: i64,
-        places: Vec<Assignment>,
+        assignments: Vec<Assignment>,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| directories::assign(ctx, broker_id, broker_epoch, &places))
+        self.propose(move |ctx| directories::assign(ctx, broker_id, broker_epoch, &assignments))
             .await
     }
 
-    /// A broker has lost directories: `online` are those it has left.
+    /// Records that log directories of a broker have failed. `online` lists the remaining ones.
     pub async fn fail_directories(
         &self,
         broker_id: i32,
@@ -255,7 +261,7 @@ impl Controller {
             .await
     }
 
-    /// Says which directories of a broker take no new partitions.
+    /// Records which directories of a broker take no new partitions.
     pub async fn cordon_directories(
         &self,
         broker_id: i32,
@@ -266,7 +272,7 @@ impl Controller {
             .await
     }
 
-    /// Other brokers take over what this one leads. The answer is the offset at which they have.
+    /// Moves the broker's leaderships to other brokers. Returns the metadata offset at which they have moved.
     pub async fn begin_controlled_shutdown(
         &self,
         id: i32,
@@ -285,7 +291,7 @@ impl Controller {
             .await
     }
 
-    /// Changes in-sync sets, as the leader of the partitions wants them.
+    /// Changes ISRs as the partitions' leader proposes (AlterPartition).
     pub async fn alter_partitions(
         &self,
         broker_id: i32,
@@ -308,20 +314,20 @@ impl Controller {
             .await
     }
 
-    /// Gives partitions back to their preferred leaders, as many as one decision takes. Answers whether there may be more.
+    /// Moves partitions back to their preferred leaders, as many as fit in one decision. Returns whether there may be more.
     pub async fn prefer_leaders(&self) -> Result<bool, Error> {
         let reports = Arc::clone(&self.shared.disks);
         self.propose(move |ctx| preferred_leaders::prefer(ctx, &lock(&reports)))
             .await
     }
 
-    /// Elects leaders where there is none, in the same way.
+    /// Elects leaders for partitions without one, as many as fit in one decision. Returns whether there may be more.
     pub async fn find_leaders(&self) -> Result<bool, Error> {
         self.propose(|ctx| preferred_leaders::find_leaders(ctx))
             .await
     }
 
-    /// Begins to move partitions to other brokers, or takes that back.
+    /// Starts or cancels partition reassignments.
     pub async fn alter_partition_reassignments(
         &self,
         reassignments: Vec<Reassignment>,
@@ -350,7 +356,7 @@ impl Controller {
         else {
             return self.finalize(updates, validate_only).await;
         };
-        // They are two decisions. Neither is made if the other would be refused.
+        // `kraft.version` and the other features are separate decisions. Neither is made if the other would be refused.
         if let Err(refusal) = self.finalize(updates.clone(), true).await? {
             return Ok(Err(refusal));
         }
@@ -370,7 +376,7 @@ impl Controller {
             .await
     }
 
-    /// Changes accounts of SCRAM users.
+    /// Changes the SCRAM credentials of users.
     pub async fn alter_scram_credentials(
         &self,
         changes: Vec<scram::Change>,
@@ -389,7 +395,7 @@ impl Controller {
             .await
     }
 
-    /// Lets a token live longer, if `principal` may do that. The answer is when it expires.
+    /// Renews a delegation token, if `principal` may. Returns its new expiry time.
     pub async fn renew_token(
         &self,
         id: String,
@@ -404,7 +410,7 @@ impl Controller {
         .await
     }
 
-    /// Lets a token end sooner, or at once.
+    /// Makes a delegation token expire sooner, or at once.
     pub async fn expire_token(
         &self,
         id: String,
@@ -416,7 +422,7 @@ impl Controller {
             .await
     }
 
-    /// Removes tokens that have expired, as many as one decision takes.
+    /// Removes expired delegation tokens, as many as fit in one decision.
     pub async fn remove_expired_tokens(&self, now: i64) -> Result<usize, Error> {
         self.propose(move |ctx| tokens::sweep(ctx.image, now)).await
     }
@@ -434,7 +440,7 @@ impl Controller {
             .await
     }
 
-    /// Shows the metadata and the reported logs to `read`. Only the active controller has reports.
+    /// Calls `read` with the image and the brokers' log reports. Only the active controller has reports.
     #[doc(hidden)]
     pub fn with_reports<T>(
         &self,

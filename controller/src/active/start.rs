@@ -1,7 +1,7 @@
 //! The start of a controller, and the task that runs it from then on.
 //!
-//! A controller without a journal is an observer first: it refuses proposals, and its image comes by Fetch. It takes its seat in Raft
-//! later, behind the same handle, so that the broker of its node notices nothing.
+//! A controller without a Raft log starts as an observer: it refuses proposals, and builds its image by Fetch. It joins Raft later under
+//! the same handle, so the broker on its node is not affected.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use super::{
     Controller, ControllerConfig, Shared,
     proposer::{Message, Proposer},
-    registration::Announcer,
+    registration::Registrar,
 };
 use crate::{
     blocking::blocking,
@@ -26,8 +26,8 @@ use crate::{
     },
 };
 
-/// Requests that may wait for the controller before callers have to.
-const QUEUE: usize = 1024;
+/// Callers block when this many requests are queued.
+const QUEUE_CAPACITY: usize = 1024;
 
 /// A controller before it has a [`Proposer`].
 struct Pending {
@@ -40,17 +40,20 @@ struct Pending {
 }
 
 impl Controller {
-    /// Starts the controller. The only voter leads, and has everything agreed on in its image, when this returns. One of
-    /// several takes part then, and somebody may lead or not. An observer has the active controller's image.
+    /// Starts the controller. When this returns:
     ///
-    /// Of several, one that has no journal waits for others here, and they ask it: [`Voters::answer`](crate::quorum::voters::Voters::answer)
-    /// must be served before this is called.
+    /// - A single voter is active, and its image has all committed entries.
+    /// - One of several voters takes part in Raft. There may be no leader yet.
+    /// - An observer has the active controller's image.
+    ///
+    /// One of several voters that has no Raft log waits here for the others, which send it requests meanwhile. So the listener must already
+    /// serve [`Voters::handle`](crate::quorum::voters::Voters::handle).
     pub async fn start(config: ControllerConfig) -> Result<Controller, Error> {
         let directories = [Arc::clone(&config.directory)];
         Controller::start_beside(config, &directories).await
     }
 
-    /// The same on a node with these log directories. No new cluster begins while one of them has a partition's log.
+    /// Like [`Self::start`], on a node with these log directories. Refuses to create a cluster while one of them has a partition's log.
     pub async fn start_beside(
         config: ControllerConfig,
         directories: &[Arc<Directory>],
@@ -60,8 +63,8 @@ impl Controller {
             .node
             .identify(&config.cluster_id, config.directory.id())?;
         let (log, entrance) = opening::open(&setup, directories).await?;
-        let (proposals, queue) = mpsc::channel(QUEUE);
-        let unseated = Pending {
+        let (proposals, queue) = mpsc::channel(QUEUE_CAPACITY);
+        let pending = Pending {
             images: Arc::new(Images::new(Arc::new(ClusterImage::empty(
                 &config.cluster_id,
             )))),
@@ -71,35 +74,35 @@ impl Controller {
             active: watch::Sender::default(),
             failed: watch::Sender::default(),
         };
-        let controller = unseated.handle(proposals);
-        let companions = unseated.companions(&controller);
+        let controller = pending.handle(proposals);
+        let background_work = pending.background_work(&controller);
         if matches!(entrance, Entrance::Journal(_)) {
             let handle = handle::take(
                 &setup,
                 entrance,
-                unseated.log.clone(),
-                unseated.images.clone(),
+                pending.log.clone(),
+                pending.images.clone(),
             )
             .await?;
             let failure = handle.failure.clone();
-            let mut proposer = unseated.seated(handle);
+            let mut proposer = pending.into_proposer(handle);
             if !voters.are_several() {
                 proposer
                     .activate()
                     .await
                     .map_err(|err| handle::cause(&failure, err))?;
             }
-            task::spawn(companions);
+            task::spawn(background_work);
             task::spawn(proposer.run());
             return Ok(controller);
         }
-        let (is_seated, seated) = oneshot::channel();
-        task::spawn(companions);
-        task::spawn(unseated.run(entrance, is_seated));
+        let (joined_sender, joined) = oneshot::channel();
+        task::spawn(background_work);
+        task::spawn(pending.run(entrance, joined_sender));
         let mut observed = voters.observer.watch_leader();
         let failed = tokio::select! {
             _ = observed.wait_for(Option::is_some) => None,
-            Ok(()) = seated => None,
+            Ok(()) = joined => None,
             failed = controller.failed() => Some(failed),
         };
         match failed {
@@ -132,21 +135,21 @@ impl Pending {
         Controller { shared }
     }
 
-    /// The work of a controller beside Raft, once the quorum has other nodes and until it has left.
-    fn companions(&self, controller: &Controller) -> impl Future<Output = ()> + use<> {
+    /// Runs the observer and the registration, from when the quorum has other nodes until this node stops.
+    fn background_work(&self, controller: &Controller) -> impl Future<Output = ()> + use<> {
         let (voters, images, failed) = (
             self.config.voters.clone(),
             self.images.clone(),
             self.failed.clone(),
         );
-        let announcer =
-            Announcer::new(&self.config, images.clone(), controller.active_controller());
+        let registrar =
+            Registrar::new(&self.config, images.clone(), controller.active_controller());
         async move {
             let work = async {
                 voters.have_become_several().await;
                 tokio::select! {
                     err = voters.observer.run(&images) => err,
-                    never = announcer.run() => match never {},
+                    never = registrar.run() => match never {},
                 }
             };
             tokio::select! {
@@ -156,18 +159,18 @@ impl Pending {
         }
     }
 
-    /// Refuses proposals until this node has a journal, and decides on them from then on.
-    async fn run(mut self, entrance: Entrance, is_seated: oneshot::Sender<()>) {
-        let stopped = match self.wait_for_seat(entrance).await {
+    /// Refuses proposals until this node has a Raft log, and runs the proposer from then on.
+    async fn run(mut self, entrance: Entrance, joined_sender: oneshot::Sender<()>) {
+        let stopped = match self.join_raft(entrance).await {
             Ok(handle) => {
-                let _ = is_seated.send(());
-                return self.seated(handle).run().await;
+                let _ = joined_sender.send(());
+                return self.into_proposer(handle).run().await;
             }
             Err(stopped) => stopped,
         };
         self.config.voters.node.stop();
         let log = self.log.clone();
-        // The caller may open the directory again as soon as it hears of the stop.
+        // The caller may reopen the directory as soon as it is notified of the stop.
         drop(self);
         // A step that fails on the closed log is no worse than a crash.
         let _ = blocking(move || log.close()).await;
@@ -176,13 +179,13 @@ impl Pending {
         }
     }
 
-    /// An error means that the controller stops, and has the caller that waits for that.
-    async fn wait_for_seat(
+    /// An error means that the controller must stop. It holds the channel of the caller that waits for the stop, if any.
+    async fn join_raft(
         &mut self,
         entrance: Entrance,
     ) -> Result<RaftHandle, Option<oneshot::Sender<()>>> {
         let setup = self.config.setup();
-        let taking = handle::take(&setup, entrance, self.log.clone(), self.images.clone());
+        let joining = handle::take(&setup, entrance, self.log.clone(), self.images.clone());
         let refusing = async {
             loop {
                 match self.queue.recv().await? {
@@ -193,17 +196,17 @@ impl Pending {
         };
         tokio::select! {
             stopped = refusing => Err(stopped),
-            handle = taking => handle.map_err(|err| {
+            handle = joining => handle.map_err(|err| {
                 fail(&self.failed, Failed::Storage(format!("this controller cannot join the quorum: {err}")));
                 None
             }),
         }
     }
 
-    fn seated(self, handle: RaftHandle) -> Proposer {
+    fn into_proposer(self, handle: RaftHandle) -> Proposer {
         let (failed, metrics, mut failure) = (self.failed, handle.raft.metrics(), handle.failure);
         task::spawn(async move {
-            // Both end when the journal fails, and it says more. It is closed when Raft has ended in good order.
+            // Both complete when the Raft log fails, and `failure` has the better message. It is closed after a clean shutdown of Raft.
             let why = tokio::select! {
                 biased;
                 Ok(why) = failure.wait_for(Option::is_some) => why.clone().map(Failed::Storage),

@@ -1,4 +1,4 @@
-//! What a controller shows of itself in metrics.
+//! The controller's state, for metrics.
 
 use protocol::program::Part;
 
@@ -6,7 +6,7 @@ use super::Controller;
 use crate::metadata::{Role, Status};
 
 impl Controller {
-    /// This node's part in the quorum.
+    /// This node's state in the quorum.
     pub fn status(&self) -> Status {
         let quorum = self.quorum();
         let observed = self.shared.voters.observer.leader();

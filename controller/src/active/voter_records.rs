@@ -1,7 +1,7 @@
-//! The voters as the metadata log names them, from `kraft.version` 1 on (pure).
+//! The VotersRecords in the metadata log, from `kraft.version` 1 on (pure).
 //!
-//! Raft's membership decides who votes, and each leader writes a record where the log differs from it. Brokers find the controllers by
-//! that record, tools show it, and Apache Kafka's controllers go by it. It alone has the voters' directory ids.
+//! Raft's membership decides which nodes vote. A leader writes a record whenever the metadata log differs from it. Brokers find the
+//! controllers by that record, tools show it, and Apache Kafka's controllers rely on it. Only the record has the voters' directory ids.
 
 use cluster::{ClusterImage, Endpoint};
 use protocol::{
@@ -22,21 +22,22 @@ use crate::{
     },
 };
 
-/// The first metadata.version of an Apache Kafka that knows these records, 3.9-IV0.
+/// The first metadata.version in which Apache Kafka knows these records, 3.9-IV0.
 pub(crate) const SINCE: i16 = 21;
 
-/// The levels that this software knows.
+/// The `kraft.version` levels that sordini supports.
 pub(crate) const SUPPORTED: KRaftVersionFeature = KRaftVersionFeature {
     min_supported_version: 0,
     max_supported_version: 1,
 };
 
-/// The batch with what the log does not say yet at `level`. `told` are voters of which more is known than `image` has.
-pub(crate) fn news(
+/// The batch that brings the log up to date with the voter set and the `kraft.version` `level`, if one is needed. The entries in `updated`
+/// override those in `image`.
+pub(crate) fn batch(
     config: &ControllerConfig,
     image: &ClusterImage,
     level: i16,
-    told: &[VoterNode],
+    updated: &[VoterNode],
     now: i64,
 ) -> Result<Option<Batch>, Error> {
     if level == 0 || config.endpoints.is_empty() {
@@ -50,7 +51,7 @@ pub(crate) fn news(
     let voters = voter_set.ids().into_iter().map(|id| {
         let known = [&own]
             .into_iter()
-            .chain(told)
+            .chain(updated)
             .chain(image.voter_nodes())
             .chain(&settings.initial);
         voter(
@@ -77,7 +78,7 @@ pub(crate) fn news(
         }));
     }
     // Apache Kafka 3.9 exits at a record that adds more than one voter.
-    let (mut named, added): (Vec<_>, Vec<_>) = voters
+    let (mut listed, added): (Vec<_>, Vec<_>) = voters
         .into_iter()
         .partition(|it| recorded.is_empty() || image.voter(it.voter_id).is_some());
     let record = |voters: &[VoterNode]| {
@@ -86,11 +87,11 @@ pub(crate) fn news(
         ControlRecord::Voters(VotersRecord { version: 0, voters })
     };
     if added.is_empty() {
-        records.push(record(&named));
+        records.push(record(&listed));
     }
     for voter in added {
-        named.push(voter);
-        records.push(record(&named));
+        listed.push(voter);
+        records.push(record(&listed));
     }
     let mut batch = Builder::new().control();
     for (key, value) in records.iter().map(ControlRecord::encode) {
@@ -102,7 +103,7 @@ pub(crate) fn news(
         .ok_or_else(|| Error::TooLarge("the list of voters".to_owned()))
 }
 
-/// This node, as it would be named.
+/// This node's entry in a VotersRecord.
 pub(crate) fn own_node(config: &ControllerConfig) -> VoterNode {
     let endpoint = |it: &Endpoint| VoterEndpoint {
         name: it.name.clone(),
@@ -117,12 +118,12 @@ pub(crate) fn own_node(config: &ControllerConfig) -> VoterNode {
     }
 }
 
-/// Does `controller.quorum.voters` say where the voters are? A single voter is where it says itself.
+/// Whether the voters' addresses come from `controller.quorum.voters`. A single voter uses its advertised address instead.
 pub(super) fn has_configured_addresses(voter_set: &VoterSet, settings: &Settings) -> bool {
     !voter_set.is_dynamic && 1 < settings.voters.len()
 }
 
-/// The entry of voter `id`. `listener` is the name for an address that has none.
+/// The entry of voter `id`. `listener` is the listener name for an endpoint that is built from a bare address.
 fn voter(
     id: i32,
     known: Option<&VoterNode>,
@@ -136,9 +137,9 @@ fn voter(
         ..VoterNode::default()
     });
     let address = voter_set.addresses.get(&id).cloned();
-    let is_overruled =
+    let is_overridden =
         has_configured_addresses(voter_set, settings) && address_of(&voter, settings) != address;
-    if (voter.endpoints.is_empty() || is_overruled)
+    if (voter.endpoints.is_empty() || is_overridden)
         && let Some((host, port)) = address.as_deref().and_then(split_address)
     {
         voter.endpoints = vec![VoterEndpoint {

@@ -1,16 +1,16 @@
-//! The way to the active controller, as far as this node knows it.
+//! The location of the active controller, as far as this node knows it.
 
 use tokio::sync::watch;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Location {
-    /// It is in this process.
+    /// In this process.
     Here,
-    /// To `host:port`.
+    /// At `host:port`.
     To(String),
 }
 
-/// The way to the active controller, while one is known. Clones are the same.
+/// Tracks the location of the active controller. Clones share it.
 #[derive(Clone)]
 pub struct ActiveController(watch::Receiver<Option<Location>>);
 
@@ -19,18 +19,18 @@ impl ActiveController {
         ActiveController(locations)
     }
 
-    /// Waits until there is one.
+    /// Waits until an active controller is known.
     pub async fn location(&self) -> Location {
         let mut active = self.0.clone();
         let known = active.wait_for(Option::is_some).await;
         match known.ok().and_then(|location| location.clone()) {
             Some(location) => location,
-            // Nobody looks for one any more: the caller's time ends this.
+            // The task that tracks the location has stopped. The caller's timeout ends this wait.
             None => std::future::pending().await,
         }
     }
 
-    /// Completes when another way leads there.
+    /// Completes when the active controller is no longer known to be at `location`.
     pub async fn moved_from(&self, location: &Location) {
         let mut active = self.0.clone();
         let other = active.wait_for(|known| known.as_ref() != Some(location));

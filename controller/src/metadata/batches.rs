@@ -1,4 +1,4 @@
-//! The batches of the metadata log: built from records, and folded into an image (pure).
+//! The batches of the metadata log: built from records, and replayed into an image (pure).
 
 use cluster::{ClusterImage, METADATA_VERSION};
 use protocol::{
@@ -11,13 +11,13 @@ use protocol::{
 
 use crate::error::Error;
 
-/// What Apache Kafka's quorum takes in one batch.
+/// The largest batch that Apache Kafka's quorum accepts.
 const BATCH_SIZE_MAX: usize = 8 << 20;
 
 /// The metadata version of Apache Kafka 4.4.0, by name 4.4-IV2.
 pub const LATEST_METADATA_VERSION: i16 = 33;
 
-/// Folds a batch that is at `base_offset` into `image`.
+/// Replays the batch at `base_offset` into `image`.
 pub(crate) fn fold(
     image: &mut ClusterImage,
     batch: &Batch,
@@ -34,7 +34,7 @@ pub(crate) fn fold(
     image.timestamp = image.timestamp.max(header.max_timestamp);
     for record in records {
         let record = record.map_err(|err| corrupt(base_offset, &err))?;
-        // The batch may not know its place yet.
+        // The base offset in the batch's header may not be assigned yet.
         let offset = base_offset + i64::from(record.offset_delta);
         let value = record
             .value
@@ -64,7 +64,7 @@ pub(crate) fn leader_change(leader: i32, voters: &[i32], now: i64) -> Batch {
     };
     let message = LeaderChangeMessage {
         leader_id: leader,
-        // Raft does not say who else has.
+        // openraft does not report which other voters have granted their vote.
         granting_voters: vec![voter(&leader)],
         voters: voters.iter().map(voter).collect(),
         ..LeaderChangeMessage::default()
@@ -74,7 +74,7 @@ pub(crate) fn leader_change(leader: i32, voters: &[i32], now: i64) -> Batch {
         .expect("one small record is a batch")
 }
 
-/// The batch that ends a metadata transaction of an earlier leader. Brokers may have fetched its records, so they are not cut off.
+/// The batch that aborts an earlier leader's open metadata transaction. Brokers may have fetched its records, so they are not truncated.
 pub(crate) fn abort_transaction(image: &ClusterImage, now: i64) -> Result<Option<Batch>, Error> {
     if !image.is_in_transaction() {
         return Ok(None);
@@ -92,7 +92,7 @@ pub(crate) fn control_batch(record: &ControlRecord, now: i64) -> Builder {
     batch
 }
 
-/// Records as one batch, in the versions that belong to a metadata.version. `None` if it has nothing to say.
+/// Encodes records as one batch, in the record versions of `metadata_version`. `None` if the batch would be empty.
 pub(crate) fn record_batch(
     records: &[MetadataRecord],
     metadata_version: i16,
@@ -117,7 +117,7 @@ pub(crate) fn record_batch(
     Ok(Some(batch))
 }
 
-/// Metadata that a newer version of this software has changed cannot be read, or not all of it.
+/// Fails if the image's metadata.version is above `newest`: this release could not read all of its records.
 pub(crate) fn check_age(image: &ClusterImage, newest: i16) -> Result<(), Error> {
     let level = image.feature(METADATA_VERSION);
     if level <= newest {

@@ -1,7 +1,7 @@
-//! Where to ask for the metadata (pure).
+//! The choice of the controller to fetch the metadata from (pure).
 //!
-//! The configured addresses are only where to begin. Each answer says which controller is active, and the metadata says where
-//! all of them are: by who votes, and by what controllers have registered.
+//! The configured addresses are only for bootstrapping. Each response names the active controller. The metadata has the addresses of all
+//! controllers, in the voter set and in the controllers' registrations.
 
 use cluster::ClusterImage;
 use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
@@ -10,17 +10,17 @@ pub(super) struct Controllers {
     configured: Vec<Address>,
     /// The listener by which brokers reach controllers.
     listener: Option<String>,
-    /// `host:port` of the active controller, as far as the last answer said it.
+    /// `host:port` of the active controller, according to the last response.
     leader: Option<String>,
-    /// The address that was asked last.
+    /// The address that was tried last.
     last: Option<String>,
-    /// The address of a controller that was replaced while it was silent. It has no turn: a connection there takes seconds to fail.
-    silent: Option<String>,
-    /// How often another than the leader was asked.
+    /// The address of a leader that was replaced while it did not respond. The round robin skips it: a connection takes seconds to fail.
+    unresponsive: Option<String>,
+    /// The position of the round robin.
     turn: usize,
 }
 
-/// Where a controller is.
+/// The address of a controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     /// Unknown for `controller.quorum.bootstrap.servers`.
@@ -36,30 +36,30 @@ impl Controllers {
             listener,
             leader: None,
             last: None,
-            silent: None,
+            unresponsive: None,
             turn: 0,
         }
     }
 
-    /// Takes what a controller says of the active one.
-    pub(super) fn lead(
+    /// Records the leader that a response names.
+    pub(super) fn note_leader(
         &mut self,
         image: &ClusterImage,
         leader: &LeaderIdAndEpoch,
         endpoints: &[NodeEndpoint],
     ) {
         let id = leader.leader_id;
-        let told = endpoints.iter().find(|endpoint| endpoint.node_id == id);
-        let told = told.map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
+        let reported = endpoints.iter().find(|endpoint| endpoint.node_id == id);
+        let reported = reported.map(|endpoint| host_and_port(&endpoint.host, endpoint.port));
         let listed = || {
             let mut known = self.known(image).into_iter();
             known.find(|it| it.id == Some(id.0)).map(|it| it.address)
         };
-        self.leader = told.or_else(listed);
+        self.leader = reported.or_else(listed);
     }
 
-    /// Is the active controller known to be there?
-    pub(super) fn leads(&self, address: &str) -> bool {
+    /// Whether the active controller is known to be at `address`.
+    pub(super) fn is_leader_at(&self, address: &str) -> bool {
         self.leader.as_deref() == Some(address)
     }
 
@@ -69,13 +69,13 @@ impl Controllers {
         known.filter(|it| it != address).collect()
     }
 
-    /// The controller that was asked last is silent, and the one at `address` knows its successor.
-    pub(super) fn leave_for(&mut self, address: String) {
-        self.silent = self.last.clone();
+    /// Records that the controller tried last does not respond, and that the one at `address` knows its successor.
+    pub(super) fn switch_to(&mut self, address: String) {
+        self.unresponsive = self.last.clone();
         self.leader = Some(address);
     }
 
-    /// The address to ask: the active controller's, or another if that one was just asked in vain.
+    /// The address to try next: the active controller's, or the next in the round robin if that is unknown or has just failed.
     pub(super) fn next(&mut self, image: &ClusterImage) -> Option<String> {
         let leader = self
             .leader
@@ -84,7 +84,7 @@ impl Controllers {
         let next = leader.or_else(|| {
             let mut known = self.known(image);
             if 1 < known.len() {
-                known.retain(|it| Some(&it.address) != self.silent.as_ref());
+                known.retain(|it| Some(&it.address) != self.unresponsive.as_ref());
             }
             let turn = self.turn;
             self.turn = self.turn.wrapping_add(1);
@@ -96,18 +96,18 @@ impl Controllers {
         next
     }
 
-    /// The addresses there are: configured ones first, then what the metadata says.
+    /// All known addresses: the configured ones first, then those in the metadata.
     fn known(&self, image: &ClusterImage) -> Vec<Address> {
         let mut known = self.configured.clone();
-        let is_meant = |name: &str| self.listener.as_ref().is_none_or(|it| it == name);
+        let is_listener = |name: &str| self.listener.as_ref().is_none_or(|it| it == name);
         let registered = image.controllers.values().filter_map(|controller| {
             let mut endpoints = controller.end_points.iter();
-            let endpoint = endpoints.find(|it| is_meant(&it.name))?;
+            let endpoint = endpoints.find(|it| is_listener(&it.name))?;
             Some((controller.controller_id, &endpoint.host, endpoint.port))
         });
         let quorum = image.quorum.iter().flat_map(|it| &it.voters.voters);
         let voters = quorum.filter_map(|voter| {
-            let endpoint = voter.endpoints.iter().find(|it| is_meant(&it.name))?;
+            let endpoint = voter.endpoints.iter().find(|it| is_listener(&it.name))?;
             Some((voter.voter_id, &endpoint.host, endpoint.port))
         });
         for (id, host, port) in registered.chain(voters) {
@@ -151,28 +151,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_active_controller_is_asked_first_and_others_in_turn_if_it_is_silent() {
+    fn the_active_controller_is_tried_first_and_others_in_turn_if_it_does_not_respond() {
         let image = ClusterImage::empty("cluster");
         let mut controllers = controllers(&["a:1", "b:1"]);
-        assert_eq!(asked(&mut controllers, &image, 3), ["a:1", "b:1", "a:1"]);
-        controllers.lead(&image, &leader(3), &[endpoint(2, "b"), endpoint(3, "c")]);
-        assert!(controllers.leads("c:1") && !controllers.leads("b:1"));
-        let asked = asked(&mut controllers, &image, 4);
-        assert_eq!(asked, ["c:1", "b:1", "c:1", "a:1"]);
+        assert_eq!(tried(&mut controllers, &image, 3), ["a:1", "b:1", "a:1"]);
+        controllers.note_leader(&image, &leader(3), &[endpoint(2, "b"), endpoint(3, "c")]);
+        assert!(controllers.is_leader_at("c:1") && !controllers.is_leader_at("b:1"));
+        let tried = tried(&mut controllers, &image, 4);
+        assert_eq!(tried, ["c:1", "b:1", "c:1", "a:1"]);
     }
 
     /// The successor names no leader until it is active.
     #[test]
-    fn a_silent_controller_that_was_replaced_is_asked_again_only_when_it_leads() {
+    fn an_unresponsive_controller_that_was_replaced_is_tried_again_only_when_it_leads() {
         let image = ClusterImage::empty("cluster");
         let mut controllers = controllers(&["a:1", "b:1", "c:1"]);
-        assert_eq!(asked(&mut controllers, &image, 1), ["a:1"]);
-        controllers.leave_for("c:1".to_owned());
-        assert_eq!(asked(&mut controllers, &image, 1), ["c:1"]);
-        controllers.lead(&image, &leader(-1), &[]);
-        assert_eq!(asked(&mut controllers, &image, 3), ["c:1", "b:1", "c:1"]);
-        controllers.lead(&image, &leader(1), &[endpoint(1, "a")]);
-        assert_eq!(asked(&mut controllers, &image, 1), ["a:1"]);
+        assert_eq!(tried(&mut controllers, &image, 1), ["a:1"]);
+        controllers.switch_to("c:1".to_owned());
+        assert_eq!(tried(&mut controllers, &image, 1), ["c:1"]);
+        controllers.note_leader(&image, &leader(-1), &[]);
+        assert_eq!(tried(&mut controllers, &image, 3), ["c:1", "b:1", "c:1"]);
+        controllers.note_leader(&image, &leader(1), &[endpoint(1, "a")]);
+        assert_eq!(tried(&mut controllers, &image, 1), ["a:1"]);
     }
 
     #[test]
@@ -191,14 +191,14 @@ mod tests {
         };
         image.controllers.insert(3, Arc::new(registered));
         let mut controllers = controllers(&["a:1"]);
-        assert_eq!(asked(&mut controllers, &image, 2), ["a:1", "[::1]:2"]);
-        controllers.lead(&image, &leader(3), &[]);
-        assert!(controllers.leads("[::1]:2"));
-        controllers.lead(&image, &leader(-1), &[]);
-        assert!(!controllers.leads("[::1]:2"));
+        assert_eq!(tried(&mut controllers, &image, 2), ["a:1", "[::1]:2"]);
+        controllers.note_leader(&image, &leader(3), &[]);
+        assert!(controllers.is_leader_at("[::1]:2"));
+        controllers.note_leader(&image, &leader(-1), &[]);
+        assert!(!controllers.is_leader_at("[::1]:2"));
     }
 
-    /// Only those that were active have registered.
+    /// A controller that was never active may not have registered.
     #[test]
     fn controllers_that_never_led_are_found_by_the_list_of_voters() {
         let mut image = ClusterImage::empty("cluster");
@@ -215,9 +215,9 @@ mod tests {
         quorum.voters.voters = vec![voter(1, "a"), voter(2, "b")];
         image.quorum = Some(Arc::new(quorum));
         let mut controllers = controllers(&["a:1"]);
-        assert_eq!(asked(&mut controllers, &image, 2), ["a:1", "b:1"]);
-        controllers.lead(&image, &leader(2), &[]);
-        assert!(controllers.leads("b:1"));
+        assert_eq!(tried(&mut controllers, &image, 2), ["a:1", "b:1"]);
+        controllers.note_leader(&image, &leader(2), &[]);
+        assert!(controllers.is_leader_at("b:1"));
     }
 
     fn controllers(configured: &[&str]) -> Controllers {
@@ -229,7 +229,7 @@ mod tests {
         Controllers::new(configured, Some("CONTROLLER".to_owned()))
     }
 
-    fn asked(controllers: &mut Controllers, image: &ClusterImage, times: usize) -> Vec<String> {
+    fn tried(controllers: &mut Controllers, image: &ClusterImage, times: usize) -> Vec<String> {
         let next = (0..times).filter_map(|_| controllers.next(image));
         next.collect()
     }

@@ -1,7 +1,7 @@
-//! What is known of the metadata log, and what to ask for next (pure).
+//! A follower's in-memory copy of the metadata log, and its next fetch position (pure).
 //!
-//! An active controller sends records before they are committed. They wait here until the high watermark has passed them:
-//! another controller may take over and never have had them.
+//! An active controller may send records before they are committed. They wait here until the high watermark has passed them, because the
+//! next leader may not have them.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -13,37 +13,37 @@ use uuid::Uuid;
 use super::{batches::fold, images::gone_backwards, snapshot::SnapshotId};
 use crate::error::Error;
 
-pub(super) struct Copy {
+pub(super) struct LogCopy {
     image: Arc<ClusterImage>,
-    /// Sent, and not committed as far as is known here.
+    /// Batches that are fetched, but not yet known to be committed.
     pending: VecDeque<Batch>,
     high_watermark: i64,
     leader: Leader,
-    /// What quorums are shown of this node beside its id.
+    /// This node's directory id, which each Fetch carries.
     directory: Uuid,
 }
 
-/// The active controller, as far as is known.
+/// The active controller, as far as this node knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Leader {
-    /// -1 if nobody has said it yet.
+    /// -1 until a response names it.
     pub(super) id: i32,
     pub(super) epoch: i32,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Next {
-    /// Ask the same controller again.
+    /// Fetch from the same controller again.
     Fetch,
-    /// The log does not go back far enough: load this, and go on behind it.
+    /// The controller's log does not reach back far enough. Load this snapshot, and fetch the records after it.
     Load(SnapshotId),
-    /// Another controller is active, or this one does not know which.
-    LookElsewhere,
+    /// Another controller is active, or this one knows no leader.
+    FindLeader,
 }
 
-impl Copy {
-    pub(super) fn new(cluster_id: &str, directory: Uuid) -> Copy {
-        Copy {
+impl LogCopy {
+    pub(super) fn new(cluster_id: &str, directory: Uuid) -> LogCopy {
+        LogCopy {
             image: Arc::new(ClusterImage::empty(cluster_id)),
             pending: VecDeque::new(),
             high_watermark: -1,
@@ -52,9 +52,9 @@ impl Copy {
         }
     }
 
-    /// Goes on behind an image of committed records.
-    pub(super) fn behind(image: Arc<ClusterImage>, directory: Uuid) -> Copy {
-        let mut copy = Copy::new(&image.cluster_id, directory);
+    /// A copy that continues after `image`, which has only committed records.
+    pub(super) fn after(image: Arc<ClusterImage>, directory: Uuid) -> LogCopy {
+        let mut copy = LogCopy::new(&image.cluster_id, directory);
         copy.leader.epoch = image.epoch.max(0);
         copy.image = image;
         copy
@@ -68,12 +68,12 @@ impl Copy {
         self.leader
     }
 
-    /// Does the image have all that was committed when the controller answered last?
+    /// Whether the image has all records that were committed at the time of the last response.
     pub(super) fn is_current(&self) -> bool {
         0 <= self.high_watermark && self.high_watermark <= self.image.offset + 1
     }
 
-    pub(super) fn asks(&self) -> FetchPartition {
+    pub(super) fn fetch_partition(&self) -> FetchPartition {
         let (offset, epoch) = match self.pending.back().map(Batch::header) {
             Some(last) => (last.next_offset(), last.leader_epoch),
             None => (self.image.offset + 1, self.image.epoch.max(0)),
@@ -86,48 +86,48 @@ impl Copy {
             .with_replica_directory_id(self.directory)
     }
 
-    /// Takes a controller's answer.
-    pub(super) fn take(&mut self, answer: &PartitionData) -> Result<Next, Error> {
-        let told = Leader {
-            id: answer.current_leader.leader_id.0,
-            epoch: answer.current_leader.leader_epoch,
+    /// Applies a Fetch response, and returns the next step.
+    pub(super) fn apply_response(&mut self, response: &PartitionData) -> Result<Next, Error> {
+        let reported = Leader {
+            id: response.current_leader.leader_id.0,
+            epoch: response.current_leader.leader_epoch,
         };
-        let is_newer = self.leader.epoch < told.epoch;
-        let is_first = self.leader.id < 0 && self.leader.epoch == told.epoch;
+        let is_newer = self.leader.epoch < reported.epoch;
+        let is_first = self.leader.id < 0 && self.leader.epoch == reported.epoch;
         if is_newer || is_first {
-            self.leader = told;
+            self.leader = reported;
         }
-        if answer.error_code != 0 {
-            // With FENCED_LEADER_EPOCH the controller that leads says so itself.
-            return Ok(Next::LookElsewhere);
+        if response.error_code != 0 {
+            // With FENCED_LEADER_EPOCH, the leader may be the controller that has responded.
+            return Ok(Next::FindLeader);
         }
-        if 0 <= answer.diverging_epoch.epoch {
+        if 0 <= response.diverging_epoch.epoch {
             self.pending.clear();
             let (epoch, end_offset) = (
-                answer.diverging_epoch.epoch,
-                answer.diverging_epoch.end_offset,
+                response.diverging_epoch.epoch,
+                response.diverging_epoch.end_offset,
             );
             if end_offset <= self.image.offset || epoch < self.image.epoch {
                 return Err(gone_backwards(&self.image, epoch, end_offset));
             }
             return Ok(Next::Fetch);
         }
-        if 0 <= answer.snapshot_id.end_offset {
-            let (epoch, end_offset) = (answer.snapshot_id.epoch, answer.snapshot_id.end_offset);
+        if 0 <= response.snapshot_id.end_offset {
+            let (epoch, end_offset) = (response.snapshot_id.epoch, response.snapshot_id.end_offset);
             if end_offset <= self.image.offset && self.image.epoch < epoch {
                 return Err(gone_backwards(&self.image, epoch, end_offset));
             }
             return Ok(Next::Load(SnapshotId { end_offset, epoch }));
         }
-        self.high_watermark = self.high_watermark.max(answer.high_watermark);
-        let records = answer.records.clone().unwrap_or_default();
+        self.high_watermark = self.high_watermark.max(response.high_watermark);
+        let records = response.records.clone().unwrap_or_default();
         let batches = Batch::split(records).map_err(|err| Error::Corrupt(err.to_string()))?;
         self.pending.extend(batches);
         self.commit()?;
         Ok(Next::Fetch)
     }
 
-    /// A snapshot has been loaded.
+    /// Replaces the image with that of a snapshot.
     pub(super) fn replace(&mut self, image: ClusterImage) {
         self.image = Arc::new(image);
         self.pending.clear();
@@ -138,7 +138,7 @@ impl Copy {
             && header.last_offset() < self.high_watermark
             && let Some(batch) = self.pending.pop_front()
         {
-            // An answer may begin with what is known.
+            // A response may begin with batches that the image already has.
             if self.image.offset < header.last_offset() {
                 let image = Arc::make_mut(&mut self.image);
                 fold(image, &batch, header.base_offset, header.leader_epoch)?;
@@ -154,23 +154,23 @@ mod tests {
 
     #[test]
     fn a_response_that_takes_back_committed_records_is_an_error() {
-        let take = |answer: &PartitionData| {
+        let apply = |response: &PartitionData| {
             let mut image = ClusterImage::empty("cluster");
             (image.epoch, image.offset) = (3, 59);
-            Copy::behind(Arc::new(image), Uuid::nil()).take(answer)
+            LogCopy::after(Arc::new(image), Uuid::nil()).apply_response(response)
         };
-        for (epoch, end_offset, is_taken) in [(3, 60, true), (3, 59, false), (2, 70, false)] {
-            let mut answer = PartitionData::default();
+        for (epoch, end_offset, is_valid) in [(3, 60, true), (3, 59, false), (2, 70, false)] {
+            let mut response = PartitionData::default();
             (
-                answer.diverging_epoch.epoch,
-                answer.diverging_epoch.end_offset,
+                response.diverging_epoch.epoch,
+                response.diverging_epoch.end_offset,
             ) = (epoch, end_offset);
-            assert_eq!(take(&answer).is_ok(), is_taken, "{epoch} {end_offset}");
+            assert_eq!(apply(&response).is_ok(), is_valid, "{epoch} {end_offset}");
         }
-        for (end_offset, is_taken) in [(70, true), (50, false)] {
-            let mut answer = PartitionData::default();
-            (answer.snapshot_id.epoch, answer.snapshot_id.end_offset) = (1003, end_offset);
-            assert_eq!(take(&answer).is_ok(), is_taken, "{end_offset}");
+        for (end_offset, is_valid) in [(70, true), (50, false)] {
+            let mut response = PartitionData::default();
+            (response.snapshot_id.epoch, response.snapshot_id.end_offset) = (1003, end_offset);
+            assert_eq!(apply(&response).is_ok(), is_valid, "{end_offset}");
         }
     }
 }

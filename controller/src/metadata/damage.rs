@@ -1,7 +1,7 @@
 //! Damage in the files of the metadata log.
 //!
-//! At a start, the log is cut where the damage begins: Raft's log holds the same records and applies them again. While the
-//! controller runs, its image in memory is whole. It writes a new checkpoint from it, and brokers load that instead.
+//! At startup, the log is truncated where the damage begins. The Raft log has the same records, and they are applied again. A running
+//! controller still has an intact image in memory. It writes a new snapshot from that image, and brokers load the snapshot instead.
 
 use std::{
     fmt::Display,
@@ -20,10 +20,10 @@ const LOG: &str = "sordini_replication::controller::repair";
 /// How much of the log is read at a time.
 pub(crate) const READ_SIZE: usize = 4 << 20;
 
-/// Asks for a new checkpoint, because a file that brokers need is damaged.
+/// Requests a new snapshot when a file that brokers need is damaged.
 #[derive(Default)]
 pub(crate) struct Damage {
-    /// Brokers retry until the checkpoint is there, and only their first attempt is logged.
+    /// Brokers retry until the snapshot exists. Only the first attempt is logged.
     is_logged: AtomicBool,
     reported: Notify,
 }
@@ -31,9 +31,9 @@ pub(crate) struct Damage {
 impl Damage {
     pub(crate) fn report(&self, reason: &dyn Display) {
         if !self.is_logged.swap(true, Relaxed) {
-            tracing::error!(target: LOG, %reason, "a file of the metadata is damaged: writing a new checkpoint. Check the disk");
+            tracing::error!(target: LOG, %reason, "a file of the metadata is damaged: writing a new snapshot. Check the disk");
         }
-        // Each time, because Raft ignores the request while it finishes an earlier checkpoint.
+        // Notify every time, because openraft ignores the request while it is still writing an earlier snapshot.
         self.reported.notify_one();
     }
 
@@ -46,21 +46,21 @@ impl Damage {
     }
 }
 
-/// Cuts the log before its first damaged batch that is at `from`, where Raft's log begins, or behind it.
+/// Truncates the log at its first damaged batch at or after `from`, the offset at which the Raft log begins.
 pub(crate) fn cut_damage(log: &Log, dir: &Path, from: i64) -> Result<(), Error> {
     let end = log.end_offset();
-    let mut sound = from;
-    while sound < end {
-        let slice = log.read(sound, READ_SIZE, true, end);
+    let mut valid_end = from;
+    while valid_end < end {
+        let slice = log.read(valid_end, READ_SIZE, true, end);
         let reason = match slice.and_then(|slice| slice.read()) {
             Ok(bytes) => match Batch::whole(bytes) {
                 Ok(batches) if !batches.is_empty() => {
-                    sound = batches
+                    valid_end = batches
                         .last()
                         .map_or(end, |last| last.header().next_offset());
                     continue;
                 }
-                Ok(_) => "nothing is there".to_owned(),
+                Ok(_) => "no batch is at this offset".to_owned(),
                 Err(err) => err.to_string(),
             },
             Err(err @ StorageError::Corrupt { .. }) => err.to_string(),
@@ -69,12 +69,12 @@ pub(crate) fn cut_damage(log: &Log, dir: &Path, from: i64) -> Result<(), Error> 
         tracing::warn!(
             target: LOG,
             dir = %dir.display(),
-            from = sound,
+            from = valid_end,
             to = end,
             reason,
-            "the metadata log is damaged: it is cut there, and made again from the controller's journal"
+            "the metadata log is damaged: truncating it at the damage, and restoring the records from the Raft log"
         );
-        log.truncate(sound, 0)?;
+        log.truncate(valid_end, 0)?;
         return Ok(());
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Follows the metadata log over the network, and finds the active controller on the way.
+//! Follows the metadata log by Fetch, which also finds the active controller.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +33,7 @@ use uuid::Uuid;
 use super::{
     active::{ActiveController, Location},
     controllers::{Address, Controllers},
-    copy::{Copy, Next},
+    copy::{LogCopy, Next},
     images::Images,
     log::{TOPIC, TOPIC_ID},
     snapshot::{SnapshotId, snapshot_damage, snapshot_image},
@@ -43,27 +43,27 @@ use crate::error::Error;
 
 const LOG: &str = "sordini_replication::metadata::follower";
 
-/// How long a controller holds an answer back when there is nothing new.
+/// How long a controller may delay a Fetch response while it has no new records.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// How long it may take beyond that before another controller is asked (`controller.quorum.request.timeout.ms`).
-const PATIENCE: Duration = Duration::from_secs(2);
+/// `controller.quorum.request.timeout.ms`. A Fetch gets [`WAIT_MAX`] on top. After a timeout, another controller is tried.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// When a Fetch has had no response for so long, the other controllers are asked whether they have elected another.
+/// When a Fetch has had no response for this long, the other controllers are polled for a new leader.
 const OVERDUE: Duration = Duration::from_millis(750);
 
-/// The pause between two such requests to one controller.
+/// The pause between two such polls of one controller.
 const ELECTION_POLL: Duration = Duration::from_millis(50);
 
 /// The pause after a failure (`controller.quorum.retry.backoff.ms`).
 const BACKOFF: Duration = Duration::from_millis(20);
 
-/// The pause after a refusal: somebody has to change something before the next attempt can do better.
-const REFUSED: Duration = Duration::from_secs(1);
+/// The pause after a failure that an immediate retry cannot fix, such as a missing ACL or a damaged snapshot.
+const LONG_BACKOFF: Duration = Duration::from_secs(1);
 
 const WARN_AFTER: Duration = Duration::from_secs(5);
 
-/// Topic ids, and the leader's address in answers, came with these.
+/// These Fetch versions have topic ids, and the leader's address in the response.
 const FETCH_OLDEST: i16 = 17;
 const FETCH_NEWEST: i16 = 18;
 
@@ -74,9 +74,9 @@ pub struct Setup {
     pub cluster_id: String,
     /// The id of this node's metadata directory, once it is known.
     pub directory: Uuid,
-    /// Where to begin to look for the active controller.
+    /// The bootstrap addresses, from which the active controller is found.
     pub controllers: Vec<Address>,
-    /// The name of the controllers' listener. Without one the first of each controller is taken.
+    /// The name of the controllers' listener. If `None`, each controller's first listener is used.
     pub listener: Option<String>,
     /// How connections to controllers are secured.
     pub security: Security,
@@ -88,7 +88,7 @@ impl Setup {
         self.security.caller(&client_id)
     }
 
-    fn is_a_controller(&self) -> Error {
+    fn node_id_conflict(&self) -> Error {
         Error::Setup(format!(
             "node {} is a controller of this cluster, and a node that is only a broker needs a node.id of its own",
             self.node_id
@@ -96,43 +96,43 @@ impl Setup {
     }
 }
 
-/// The id of the controllers' cluster, from the first that answers. Refuses a `node.id` that a controller has.
-pub async fn cluster_id(setup: &Setup, patience: Duration) -> Result<String, Error> {
+/// The cluster id, from the first controller that responds. Fails if a controller has this node's `node.id`.
+pub async fn cluster_id(setup: &Setup, timeout: Duration) -> Result<String, Error> {
     let mut refusals = BTreeMap::new();
-    let mut silence = Silence::default();
-    let asking = async {
+    let mut search = LeaderSearch::default();
+    let polling = async {
         loop {
             let mut pause = BACKOFF;
             for Address { address, .. } in &setup.controllers {
                 let refusal = match describe(address, &setup.caller()).await {
-                    // A cluster that has just begun.
-                    Ok(answer) if answer.error_code == 0 && answer.brokers.is_empty() => {
+                    // The cluster has just been created.
+                    Ok(response) if response.error_code == 0 && response.brokers.is_empty() => {
                         format!("{address} does not know the controllers yet")
                     }
-                    Ok(answer) if answer.error_code == 0 => {
-                        let mut controllers = answer.brokers.iter();
+                    Ok(response) if response.error_code == 0 => {
+                        let mut controllers = response.brokers.iter();
                         return match controllers.any(|it| it.broker_id.0 == setup.node_id) {
-                            true => Err(setup.is_a_controller()),
-                            false => Ok(answer.cluster_id.to_string()),
+                            true => Err(setup.node_id_conflict()),
+                            false => Ok(response.cluster_id.to_string()),
                         };
                     }
-                    Ok(answer) => {
-                        pause = REFUSED;
-                        format!("{address} answers {}", named(answer.error_code))
+                    Ok(response) => {
+                        pause = LONG_BACKOFF;
+                        format!("{address} responds with {}", explain(response.error_code))
                     }
                     Err(err) => err.to_string(),
                 };
-                silence.note(&refusal);
+                search.note(&refusal);
                 refusals.insert(address, refusal);
             }
             tokio::time::sleep(pause).await;
         }
     };
-    let found = tokio::time::timeout(patience, asking).await;
+    let found = tokio::time::timeout(timeout, polling).await;
     found.unwrap_or_else(|_| {
         let refusals: Vec<String> = refusals.into_values().collect();
         Err(Error::Silent(format!(
-            "no controller says which cluster it belongs to (controller.quorum.voters, controller.quorum.bootstrap.servers): {}",
+            "no controller has responded with its cluster id (controller.quorum.voters, controller.quorum.bootstrap.servers): {}",
             refusals.join("; ")
         )))
     })
@@ -145,22 +145,24 @@ pub async fn cluster_at(address: &str, setup: &Setup) -> Option<String> {
 }
 
 async fn describe(address: &str, caller: &Caller) -> Result<DescribeClusterResponse, peer::Error> {
-    describe_on(&mut Peer::connect(address, caller, PATIENCE).await?).await
+    describe_on(&mut Peer::connect(address, caller, REQUEST_TIMEOUT).await?).await
 }
 
 async fn describe_on(peer: &mut Peer) -> Result<DescribeClusterResponse, peer::Error> {
     const CONTROLLERS: i8 = 2;
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
     let version = peer.version::<DescribeClusterRequest>(2)?;
-    peer.call(version, &request, PATIENCE).await
+    peer.call(version, &request, REQUEST_TIMEOUT).await
 }
 
-/// Returns the first of `addresses` whose controller names another active one than `leader`.
+/// Returns the first of `addresses` whose controller names an active controller other than `leader`.
 async fn first_to_know_successor(addresses: Vec<String>, caller: Caller, leader: i32) -> String {
     let poll = |address: String| {
         let caller = caller.clone();
         async move {
-            let mut peer = Peer::connect(&address, &caller, PATIENCE).await.ok()?;
+            let mut peer = Peer::connect(&address, &caller, REQUEST_TIMEOUT)
+                .await
+                .ok()?;
             loop {
                 let described = describe_on(&mut peer).await.ok();
                 let active = described.filter(|it| it.error_code == 0)?.controller_id.0;
@@ -180,7 +182,7 @@ async fn first_to_know_successor(addresses: Vec<String>, caller: Caller, leader:
     std::future::pending().await
 }
 
-fn named(code: i16) -> String {
+fn explain(code: i16) -> String {
     match ErrorCode::try_from_code(code) {
         Some(code @ ErrorCode::ClusterAuthorizationFailed) => format!(
             "{code:?}: this node's principal has no CLUSTER_ACTION on the cluster. Add it to super.users of the controllers; their \
@@ -191,8 +193,8 @@ fn named(code: i16) -> String {
     }
 }
 
-/// Starts to follow, and returns when everything is known that was committed by then. Fails only if the controllers have
-/// another cluster's metadata, or one of them this node's id.
+/// Starts to follow the metadata log, and returns when the image has caught up with the high watermark. Network failures are retried.
+/// Fails if the controllers belong to another cluster, if one of them has this node's id, or if their log cannot be replayed.
 pub async fn follow(setup: Setup) -> Result<Followed, Error> {
     let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(
         &setup.cluster_id,
@@ -204,7 +206,7 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
         following.step().await?;
         let own = following.setup.node_id;
         if following.copy.leader().id == own || following.copy.image().voter(own).is_some() {
-            return Err(following.setup.is_a_controller());
+            return Err(following.setup.node_id_conflict());
         }
     }
     let task = task::spawn(async move {
@@ -222,18 +224,18 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
     })
 }
 
-/// Metadata that is followed until nobody needs the way to the active controller any more.
+/// The followed metadata. The task stops when `active` and all its clones are dropped.
 pub struct Followed {
     pub images: Arc<Images>,
     pub active: ActiveController,
     pub task: Task,
 }
 
-/// What follows the metadata.
+/// The task that follows the metadata log.
 pub struct Task(JoinHandle<Option<Error>>, Monitor);
 
 impl Task {
-    /// Shows how far this node has followed, and whom.
+    /// Reports this node's offsets, and the leader that it follows.
     pub fn monitor(&self) -> Monitor {
         self.1.clone()
     }
@@ -248,7 +250,7 @@ impl Task {
     }
 }
 
-/// The active controller, as a node knows it that follows by Fetch and has everything that is committed.
+/// The active controller, as seen by a node that follows by Fetch and has caught up.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Observed {
     pub(crate) id: i32,
@@ -259,26 +261,26 @@ pub(crate) struct Observed {
 }
 
 pub(crate) struct Following {
-    /// This node is a controller. Apache Kafka takes a Fetch with a voter's id as the promise that the records are on that voter's disk.
+    /// Set on a controller. Apache Kafka takes a Fetch with a voter's id as an acknowledgment that the records are on that voter's disk.
     hides_id_from_kafka: bool,
     setup: Setup,
     controllers: Controllers,
-    copy: Copy,
+    copy: LogCopy,
     images: Arc<Images>,
     active: watch::Sender<Option<Location>>,
-    /// Whom the last question went to.
-    asked: Option<Peer>,
+    /// The connection that the last request was sent on.
+    connection: Option<Peer>,
     monitor: Monitor,
-    silence: Silence,
+    search: LeaderSearch,
 }
 
-/// How long no active controller has been found. That is worth a warning only once it lasts: elections take a moment.
-struct Silence {
+/// How long no active controller has been found. The warning is delayed, because an election takes a moment.
+struct LeaderSearch {
     began: Instant,
     next_warning: Duration,
 }
 
-impl Default for Silence {
+impl Default for LeaderSearch {
     fn default() -> Self {
         Self {
             began: Instant::now(),
@@ -287,34 +289,34 @@ impl Default for Silence {
     }
 }
 
-impl Silence {
+impl LeaderSearch {
     fn note(&mut self, why: &dyn fmt::Display) {
         if self.next_warning <= self.began.elapsed() {
             self.next_warning *= 2;
             tracing::warn!(target: LOG, %why, "no active controller is found");
         } else {
-            tracing::debug!(target: LOG, %why, "another controller is asked");
+            tracing::debug!(target: LOG, %why, "trying another controller");
         }
     }
 }
 
 impl Following {
-    /// Goes on behind the newest of `images`, and publishes there.
+    /// Continues after the newest image in `images`, and publishes new images there.
     fn new(setup: Setup, images: Arc<Images>, monitor: Monitor) -> Following {
         Following {
             hides_id_from_kafka: false,
             controllers: Controllers::new(setup.controllers.clone(), setup.listener.clone()),
-            copy: Copy::behind(images.current(), setup.directory),
+            copy: LogCopy::after(images.current(), setup.directory),
             active: watch::Sender::default(),
-            asked: None,
-            silence: Silence::default(),
+            connection: None,
+            search: LeaderSearch::default(),
             setup,
             images,
             monitor,
         }
     }
 
-    /// The same for a node that is a controller itself.
+    /// Like `new`, for a node that is a controller itself.
     pub(crate) fn of_controller(setup: Setup, images: Arc<Images>, monitor: Monitor) -> Following {
         Following {
             hides_id_from_kafka: true,
@@ -322,9 +324,9 @@ impl Following {
         }
     }
 
-    /// The controller that has served the last Fetch, unless this node is still behind it.
+    /// The controller that has served the last Fetch, if this node has caught up with it.
     pub(crate) fn observed(&self) -> Option<Observed> {
-        let peer = self.asked.as_ref()?;
+        let peer = self.connection.as_ref()?;
         let is_active = *self.active.borrow() == Some(Location::To(peer.address().to_owned()));
         let leader = self.copy.leader();
         (is_active && self.copy.is_current()).then(|| Observed {
@@ -336,39 +338,42 @@ impl Following {
     }
 
     fn replica_id(&self) -> BrokerId {
-        match self.hides_id_from_kafka && self.asked.as_ref().is_some_and(is_kafka) {
+        match self.hides_id_from_kafka && self.connection.as_ref().is_some_and(is_kafka) {
             true => BrokerId(-1),
             false => BrokerId(self.setup.node_id),
         }
     }
 
-    /// One question and its answer. Network failures are followed by a pause and another controller.
+    /// Sends one Fetch and applies its response. After a network failure it backs off, and the next step tries another controller.
     pub(crate) async fn step(&mut self) -> Result<(), Error> {
-        let asked = self.ask().await;
-        let (leader, is_heard) = (self.copy.leader(), self.asked.is_some() && asked.is_ok());
+        let fetched = self.fetch().await;
+        let (leader, has_response) = (
+            self.copy.leader(),
+            self.connection.is_some() && fetched.is_ok(),
+        );
         self.monitor.update(|status| {
-            status.leader = (is_heard && 0 <= leader.id).then_some(leader.id);
+            status.leader = (has_response && 0 <= leader.id).then_some(leader.id);
             status.epoch = leader.epoch;
             status.high_watermark = self.copy.image().offset + 1;
-            status.log_end_offset = self.copy.asks().fetch_offset;
+            status.log_end_offset = self.copy.fetch_partition().fetch_offset;
         });
-        match asked {
+        match fetched {
             Ok(()) => Ok(()),
-            Err(Fault::Network(err)) => {
-                self.silence.note(&err);
-                self.asked = None;
+            Err(FetchError::Network(err)) => {
+                self.search.note(&err);
+                self.connection = None;
                 self.active.send_if_modified(|known| known.take().is_some());
                 tokio::time::sleep(BACKOFF).await;
                 Ok(())
             }
-            Err(Fault::Metadata(err)) => Err(err),
+            Err(FetchError::Metadata(err)) => Err(err),
         }
     }
 
-    async fn ask(&mut self) -> Result<(), Fault> {
+    async fn fetch(&mut self) -> Result<(), FetchError> {
         self.connect().await?;
         let replica_id = self.replica_id();
-        let Some(peer) = &mut self.asked else {
+        let Some(peer) = &mut self.connection else {
             return Ok(());
         };
         let address = peer.address().to_owned();
@@ -384,28 +389,28 @@ impl Following {
             .with_topics(vec![
                 FetchTopic::default()
                     .with_topic_id(TOPIC_ID)
-                    .with_partitions(vec![self.copy.asks()]),
+                    .with_partitions(vec![self.copy.fetch_partition()]),
             ]);
         let known = self.copy.leader();
-        // A controller that is frozen or cut off cannot say that it has been replaced.
+        // A controller that is frozen or partitioned away cannot report that it has been replaced.
         let replaced = async {
             tokio::time::sleep(OVERDUE).await;
             let others = self.controllers.others(self.copy.image(), &address);
             first_to_know_successor(others, self.setup.caller(), known.id).await
         };
-        let answer = tokio::select! {
-            answer = call(peer, version, &request, WAIT_MAX + PATIENCE, &self.monitor) => answer?,
+        let response = tokio::select! {
+            response = call(peer, version, &request, WAIT_MAX + REQUEST_TIMEOUT, &self.monitor) => response?,
             other = replaced => {
-                tracing::info!(target: LOG, "the controller at {address} is silent, and the one at {other} knows its successor");
-                self.controllers.leave_for(other);
+                tracing::info!(target: LOG, "the controller at {address} does not respond, and the one at {other} knows its successor");
+                self.controllers.switch_to(other);
                 return Err(peer::Error::Silent { address, waited: OVERDUE }.into());
             }
         };
-        let next = self.take(&answer)?;
-        let is_news = self.copy.leader() != known;
+        let next = self.apply_response(&response)?;
+        let is_new_leader = self.copy.leader() != known;
         match next {
             Next::Fetch => {
-                self.silence = Silence::default();
+                self.search = LeaderSearch::default();
                 let location = Some(Location::To(address));
                 self.active.send_if_modified(|known| {
                     let is_other = *known != location;
@@ -413,16 +418,16 @@ impl Following {
                     is_other
                 });
             }
-            // It leads, and has said in which epoch.
-            Next::LookElsewhere if is_news && self.controllers.leads(&address) => (),
-            Next::LookElsewhere => {
-                self.silence.note(&refusal(&address, &answer));
-                self.asked = None;
+            // This controller is the leader, and has named its epoch. Keep the connection.
+            Next::FindLeader if is_new_leader && self.controllers.is_leader_at(&address) => (),
+            Next::FindLeader => {
+                self.search.note(&refusal(&address, &response));
+                self.connection = None;
                 let is_forbidden =
-                    answer.error_code == ErrorCode::ClusterAuthorizationFailed.code();
+                    response.error_code == ErrorCode::ClusterAuthorizationFailed.code();
                 if is_forbidden {
-                    tokio::time::sleep(REFUSED).await;
-                } else if !is_news {
+                    tokio::time::sleep(LONG_BACKOFF).await;
+                } else if !is_new_leader {
                     tokio::time::sleep(BACKOFF).await;
                 }
             }
@@ -432,42 +437,44 @@ impl Following {
         Ok(())
     }
 
-    fn take(&mut self, answer: &FetchResponse) -> Result<Next, Fault> {
-        let partition = answer
+    fn apply_response(&mut self, response: &FetchResponse) -> Result<Next, FetchError> {
+        let partition = response
             .responses
             .first()
             .and_then(|it| it.partitions.first());
         let Some(partition) = partition else {
-            if answer.error_code == ErrorCode::InconsistentClusterId.code() {
-                return Err(Fault::Metadata(Error::Setup(format!(
+            if response.error_code == ErrorCode::InconsistentClusterId.code() {
+                return Err(FetchError::Metadata(Error::Setup(format!(
                     "the controllers belong to another cluster than {}",
                     self.setup.cluster_id
                 ))));
             }
-            return Ok(Next::LookElsewhere);
+            return Ok(Next::FindLeader);
         };
-        let next = self.copy.take(partition)?;
-        let (leader, endpoints) = (&partition.current_leader, &answer.node_endpoints);
-        self.controllers.lead(self.copy.image(), leader, endpoints);
+        let next = self.copy.apply_response(partition)?;
+        let (leader, endpoints) = (&partition.current_leader, &response.node_endpoints);
+        self.controllers
+            .note_leader(self.copy.image(), leader, endpoints);
         Ok(next)
     }
 
-    /// To the active controller if it is known, else to another.
-    async fn connect(&mut self) -> Result<(), Fault> {
-        // A login may have ended.
-        self.asked = self.asked.take().and_then(Peer::if_open);
-        if self.asked.is_none()
+    /// Connects to the active controller if it is known, and otherwise to another one. An open connection is kept.
+    async fn connect(&mut self) -> Result<(), FetchError> {
+        // The connection may have ended, for example because its SASL session has expired.
+        self.connection = self.connection.take().and_then(Peer::if_open);
+        if self.connection.is_none()
             && let Some(address) = self.controllers.next(self.copy.image())
         {
-            self.asked = Some(Peer::connect(&address, &self.setup.caller(), PATIENCE).await?);
+            self.connection =
+                Some(Peer::connect(&address, &self.setup.caller(), REQUEST_TIMEOUT).await?);
         }
         Ok(())
     }
 
-    /// Loads a snapshot, piece by piece.
-    async fn load(&mut self, id: SnapshotId) -> Result<(), Fault> {
+    /// Fetches a snapshot chunk by chunk, and loads it.
+    async fn load(&mut self, id: SnapshotId) -> Result<(), FetchError> {
         let (mut bytes, replica_id) = (BytesMut::new(), self.replica_id());
-        let Some(peer) = &mut self.asked else {
+        let Some(peer) = &mut self.connection else {
             return Ok(());
         };
         let version = peer.version::<FetchSnapshotRequest>(1)?;
@@ -488,9 +495,9 @@ impl Following {
                 .with_replica_id(replica_id)
                 .with_max_bytes(SIZE_MAX)
                 .with_topics(vec![topic]);
-            let answer = call(peer, version, &request, PATIENCE, &self.monitor).await?;
-            let part = answer.topics.first().and_then(|it| it.partitions.first());
-            // Another snapshot takes its place, or another controller is active: the next Fetch tells.
+            let response = call(peer, version, &request, REQUEST_TIMEOUT, &self.monitor).await?;
+            let part = response.topics.first().and_then(|it| it.partitions.first());
+            // The snapshot has been replaced, or another controller is active. The next Fetch shows which.
             let Some(part) = part.filter(|it| it.error_code == 0) else {
                 tokio::time::sleep(BACKOFF).await;
                 return Ok(());
@@ -512,7 +519,7 @@ impl Following {
                 why,
                 "the controller's snapshot is damaged: fetching it again"
             );
-            tokio::time::sleep(REFUSED).await;
+            tokio::time::sleep(LONG_BACKOFF).await;
             return Ok(());
         }
         let image = snapshot_image(&bytes, id, &self.setup.cluster_id);
@@ -544,28 +551,28 @@ async fn call<R: Request>(
 }
 
 /// Why a controller has sent no metadata.
-fn refusal(address: &str, answer: &FetchResponse) -> String {
-    let mut partitions = answer.responses.iter().flat_map(|it| &it.partitions);
+fn refusal(address: &str, response: &FetchResponse) -> String {
+    let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
     let code = partitions
         .next()
-        .map_or(answer.error_code, |it| it.error_code);
-    format!("{address} answers {}", named(code))
+        .map_or(response.error_code, |it| it.error_code);
+    format!("{address} responds with {}", explain(code))
 }
 
-enum Fault {
-    /// Another controller may answer.
+enum FetchError {
+    /// Another controller may respond.
     Network(peer::Error),
     Metadata(Error),
 }
 
-impl From<peer::Error> for Fault {
-    fn from(err: peer::Error) -> Fault {
-        Fault::Network(err)
+impl From<peer::Error> for FetchError {
+    fn from(err: peer::Error) -> FetchError {
+        FetchError::Network(err)
     }
 }
 
-impl From<Error> for Fault {
-    fn from(err: Error) -> Fault {
-        Fault::Metadata(err)
+impl From<Error> for FetchError {
+    fn from(err: Error) -> FetchError {
+        FetchError::Metadata(err)
     }
 }

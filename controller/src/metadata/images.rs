@@ -1,7 +1,7 @@
-//! Where the newest cluster image is published: read without a lock, or watched.
+//! The newest cluster image, which can be read without a lock, or watched.
 //!
 //! Metadata never goes backwards. A controller gets the same log from Raft and by Fetch, and the newer image is published.
-//! `Images::publish` refuses an image of another history, and the node then stops.
+//! `Images::publish` refuses an image from a diverging log, and the node then stops.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ impl Images {
         }
     }
 
-    /// The newest image. It never changes; ask again for a newer one.
+    /// The newest image. It is immutable: call again for a newer one.
     pub fn current(&self) -> Arc<ClusterImage> {
         self.current.load_full()
     }
@@ -34,11 +34,11 @@ impl Images {
         self.changes.subscribe()
     }
 
-    /// An older image than the newest is dropped. A controller has two sources of the same log: Raft, and Fetch while it observes.
+    /// Publishes `image`, unless it is older than the newest. A controller has two sources of the log: Raft, and Fetch while it observes.
     ///
     /// # Errors
     ///
-    /// The image and the newest one cannot be of the same log. Nothing is published, and the node must stop.
+    /// If `image` and the newest image cannot come from the same log. Nothing is published, and the node must stop.
     pub(crate) fn publish(&self, image: Arc<ClusterImage>) -> Result<(), Error> {
         let mut result = Ok(());
         self.changes.send_if_modified(|newest| {
@@ -49,18 +49,18 @@ impl Images {
                 result = Err(gone_backwards(newest, image.epoch, image.offset + 1));
                 return false;
             }
-            let is_news = newest.offset <= image.offset;
-            if is_news {
+            let is_newest = newest.offset <= image.offset;
+            if is_newest {
                 self.current.store(image.clone());
                 *newest = image;
             }
-            is_news
+            is_newest
         });
         result
     }
 }
 
-/// The controllers' log is at `end_offset` in `epoch`, so it lacks records of the image `known`.
+/// The error for a controllers' log that is at `end_offset` in `epoch`, and so lacks records of the image `known`.
 pub(super) fn gone_backwards(known: &ClusterImage, epoch: i32, end_offset: i64) -> Error {
     Error::Corrupt(format!(
         "the cluster's metadata has gone backwards: this node has seen it committed up to offset {} in epoch {}, and the controllers' \

@@ -1,15 +1,15 @@
-//! The cluster image in a file, so that a start need not fold the whole metadata log.
+//! Snapshots: the cluster image in a file, so that a start need not replay the whole metadata log.
 //!
 //! ```text
-//! 00000000000000004711-0000000003.checkpoint     everything before offset 4711, whose epoch is 3
+//! 00000000000000004711-0000000003.checkpoint     all records before offset 4711; the last one has epoch 3
 //!
-//!   SnapshotHeader    control batch: the timestamp of the newest batch in it
-//!   records           what rebuilds the image, in batches
-//!   SnapshotFooter    control batch: the file is whole
+//!   SnapshotHeader    control batch: the timestamp of the newest batch that the snapshot covers
+//!   records           the records that rebuild the image, in batches
+//!   SnapshotFooter    control batch: the file is complete
 //! ```
 //!
-//! It is Apache Kafka's format, offsets within the file from 0. A file without its footer, or damaged,
-//! is passed over: an older one, or the log from its start, gives the same image.
+//! The format is Apache Kafka's. Offsets within the file start at 0. A file that is damaged or has no footer is skipped: an older
+//! snapshot, or the log from its start, gives the same image.
 
 use std::{
     path::{Path, PathBuf},
@@ -34,16 +34,16 @@ const LOG: &str = "sordini_replication::controller::checkpoint";
 
 const SUFFIX: &str = ".checkpoint";
 
-/// In the log directory itself: how a cluster begins, as `kafka-storage format` leaves it, or has left it up to Kafka 4.x.
+/// The bootstrap records of a cluster. `kafka-storage format` writes this file into the log directory itself, at least up to Kafka 4.x.
 pub(crate) const BOOTSTRAP: &str = "bootstrap.checkpoint";
 
-/// What it is called until it is whole.
+/// The suffix of a snapshot until it is complete.
 const UNFINISHED: &str = ".checkpoint.tmp";
 
-/// About how large a batch in the file gets.
+/// The approximate size of a batch in the file.
 const BATCH_SIZE: usize = 1 << 20;
 
-/// A snapshot holds everything before an offset, whose epoch is the one of the record before it.
+/// A snapshot covers all records before `end_offset`. `epoch` is the epoch of the last of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SnapshotId {
     pub end_offset: i64,
@@ -58,7 +58,7 @@ pub(crate) struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    /// Those in `dir`, the oldest first.
+    /// The snapshots in `dir`, oldest first.
     pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotFile>, Error> {
         let entries = disk
             .list(dir)
@@ -67,11 +67,11 @@ impl SnapshotFile {
             .iter()
             .filter_map(|entry| SnapshotFile::named(dir, &entry.name))
             .collect();
-        found.sort_by_key(|checkpoint| (checkpoint.end_offset, checkpoint.epoch));
+        found.sort_by_key(|snapshot| (snapshot.end_offset, snapshot.epoch));
         Ok(found)
     }
 
-    /// What `kafka-storage format` left in a log directory beside the metadata log's own.
+    /// The `bootstrap.checkpoint` in `log_dir`, if there is one.
     pub(crate) fn bootstrap(
         disk: &dyn Disk,
         log_dir: &Path,
@@ -87,7 +87,7 @@ impl SnapshotFile {
         }))
     }
 
-    /// One that comes from another voter. It is in a file of its own until it has [settled](Checkpoint::settle).
+    /// A snapshot that another voter is sending. It has a temporary name until [`Self::settle`].
     pub(crate) fn arriving(dir: &Path, id: SnapshotId) -> SnapshotFile {
         let SnapshotId { end_offset, epoch } = id;
         SnapshotFile {
@@ -97,13 +97,13 @@ impl SnapshotFile {
         }
     }
 
-    /// An empty file for it.
+    /// Creates the file, empty.
     pub(crate) fn create(&self, disk: &dyn Disk) -> Result<Arc<dyn File>, Error> {
         let file = disk.open(&self.path, Mode::Replace);
         Ok(file.map_err(|err| self.failed("create", err))?.into())
     }
 
-    /// Gives one that is whole, and on disk, its name.
+    /// Renames a complete, fsynced snapshot to its final name.
     pub(crate) fn settle(&self, disk: &dyn Disk, dir: &Path) -> Result<SnapshotFile, Error> {
         let path = dir.join(self.name());
         let renamed = disk.rename(&self.path, &path);
@@ -148,7 +148,7 @@ impl SnapshotFile {
         })
     }
 
-    /// Writes `image` as one that has not [settled](Checkpoint::settle): a start removes the file.
+    /// Writes `image` under a temporary name. A restart before [`Self::settle`] removes the file.
     pub(crate) fn write_unsettled(
         disk: &dyn Disk,
         dir: &Path,
@@ -158,10 +158,10 @@ impl SnapshotFile {
             end_offset: image.offset + 1,
             epoch: image.epoch,
         };
-        let checkpoint = SnapshotFile::arriving(dir, id);
-        let written = storage::checkpoint::replace(disk, &checkpoint.path, &encode(image)?);
-        written.map_err(|err| checkpoint.failed("write", err))?;
-        Ok(checkpoint)
+        let snapshot = SnapshotFile::arriving(dir, id);
+        let written = storage::checkpoint::replace(disk, &snapshot.path, &encode(image)?);
+        written.map_err(|err| snapshot.failed("write", err))?;
+        Ok(snapshot)
     }
 
     /// Writes `image` under a name that no program reads or removes, and returns the path.
@@ -177,7 +177,7 @@ impl SnapshotFile {
         Ok(path)
     }
 
-    /// The image in it; `None`, and a line in the log, if the file is not whole.
+    /// Reads the image. Logs a warning and returns `None` if the file is damaged or incomplete.
     pub(crate) fn read(
         &self,
         disk: &dyn Disk,
@@ -187,18 +187,18 @@ impl SnapshotFile {
         match snapshot_image(&bytes, self.id(), cluster_id) {
             Some(image) => Ok(Some(image)),
             None => {
-                tracing::warn!(target: LOG, path = %self.path.display(), "skipping a damaged checkpoint");
+                tracing::warn!(target: LOG, path = %self.path.display(), "skipping a damaged snapshot");
                 Ok(None)
             }
         }
     }
 
-    /// Is there an image in it?
+    /// Whether the file decodes to an image.
     pub(crate) fn is_whole(&self, disk: &dyn Disk) -> Result<bool, Error> {
         Ok(self.read(disk, "")?.is_some())
     }
 
-    /// Can a broker load this file? Cheaper than [`SnapshotFile::is_whole`], because no record is decoded.
+    /// Checks that a broker can load this file. Cheaper than [`SnapshotFile::is_whole`], because no metadata record is decoded.
     pub(crate) fn check(&self, disk: &dyn Disk) -> Result<(), Error> {
         match snapshot_damage(&self.bytes(disk)?) {
             None => Ok(()),
@@ -206,7 +206,7 @@ impl SnapshotFile {
         }
     }
 
-    /// The voters in one that says how to begin (`kafka-storage format`).
+    /// The voters in a bootstrap snapshot (`kafka-storage format`).
     pub(crate) fn voters(&self, disk: &dyn Disk) -> Result<Vec<VoterNode>, Error> {
         let damaged = || Error::Setup(format!("{} is damaged", self.path.display()));
         let mut image = ClusterImage::empty("");
@@ -218,7 +218,7 @@ impl SnapshotFile {
         Ok(voters.cloned().collect())
     }
 
-    /// Its records, for one that says how to begin rather than what is (`kafka-storage format`).
+    /// The metadata records in a bootstrap snapshot (`kafka-storage format`).
     pub(crate) fn records(&self, disk: &dyn Disk) -> Result<Vec<MetadataRecord>, Error> {
         let damaged = || Error::Setup(format!("{} is damaged", self.path.display()));
         let mut records = Vec::new();
@@ -234,7 +234,7 @@ impl SnapshotFile {
         Ok(records)
     }
 
-    /// Removes what a stop has left that came while one was written.
+    /// Removes the temporary files of snapshots that a crash or a shutdown has interrupted.
     pub(crate) fn remove_unfinished(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
         let io_error = |op, path: PathBuf| move |source| Error::Io { op, path, source };
         let entries = disk.list(dir).map_err(io_error("list", dir.to_owned()))?;
@@ -253,7 +253,7 @@ impl SnapshotFile {
             .map_err(|source| self.failed("stat", source))
     }
 
-    /// When (ms).
+    /// The file's modification time, in ms.
     pub(crate) fn written(&self, disk: &dyn Disk) -> Result<i64, Error> {
         disk.modified(&self.path)
             .map_err(|source| self.failed("stat", source))
@@ -279,7 +279,7 @@ impl SnapshotFile {
         Ok(self.part(disk, 0, usize::MAX)?.0)
     }
 
-    /// The file from a position on, as far as `size_max` goes, and the size of all of it.
+    /// At most `size_max` bytes from `position` on, and the size of the whole file.
     pub(crate) fn part(
         &self,
         disk: &dyn Disk,
@@ -299,7 +299,7 @@ impl SnapshotFile {
     }
 }
 
-/// Leaves in a log directory how its cluster is to begin, as `kafka-storage format` does: with these records.
+/// Writes `records` to `bootstrap.checkpoint` in `log_dir`, as `kafka-storage format` does.
 pub fn write_beginning(
     disk: &dyn Disk,
     log_dir: &Path,
@@ -328,7 +328,7 @@ pub(crate) fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
             .base_offset(next_offset)
             .leader_epoch(image.epoch.max(0))
             .build()
-            .ok_or_else(|| Error::Corrupt("a checkpoint's batch is too large".to_owned()))?;
+            .ok_or_else(|| Error::Corrupt("a batch of the snapshot is too large".to_owned()))?;
         next_offset = batch.header().next_offset();
         out.extend_from_slice(batch.bytes());
         Ok::<(), Error>(())
@@ -369,7 +369,7 @@ pub(crate) fn encode(image: &ClusterImage) -> Result<Bytes, Error> {
     Ok(out.freeze())
 }
 
-/// The image in the bytes of a snapshot; `None` if they are not all of it.
+/// Decodes the image in a snapshot. `None` if the bytes are damaged or incomplete.
 pub(crate) fn snapshot_image(
     bytes: &Bytes,
     id: SnapshotId,
@@ -382,7 +382,7 @@ pub(crate) fn snapshot_image(
     Some(image)
 }
 
-/// Why these bytes are not the snapshot that was written; `None` if they are.
+/// Describes the damage in a snapshot. `None` if it is intact.
 pub(crate) fn snapshot_damage(bytes: &Bytes) -> Option<String> {
     let batches = match Batch::split(bytes.clone()) {
         Ok(batches) => batches,
@@ -415,7 +415,7 @@ fn decode(bytes: &Bytes, cluster_id: &str) -> Option<ClusterImage> {
         return None;
     };
     let mut image = ClusterImage::empty(cluster_id);
-    // Apache Kafka writes who votes into the batch of the header.
+    // Apache Kafka writes the voters into the header's batch.
     for batch in &batches {
         fold(&mut image, batch, batch.header().base_offset, 0).ok()?;
     }

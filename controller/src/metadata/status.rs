@@ -1,4 +1,4 @@
-//! A node's part in the controllers' quorum, for metrics. Nothing is decided by it.
+//! A node's state in the controllers' quorum. It is only for metrics: no decision depends on it.
 
 use std::{
     sync::{Arc, Mutex},
@@ -7,7 +7,7 @@ use std::{
 
 use network::mutex::lock;
 
-/// The state of a node in the quorum, and what it has counted since its start.
+/// The state of a node in the quorum, and its counters since it started.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Status {
@@ -21,15 +21,15 @@ pub struct Status {
     /// Requests to controllers, and their responses.
     pub requests: u64,
     pub responses: u64,
-    /// Bodies of messages, without headers.
+    /// The sizes of message bodies, without headers.
     pub sent_bytes: u64,
     pub received_bytes: u64,
     /// Records that this node has committed as the leader.
     pub appended_records: u64,
-    /// The proposals that had these records, and how long all of them took.
+    /// The number of Raft entries with these records, and their total commit latency.
     pub commits: u64,
     pub commit_time: Duration,
-    /// Leaders of partitions that this node has elected although they were neither in the ISR nor eligible.
+    /// Partition leaders that this node has elected from outside the ISR and the ELR.
     pub unclean_elections: u64,
 }
 
@@ -46,7 +46,7 @@ pub enum Role {
     Observer,
 }
 
-/// Where a [`Status`] is kept up to date. Clones share it.
+/// Holds the current [`Status`]. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Monitor(Arc<Mutex<Status>>);
 

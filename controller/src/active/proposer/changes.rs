@@ -1,7 +1,7 @@
-//! Changes of the voters, carried out between two decisions.
+//! Changes of the voter set, which run between two decisions.
 //!
-//! Raft changes its membership in two entries, a joint and a plain one. A third has the record of the voters. A leader that finds a change
-//! half done settles it before it becomes active. No leader removes itself: see [`crate::active::membership`].
+//! Raft changes its membership in two entries: the joint configuration, then the new one. A third entry has the VotersRecord. A leader
+//! that finds a change half done ends it before it becomes active. No leader removes itself: see [`crate::active::membership`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,16 +23,16 @@ use crate::{
 };
 
 pub(crate) enum Change {
-    /// The node gets the log, and has no vote yet.
+    /// The node receives the Raft log, but has no vote yet.
     AddLearner(VoterNode),
-    /// The learner votes.
+    /// The learner becomes a voter.
     Promote(VoterNode),
     RemoveLearners,
-    /// The voter becomes a learner, so that it hears of its removal.
+    /// The voter becomes a learner, so that it still receives the entries that remove it.
     Remove(NodeId),
     /// The voter has another directory or other endpoints.
     Update(VoterNode),
-    /// To `kraft.version` 1, with what is known of the other voters.
+    /// Upgrades to `kraft.version` 1. The nodes carry the voters' directory ids.
     Upgrade(Vec<VoterNode>),
 }
 
@@ -45,10 +45,10 @@ impl Proposer {
         let mut ids = voters.membership.voter_set().ids();
         match change {
             Change::AddLearner(node) => {
-                let (disk, home) = (self.config.disk.clone(), self.config.directory.clone());
+                let (disk, dir) = (self.config.disk.clone(), self.config.directory.clone());
                 blocking(move || {
-                    seal(&*disk, &home.path().join(crate::metadata::log::LOG_NAME))?;
-                    note_other_voters(&*disk, home.path())
+                    seal(&*disk, &dir.path().join(crate::metadata::log::LOG_NAME))?;
+                    note_other_voters(&*disk, dir.path())
                 })
                 .await?;
                 voters.become_several();
@@ -86,8 +86,8 @@ impl Proposer {
         self.remove_learners().await
     }
 
-    /// Ends a change that an earlier leader has begun. It is taken back if it would remove this node.
-    pub(super) async fn settle_membership(&mut self) -> Result<(), Error> {
+    /// Completes a change that an earlier leader has begun, or rolls it back if it would remove this node.
+    pub(super) async fn finish_membership_change(&mut self) -> Result<(), Error> {
         let voters = self.config.voters.clone();
         voters.membership.refresh();
         let voter_set = voters.membership.voter_set();
@@ -106,20 +106,20 @@ impl Proposer {
         self.set_address(None).await
     }
 
-    /// Gives the membership the addresses of all its nodes, and that of `node`. From then on the configuration does not count.
+    /// Stores the addresses of all members, and of `node`, in Raft's membership. From then on they override the configured ones.
     async fn set_address(&self, node: Option<&VoterNode>) -> Result<(), Error> {
         let (voters, own) = (&self.config.voters, voter_records::own_node(&self.config));
         let voter_set = voters.membership.voter_set();
-        // The others have reached this node at its configured address, whatever it advertises.
+        // The other voters have reached this node at its configured address, whatever it advertises.
         let own = Some(&own).filter(|_| voters.node.settings.voters.len() < 2);
-        let told = own.into_iter().chain(node);
-        let told =
-            told.filter_map(|it| Some((it.voter_id, address_of(it, &voters.node.settings)?)));
+        let updated = own.into_iter().chain(node);
+        let updated =
+            updated.filter_map(|it| Some((it.voter_id, address_of(it, &voters.node.settings)?)));
         let addresses: BTreeMap<NodeId, String> = voter_set
             .addresses
             .clone()
             .into_iter()
-            .chain(told)
+            .chain(updated)
             .collect();
         if voter_set.is_dynamic && addresses == voter_set.addresses {
             return Ok(());
@@ -158,12 +158,13 @@ impl Proposer {
         Ok(())
     }
 
-    async fn record_voters(&mut self, level: i16, told: &[VoterNode]) -> Result<(), Error> {
+    async fn record_voters(&mut self, level: i16, updated: &[VoterNode]) -> Result<(), Error> {
         let image = self.images.current();
         let mut draft = Draft::new(&image, image.epoch, now());
-        if let Some(batch) = voter_records::news(&self.config, &image, level, told, draft.now)? {
+        if let Some(batch) = voter_records::batch(&self.config, &image, level, updated, draft.now)?
+        {
             draft.add(&batch)?;
         }
-        self.agree(draft).await
+        self.commit_draft(draft).await
     }
 }
