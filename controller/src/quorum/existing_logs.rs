@@ -1,6 +1,6 @@
 //! Partition logs that are on a node's disks when it starts. They prove that its cluster has had metadata.
 //!
-//! A cluster that began anew would not know their topics. Every log would become a stray, and clients would find the cluster empty.
+//! A new cluster would not know their topics. Every log would become a stray, and clients would find the cluster empty.
 
 use std::{fmt, path::PathBuf, sync::Arc};
 
@@ -23,7 +23,7 @@ impl ExistingLogs {
         Ok((!logs.is_empty()).then_some(Self(logs)))
     }
 
-    /// Why no cluster begins, and what the operator can do. `missing` says where the metadata was expected.
+    /// The error message: why no new cluster starts, and what the operator can do. `missing` says where the metadata was expected.
     pub(crate) fn refusal(&self, missing: &str) -> String {
         format!(
             "this node has {self}, but {missing}: no new cluster begins over them, because it would not know their topics. Mount \
@@ -31,7 +31,7 @@ impl ExistingLogs {
         )
     }
 
-    /// Does one of the logs belong to a topic of this cluster?
+    /// Whether one of the logs belongs to a topic of this cluster.
     fn belong_to(&self, image: &ClusterImage) -> bool {
         self.0.iter().any(|(directory, name)| {
             image.topic(topic_of(name)).is_some_and(|topic| {
@@ -45,7 +45,7 @@ impl ExistingLogs {
 
 impl fmt::Display for ExistingLogs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let paths = self.0.iter().map(|(home, name)| home.path().join(name));
+        let paths = self.0.iter().map(|(dir, name)| dir.path().join(name));
         let first: PathBuf = paths.min().unwrap_or_default();
         let count = self.0.len();
         write!(f, "partition logs ({count}, such as {})", first.display())
@@ -57,7 +57,7 @@ impl fmt::Display for ExistingLogs {
 /// # Errors
 ///
 /// [`Error::Setup`] if there are logs, and the cluster knows neither this broker nor the topic of any of them. The controllers
-/// have then lost their metadata and begun anew under the same cluster id.
+/// have then lost their metadata and started a new cluster under the same cluster id.
 pub fn check_logs_belong_to(
     image: &ClusterImage,
     node_id: i32,

@@ -1,4 +1,4 @@
-//! One of two controllers, as far as it is there before Raft starts: for tests. The other one is nowhere.
+//! A test fixture: one of two controllers, just before Raft starts. The other one is unreachable.
 
 use std::sync::Arc;
 

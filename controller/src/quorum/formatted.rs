@@ -1,8 +1,7 @@
-//! Which voters a directory was formatted for, before its cluster has begun.
+//! The voters that a directory was formatted for, before its cluster first starts.
 //!
-//! Initial controllers are in the checkpoint at offset 0, where `kafka-storage format` writes them too.
-//! `sordini storage format --standalone` leaves an empty file instead, because the first active controller writes the voters and their
-//! endpoints itself.
+//! The initial controllers are in the snapshot at offset 0, where `kafka-storage format` writes them too. `sordini storage format
+//! --standalone` leaves an empty marker file instead, because the first active controller writes the voters and their endpoints itself.
 
 use std::{io, path::Path};
 
@@ -17,17 +16,17 @@ use crate::{
 
 const STANDALONE: &str = ".sordini_standalone";
 
-/// Beside the metadata folder, so that it stays if an operator moves that away.
+/// A marker file beside the metadata folder, so that it survives if an operator moves the folder away.
 const SEVERAL: &str = ".sordini_several_voters";
 
-/// Records that the cluster in `log_dir` is to begin with this node as its only voter.
+/// Records that the cluster in `log_dir` will start with this node as its only voter.
 pub fn format_standalone(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
     let path = log_dir.join(STANDALONE);
     storage::checkpoint::replace(disk, &path, &[])
         .map_err(|source| Error::io("write", &path, source))
 }
 
-/// Records that the cluster in `log_dir` is to begin with these voters, at `kraft.version` 1. Creates `log_dir` if it is missing.
+/// Records that the cluster in `log_dir` will start with these voters, at `kraft.version` 1. Creates `log_dir` if it is missing.
 pub fn format_initial_controllers(
     disk: &dyn Disk,
     log_dir: &Path,
@@ -57,7 +56,7 @@ pub fn formatted_voters(disk: &dyn Disk, log_dir: &Path, node_id: i32) -> Result
     Ok(initial.iter().map(|voter| voter.voter_id).collect())
 }
 
-/// The voters in the checkpoint at offset 0. Empty if there is none. Apache Kafka's `--standalone` writes a single voter there.
+/// The voters in the snapshot at offset 0. Empty if there is none. Apache Kafka's `--standalone` writes a single voter there.
 pub fn initial_controllers(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VoterNode>, Error> {
     let dir = log_dir.join(LOG_NAME);
     if exists(disk, &dir)?
@@ -69,13 +68,13 @@ pub fn initial_controllers(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VoterN
     Ok(Vec::new())
 }
 
-/// Records that the node of `log_dir` is not alone any more, whatever it was formatted for.
+/// Records that the node of `log_dir` is no longer the only voter, whatever it was formatted for.
 pub(crate) fn note_other_voters(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
     let path = log_dir.join(SEVERAL);
     storage::checkpoint::replace(disk, &path, &[]).map_err(|err| Error::io("write", &path, err))
 }
 
-/// Has a voter been added to the quorum of this directory's node? It must never begin a cluster again.
+/// Whether the node of `log_dir` has ever been one of several voters. If so, it must never start a new cluster.
 pub fn has_had_other_voters(disk: &dyn Disk, log_dir: &Path) -> Result<bool, Error> {
     exists(disk, &log_dir.join(SEVERAL))
 }

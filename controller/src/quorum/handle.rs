@@ -1,4 +1,4 @@
-//! A node's place in Raft: from what its directory holds to a running Raft.
+//! Starts Raft from the contents of a node's directory.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ pub(crate) struct RaftHandle {
     pub(crate) journal_closed: Closed,
 }
 
-/// Starts Raft, which publishes to `images`. A node without a journal first waits for a take-over, or until it is added.
+/// Starts Raft, which publishes to `images`. A node without a Raft log first waits for a takeover, or until the leader adds it.
 pub(crate) async fn take(
     setup: &Setup,
     entrance: Entrance,
@@ -32,7 +32,7 @@ pub(crate) async fn take(
     images: Arc<Images>,
 ) -> Result<RaftHandle, Error> {
     let voters = &setup.voters;
-    let (journal, journal_closed) = journal(setup, entrance, &log, &images).await?;
+    let (journal, journal_closed) = wait_for_raft_log(setup, entrance, &log, &images).await?;
     let failure = journal.failure();
     let state = blocking({
         let (images, log, journal, are_several) = (
@@ -64,12 +64,12 @@ pub(crate) async fn take(
     })
 }
 
-/// The failure of the journal, if there is one. Raft only says that it has stopped.
+/// Returns the Raft log's failure if there is one, and otherwise `err`. openraft reports only that it has stopped.
 pub(crate) fn cause(failure: &Failure, err: Error) -> Error {
     failure.borrow().clone().map_or(err, Error::Setup)
 }
 
-async fn journal(
+async fn wait_for_raft_log(
     setup: &Setup,
     entrance: Entrance,
     log: &Arc<MetadataLog>,
@@ -91,7 +91,7 @@ async fn journal(
                     .replace_as_learner(committed)?
                     .ok_or(Error::Stopped),
                 None => {
-                    // It refuses terms that are far from its own.
+                    // Start in the leader's term, because a node refuses terms that are far ahead of its own.
                     let vote = Some(Vote::new(committed.leader_id.term, node_id));
                     RaftLog::join(
                         log.shared_disk(),
@@ -107,7 +107,7 @@ async fn journal(
     }
 }
 
-/// Only the configuration says where the voters of a static quorum are.
+/// Checks that every other node has an address. In a static quorum, only the configuration has them.
 fn check_addresses(setup: &Setup, journal: &RaftLog, state: &State) -> Result<(), Error> {
     let voters = &setup.voters;
     let voter_set = VoterSet::new(
@@ -125,7 +125,7 @@ fn check_addresses(setup: &Setup, journal: &RaftLog, state: &State) -> Result<()
     match can_learn || others.all(|(_, address)| !address.is_empty()) {
         true => Ok(()),
         false => Err(Error::Setup(format!(
-            "the metadata in {} belongs to a quorum of {:?}, and does not say where they are: name these nodes in \
+            "the metadata in {} belongs to a quorum of {:?}, and does not have their addresses: list these nodes in \
              controller.quorum.voters",
             setup.directory.path().display(),
             Vec::from_iter(voter_set.ids())

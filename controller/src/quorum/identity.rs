@@ -1,9 +1,9 @@
-//! Which journal votes for a node id.
+//! Which disk, or more exactly which Raft log, votes for a node id.
 //!
-//! Raft counts on a voter to remember its promises. A disk that was replaced has missed those of its successor, so it must never vote
-//! again. Each journal therefore has an [`Identity`], and each node keeps a [`Table`] of the newest one of every node id.
+//! Raft relies on a voter to remember its votes and entries. A disk that was replaced lacks those of its successor, so it must never vote
+//! again. Each Raft log therefore has an [`Identity`], and each node keeps a [`Table`] with the newest identity of every node id.
 //!
-//! Both are in the file `raft.identities` beside the journal. A journal without that file has generation 0.
+//! Both are in the file `raft.identities` beside `raft.journal`. A Raft log without that file has generation 0.
 
 pub(super) mod store;
 
@@ -22,36 +22,36 @@ use crate::error::Error;
 
 const FILE: &str = "raft.identities";
 
-/// The most node ids in a table. Those of former voters make room for current ones.
+/// The most node ids in a table. Former voters are evicted to make room for current ones.
 pub(crate) const TABLE_MAX: usize = 256;
 
-/// The identity of a journal. It never changes.
+/// The identity of a Raft log. It never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Higher than that of every earlier journal of the node id. A new journal can have the directory id of an earlier one.
+    /// Higher than that of every earlier Raft log of the node id. A new log can have the directory id of an earlier one.
     pub(crate) generation: u64,
     pub(crate) directory: Uuid,
 }
 
 pub(crate) type Table = BTreeMap<NodeId, Identity>;
 
-/// What a node knows of journals. It is the content of the file, and a part of every message.
+/// The identities that a node knows. This is the content of the file, and a part of every message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Identities {
-    /// `None` while the node has no journal.
+    /// `None` while the node has no Raft log.
     pub(crate) own: Option<Identity>,
     pub(crate) table: Table,
 }
 
 impl Identity {
-    /// Has `other` taken the place of this journal?
+    /// Whether `other` has replaced this identity.
     fn is_replaced_by(self, other: Identity) -> bool {
         self != other && self.generation <= other.generation
     }
 }
 
 impl Identities {
-    /// Reads the file in the folder of the metadata log. It is empty if there is none.
+    /// Reads the file in the metadata folder `dir`. The result is empty if there is no file.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Identities, Error> {
         let (path, mut found) = (path(dir), None);
         let damaged = || {
@@ -122,22 +122,22 @@ impl Identities {
         Some(Identities { own, table })
     }
 
-    /// The identity for a new journal of node `id`, of at least the generation `least`.
-    pub(crate) fn next(&self, id: NodeId, directory: Uuid, least: u64) -> Identity {
+    /// The identity for a new Raft log of node `id`. Its generation is at least `min_generation`.
+    pub(crate) fn next(&self, id: NodeId, directory: Uuid, min_generation: u64) -> Identity {
         let known = self.table.get(&id).map_or(0, |it| it.generation);
         Identity {
-            generation: known.saturating_add(1).max(least),
+            generation: known.saturating_add(1).max(min_generation),
             directory,
         }
     }
 
-    /// The journal that has replaced the one of this node, whose id is `id`.
+    /// The identity that has replaced this node's own, if any. `id` is this node's id.
     pub(crate) fn successor(&self, id: NodeId) -> Option<Identity> {
         let (own, known) = (self.own?, *self.table.get(&id)?);
         own.is_replaced_by(known).then_some(known)
     }
 
-    /// Do messages from this journal of node `id` count? One that is newer than the table can learn, but cannot stand in for a voter.
+    /// Whether messages from node `id` with this identity are accepted. One that is newer than the table's may be a learner, but no voter.
     pub(crate) fn admits(&self, id: NodeId, journal: Option<Identity>, is_voter: bool) -> bool {
         match (journal, self.table.get(&id)) {
             (Some(journal), Some(known)) => {
@@ -147,7 +147,7 @@ impl Identities {
         }
     }
 
-    /// Enters a journal, unless the table has one of at least that generation. `is_needed` tells the ids that a full table keeps.
+    /// Adds an identity, unless the table has one of at least that generation. A full table keeps the ids for which `is_needed` holds.
     pub(crate) fn register(
         &mut self,
         id: NodeId,
@@ -168,7 +168,7 @@ impl Identities {
         self.table.insert(id, journal);
     }
 
-    /// Takes over what node `sender` knows. `id` is this node's.
+    /// Merges the table of node `sender` into this one. `id` is this node's id.
     pub(crate) fn merge(
         &mut self,
         id: NodeId,
@@ -178,7 +178,7 @@ impl Identities {
         for (id, journal) in &theirs.table {
             self.register(*id, *journal, &is_needed);
         }
-        // Of two journals with one generation, the other nodes keep the one that they have met first.
+        // Of two identities with the same generation, the other nodes keep the one that they saw first.
         if let (Some(own), Some(named)) = (self.own, theirs.table.get(&id))
             && own.is_replaced_by(*named)
             && self.table.get(&id) == Some(&own)
@@ -189,8 +189,8 @@ impl Identities {
     }
 }
 
-/// A generation above that of every journal that was made before the Raft term `term`. It serves where the tables may be gone or
-/// incomplete: in a take-over, in a recovery and for a learner. Other journals count up from there by one.
+/// A generation above that of every Raft log that was created before `term`. It is used where the tables may be lost or incomplete: in a
+/// takeover, in a recovery and for a learner. Other new logs increment the generation by one.
 pub(crate) fn generation_in(term: u64) -> u64 {
     term.saturating_mul(1 << 32)
 }
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_journal_in_the_table_counts_as_a_voter() {
+    fn only_the_identity_in_the_table_counts_as_a_voter() {
         let known = node(journal(1, 1), &[(3, journal(2, 3))]);
         let admits = |journal, is_voter| known.admits(3, Some(journal), is_voter);
         assert!(admits(journal(2, 3), true));
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tie_is_lost_only_by_the_word_of_a_valid_journal() {
+    fn only_a_sender_with_a_valid_identity_breaks_a_tie() {
         let (own, rival) = (journal(0, 1), journal(0, 9));
         let mut known = node(own, &[(1, own), (2, journal(1, 2))]);
         known.merge(1, (2, &node(journal(0, 2), &[(1, rival)])), |_| true);

@@ -1,21 +1,20 @@
-//! Raft's log and vote, in a journal beside the metadata log.
+//! The Raft log and the vote, stored in the file `raft.journal` beside the metadata log. The file has these records:
 //!
 //! ```text
-//! i  node, cluster          whose journal this is
+//! i  node, cluster          the owner of the file
 //! v  term, node, committed  the vote
-//! b  Base                   where the metadata log stood when a checkpoint was written
+//! b  Base                   the position of the metadata log at a snapshot
 //! e  INDEX, entry           one entry
-//! t  INDEX                  entries from here on were replaced by another leader's
-//! p  term, index            entries up to here are not needed any more
-//! r  term, index            no vote before this entry is here: an earlier journal was lost
+//! t  INDEX                  truncate: entries from here on conflicted with a leader's
+//! p  term, index            purge: entries up to here are no longer needed
+//! r  term, index            an earlier Raft log of this node was lost, and may have ended here
 //! ```
 //!
-//! - An entry is acknowledged, and a vote given, only once it is on disk.
+//! - An entry is acknowledged, and a vote granted, only once it is on disk.
 //! - A record that would break an invariant of Raft is not written, and stops the controller like a failed write.
-//! - A failed write or fsync is reported and not tried again: Raft stops, and whoever watches
-//!   [`RaftLog::failure`] is told what has failed.
-//! - Memory holds where each entry is, not the entries: there may be as much of them as
-//!   `metadata.log.max.record.bytes.between.snapshots`.
+//! - A failed write or fsync is not retried: Raft stops, and [`RaftLog::failure`] reports the cause.
+//! - Memory holds only the position of each entry, because the entries can be as large as `metadata.log.max.record.bytes.between.snapshots`
+//!   in total.
 
 mod format_1;
 mod record;
@@ -58,16 +57,15 @@ use crate::error::Error;
 
 const LOG: &str = "sordini_replication::controller::raft_log";
 
-/// The journal, in the directory of the metadata log.
+/// The file of the Raft log, in the metadata folder.
 pub(crate) const JOURNAL: &str = "raft.journal";
-/// What format version 1 has in its place.
-pub(crate) const RELEASED: &str = format_1::DIR;
+/// The folder in which format version 1 kept the Raft log.
+pub(crate) const FORMAT_1_DIR: &str = format_1::DIR;
 
-/// A journal is written anew when this many bytes of it are of no use, and more than are.
-const WASTE_MAX: u64 = 1 << 20;
+/// The journal is rewritten when its obsolete records exceed both this many bytes and half of the file.
+const OBSOLETE_SIZE_MAX: u64 = 1 << 20;
 
-/// Where the metadata log stood, flushed, with the entry `applied`: what comes after it follows from
-/// the entries.
+/// The position of the metadata log after the entry `applied`. The log is synced up to a stored base, and the entries give the rest.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Base {
     pub(crate) applied: Option<LogId>,
@@ -75,11 +73,11 @@ pub(crate) struct Base {
     pub(crate) end_offset: i64,
 }
 
-/// What a new journal of one of several voters begins with.
+/// The initial content of the Raft log of one of several voters.
 pub(crate) enum Start {
-    /// There is no cluster yet: the first entry of all, which every voter writes for itself.
+    /// The cluster is new. Every voter writes the same first entry itself.
     First(Membership),
-    /// There is one, and this node's journal was lost, or never was. No entry that counts was behind this one.
+    /// The cluster exists, and this node has lost its Raft log or never had one. That log had no committed entry after this one.
     Return(LogId, Membership),
     /// The leader is adding this node, and has committed this entry. Before it, the log may name an earlier voter with the same id.
     Learner(LogId),
@@ -90,13 +88,13 @@ pub(crate) struct RaftLog {
     shared: Arc<Shared>,
 }
 
-/// An open journal.
+/// An open Raft log.
 pub(crate) type Opened = (RaftLog, Closed);
 
 /// Resolves, with an error, once the last handle on the journal is gone and it is closed.
 pub(crate) type Closed = oneshot::Receiver<()>;
 
-/// What has failed, once something has.
+/// The cause of the first failure, once there is one.
 pub(crate) type Failure = watch::Receiver<Option<String>>;
 
 struct Shared {
@@ -104,16 +102,16 @@ struct Shared {
     path: PathBuf,
     state: DiskLock<State>,
     failed: watch::Sender<Option<String>>,
-    /// The last entry that the metadata log has on disk.
-    based: watch::Sender<Option<LogId>>,
-    /// When each sync began that has not returned yet.
+    /// The entry of the base: the last one whose records are synced in the metadata log.
+    base_id: watch::Sender<Option<LogId>>,
+    /// The start time of each fsync in progress.
     syncing: Mutex<Vec<Instant>>,
     /// Dropped after the journal.
     _closed: oneshot::Sender<()>,
 }
 
 impl RaftLog {
-    /// The journal of a directory, or that of format version 1 as a journal; `None` if it has neither.
+    /// Opens the Raft log in `dir`, and converts one of format version 1. `None` if there is neither.
     pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Option<Opened>, Error> {
         let path = dir.join(JOURNAL);
         let state = match State::open(&*disk, &path)? {
@@ -136,8 +134,8 @@ impl RaftLog {
         Ok(state.map(|state| RaftLog::new(disk, path, state)))
     }
 
-    /// A new cluster, as if `leader` had been elected by `membership` and written it down: a quorum
-    /// of one needs no round of votes, and each would cost an fsync.
+    /// Creates the Raft log of a new cluster, as if `leader` had been elected and had appended `membership`. A quorum of one needs no
+    /// election, which would cost more fsyncs.
     pub(crate) fn begin(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -158,7 +156,7 @@ impl RaftLog {
         RaftLog::create(disk, dir, &records)
     }
 
-    /// The journal of one of several voters that has none yet. `lost` is what an earlier one may have held.
+    /// Creates the Raft log of one of several voters. `vote` is what a lost Raft log of this node may have held.
     pub(crate) fn join(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -173,10 +171,10 @@ impl RaftLog {
                 log_id: LogId::default(),
                 payload: EntryPayload::Membership(membership),
             })),
-            Start::Learner(committed) => records.push(Record::Return(committed)),
+            Start::Learner(committed) => records.push(Record::LostEnd(committed)),
             Start::Return(lost, membership) => records.extend([
-                Record::Return(lost),
-                // Raft only takes part in elections where it knows that it votes.
+                Record::LostEnd(lost),
+                // openraft takes part in elections only if its membership lists this node as a voter.
                 Record::Base(Base {
                     applied: None,
                     membership: StoredMembership::new(None, membership),
@@ -187,8 +185,7 @@ impl RaftLog {
         RaftLog::create(disk, dir, &records)
     }
 
-    /// A journal that starts after `base`, as if everything before it had been purged. It takes the
-    /// place of one that may be there.
+    /// Creates a Raft log that starts after `base`, as if all earlier entries had been purged. It replaces an existing one.
     pub(crate) fn seed(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -205,8 +202,8 @@ impl RaftLog {
         RaftLog::create(disk, dir, &records)
     }
 
-    /// Begins the log behind `base`, as if everything before had been purged. Other voters get that as a checkpoint.
-    pub(crate) fn begin_behind(&self, base: &Base) -> Result<(), Error> {
+    /// Rewrites the log to start after `base`, as if all earlier entries had been purged. Other voters get those as a snapshot.
+    pub(crate) fn restart_after(&self, base: &Base) -> Result<(), Error> {
         let mut state = self.state();
         let mut records = vec![Record::Owner(state.content.owner.clone())];
         records.extend(state.content.vote.map(Record::Vote));
@@ -216,12 +213,12 @@ impl RaftLog {
         for index in first..state.content.end() {
             let entry = state
                 .entry(index)?
-                .ok_or_else(|| damaged("row of entries"))?;
+                .ok_or_else(|| damaged("entry sequence"))?;
             records.push(Record::Entry(entry));
         }
         let records: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
         *state = State::create(&*self.shared.disk, &self.shared.path, &records)?;
-        self.shared.based.send_replace(base.applied);
+        self.shared.base_id.send_replace(base.applied);
         Ok(())
     }
 
@@ -235,13 +232,13 @@ impl RaftLog {
 
     fn new(disk: Arc<dyn Disk>, path: PathBuf, state: State) -> Opened {
         let (sender, closed) = oneshot::channel();
-        let based = state.content.base.as_ref().and_then(|base| base.applied);
+        let base_id = state.content.base.as_ref().and_then(|base| base.applied);
         let shared = Arc::new(Shared {
             disk,
             path,
             state: DiskLock::new(state),
             failed: watch::Sender::new(None),
-            based: watch::Sender::new(based),
+            base_id: watch::Sender::new(base_id),
             syncing: Mutex::default(),
             _closed: sender,
         });
@@ -252,7 +249,7 @@ impl RaftLog {
         self.shared.failed.subscribe()
     }
 
-    /// Whose journal this is.
+    /// The node and the cluster that this log belongs to.
     pub(crate) fn owner(&self) -> String {
         self.state().content.owner.clone()
     }
@@ -266,7 +263,7 @@ impl RaftLog {
         self.shared.state.lock_unless(hangs)?.content.vote
     }
 
-    /// Whoever led before this process started does not lead any more, as far as is known here. The vote stands.
+    /// Forgets the leader from before this process started, in memory only. The vote itself stays.
     pub(crate) fn forget_leader(&self) {
         if let Some(vote) = &mut self.state().content.vote {
             vote.committed = false;
@@ -278,14 +275,14 @@ impl RaftLog {
         self.state().content.last()
     }
 
-    /// The index of the first of `ids` at which the journal has an entry of another term.
+    /// The index of the first of `ids` at which this log has an entry of another term.
     pub(crate) fn first_conflict(&self, mut ids: impl Iterator<Item = LogId>) -> Option<u64> {
         let state = self.state();
         let conflict = ids.find(|id| state.content.id_at(id.index).is_some_and(|own| own != *id));
         conflict.map(|id| id.index)
     }
 
-    /// Has the journal other records under the id of one of these entries? Blocks.
+    /// Whether this log has different records under the log id of one of `entries`. Blocks.
     pub(crate) fn has_other_records(&self, entries: &[Entry]) -> Result<bool, Error> {
         let state = self.state();
         for entry in entries {
@@ -302,12 +299,12 @@ impl RaftLog {
         Ok(false)
     }
 
-    /// The membership in force: that of the newest entry with one, committed or not.
+    /// The effective membership: the newest one in the log, committed or not.
     pub(crate) fn membership(&self) -> Membership {
         self.state().content.membership()
     }
 
-    /// Where the metadata log would end with all entries in it. Reads every entry behind the base.
+    /// Where the metadata log would end if all entries were applied. Reads every entry after the base.
     pub(crate) fn position(&self) -> Result<Position, Error> {
         let end = self.end(&self.base(), i64::MAX)?;
         Ok(Position {
@@ -316,18 +313,18 @@ impl RaftLog {
         })
     }
 
-    /// The entries behind `after`.
+    /// The entries that follow `after`.
     pub(crate) fn entries_after(&self, after: Option<LogId>) -> Result<Vec<Entry>, Error> {
         let state = self.state();
         let indexes = after.map_or(0, |id| id.index + 1)..state.content.end();
-        let entry = |index| state.entry(index)?.ok_or_else(|| damaged("row of entries"));
+        let entry = |index| state.entry(index)?.ok_or_else(|| damaged("entry sequence"));
         indexes.map(entry).collect()
     }
 
-    /// Removes the file and its identity, durably.
+    /// Durably removes the journal and `raft.identities`.
     pub(crate) fn remove(self) -> Result<(), Error> {
         let (disk, path) = (&self.shared.disk, &self.shared.path);
-        // The journal goes first. Without its identity it would pass for one of generation 0.
+        // Remove the journal first. Without `raft.identities` it would be taken for generation 0.
         let finish = |dir| {
             disk.sync_dir(dir)?;
             Identities::remove(&**disk, dir)?;
@@ -338,36 +335,36 @@ impl RaftLog {
         removed.map_err(|source| Error::io("remove", path, source))
     }
 
-    /// The last entry that an earlier journal of this node may have held, as long as this log has not come so far.
+    /// The last entry that a lost Raft log of this node may have held. `None` once this log has reached it.
     pub(crate) fn lost_end(&self) -> Option<LogId> {
         let state = self.state();
         let lost = state.content.lost;
         lost.filter(|lost| state.content.last() < Some(*lost))
     }
 
-    /// Where the metadata log stood when Raft's log was last cut; its start, if it never was.
+    /// The stored base, or the start of the metadata log if there is none.
     pub(crate) fn base(&self) -> Base {
         self.state().content.base.clone().unwrap_or_default()
     }
 
-    /// Where the metadata log stands with the newest entry that is whole in it, if it ends at `limit`.
+    /// The position after the last entry that is completely in a metadata log that ends at offset `limit`.
     pub(crate) fn end(&self, base: &Base, limit: i64) -> Result<Base, Error> {
         Ok(self.ends(base, limit)?.0)
     }
 
-    /// The same, without entries behind it that left no trace in the metadata log. Of several voters it takes more than
-    /// this one to agree on them.
-    pub(crate) fn traced_end(&self, base: &Base, limit: i64) -> Result<Base, Error> {
+    /// As [`Self::end`], but without trailing entries that have no records. With several voters, the metadata log does not prove that those
+    /// are committed.
+    pub(crate) fn end_of_records(&self, base: &Base, limit: i64) -> Result<Base, Error> {
         Ok(self.ends(base, limit)?.1)
     }
 
     fn ends(&self, base: &Base, limit: i64) -> Result<(Base, Base), Error> {
-        let (mut end, mut traced) = (base.clone(), base.clone());
+        let (mut end, mut with_records) = (base.clone(), base.clone());
         let state = self.state();
         let first = base.applied.map_or(0, |id| id.index + 1);
         for index in first..state.content.end() {
             let Some(entry) = state.entry(index)? else {
-                return Err(damaged("row of entries"));
+                return Err(damaged("entry sequence"));
             };
             let span = record::span(&entry)?;
             let end_offset = end.end_offset + span;
@@ -380,14 +377,13 @@ impl RaftLog {
                 end.membership = StoredMembership::new(Some(entry.log_id), changed);
             }
             if 0 < span {
-                traced = end.clone();
+                with_records = end.clone();
             }
         }
-        Ok((end, traced))
+        Ok((end, with_records))
     }
 
-    /// How many offsets of the metadata log the entries behind `after` take, up to `last`. `None` if some of them are not here
-    /// any more.
+    /// How many offsets of the metadata log the entries from `after` (exclusive) to `last` take. `None` if some of them have been purged.
     pub(crate) fn span(
         &self,
         after: Option<LogId>,
@@ -405,29 +401,29 @@ impl RaftLog {
         Ok(Some(span))
     }
 
-    /// The metadata log is on disk up to here: entries up to `applied` may go. A checkpoint of another voter may have gone
-    /// further already.
+    /// Records that the metadata log is synced up to `base`, so that entries up to there may be purged. Does nothing if a snapshot from the
+    /// leader has moved the base further already.
     pub(crate) fn set_base(&self, base: &Base) -> Result<(), Error> {
         let appended = {
             let mut state = self.state();
             if base.applied < state.content.base.as_ref().and_then(|it| it.applied) {
                 return Ok(());
             }
-            self.done(state.append(vec![Record::Base(base.clone())]))?;
+            self.fail_on_error(state.append(vec![Record::Base(base.clone())]))?;
             state.journal.appended()
         };
         self.sync(&appended)?;
-        let based = &self.shared.based;
-        based.send_modify(|based| *based = base.applied.max(*based));
+        let base_id = &self.shared.base_id;
+        base_id.send_modify(|id| *id = base.applied.max(*id));
         Ok(())
     }
 
-    /// Appends and waits until it is on disk.
+    /// Appends and waits until the records are on disk.
     fn write(&self, records: Vec<Record>) -> Result<(), Error> {
-        let appended = self.done({
+        let appended = self.fail_on_error({
             let mut state = self.state();
-            let done = state.append(records);
-            done.map(|()| state.journal.appended())
+            let result = state.append(records);
+            result.map(|()| state.journal.appended())
         })?;
         self.sync(&appended)
     }
@@ -437,20 +433,20 @@ impl RaftLog {
         lock(&self.shared.syncing).push(began);
         let synced = appended.sync();
         lock(&self.shared.syncing).retain(|it| *it != began);
-        self.done(synced.map_err(Error::from))?;
+        self.fail_on_error(synced.map_err(Error::from))?;
         self.state().journal.note_synced(appended);
         Ok(())
     }
 
-    /// For how long the journal has been waiting for its disk; zero if it is not.
+    /// How long the oldest fsync in progress has taken so far. Zero if there is none.
     pub(crate) fn waited(&self) -> Duration {
         lock(&self.shared.syncing)
             .first()
             .map_or(Duration::ZERO, Instant::elapsed)
     }
 
-    /// The result of what must not fail.
-    fn done<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
+    /// Passes `result` on, and reports an error as the failure of the Raft log.
+    fn fail_on_error<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         if let Err(err) = &result {
             self.fail(format!(
                 "the controller's journal {} has failed: {}",
@@ -461,12 +457,12 @@ impl RaftLog {
         result
     }
 
-    /// Tells whoever watches [`RaftLog::failure`].
+    /// Publishes the first failure to [`RaftLog::failure`].
     pub(crate) fn fail(&self, why: String) {
         self.shared.failed.send_if_modified(|failed| {
             let first = failed.is_none();
             if first {
-                // Before Raft says the same in its own words, and many of them.
+                // Log the cause before openraft's more verbose errors.
                 tracing::error!(target: LOG, "{why}");
             }
             failed.get_or_insert(why);
@@ -475,7 +471,7 @@ impl RaftLog {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        // A record is whole in the journal before it is replayed, and replay is arithmetic.
+        // The state stays consistent: a record is completely written before it is replayed, and the replay does no I/O.
         self.shared.state.lock()
     }
 }
@@ -493,7 +489,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
         };
         (first.max(state.content.first)..state.content.end())
             .take_while(|index| range.contains(index))
-            .filter_map(|index| self.done(state.entry(index)).transpose())
+            .filter_map(|index| self.fail_on_error(state.entry(index)).transpose())
             .collect::<Result<Vec<Entry>, Error>>()
             .map_err(|err| failed(ErrorSubject::Logs, ErrorVerb::Read, &err))
     }
@@ -508,7 +504,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
             let mut size = 0;
             let fitting = state.content.sizes(start).take_while(|entry| {
                 size += entry;
-                size <= PART_SIZE
+                size <= APPEND_SIZE_MAX
             });
             fitting.count().max(1) as u64
         };
@@ -517,8 +513,8 @@ impl RaftLogReader<TypeConfig> for RaftLog {
     }
 }
 
-/// What of a row of entries goes to another voter at once, if there is more than one.
-const PART_SIZE: usize = 1 << 20;
+/// The most bytes of entries in one AppendEntries request. A larger entry is sent alone.
+const APPEND_SIZE_MAX: usize = 1 << 20;
 
 impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = RaftLog;
@@ -555,13 +551,12 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        // Two steps, because entries must be readable when this returns, and that must not wait for
-        // the disk.
+        // Write now and fsync in the background: the entries must be readable when this returns, and this must not wait for the fsync.
         let records = entries.into_iter().map(Record::Entry).collect();
         let appended = may_block(|| {
             let mut state = self.state();
-            let done = state.append(records);
-            self.done(done.map(|()| state.journal.appended()))
+            let result = state.append(records);
+            self.fail_on_error(result.map(|()| state.journal.appended()))
         });
         let appended =
             appended.map_err(|err| failed(ErrorSubject::Logs, ErrorVerb::Write, &err))?;
@@ -581,14 +576,14 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError<NodeId>> {
         let log = self.clone();
-        // Raft asks for it while a checkpoint of another voter is still being taken over.
-        let (mut based, mut failed_before) = (log.shared.based.subscribe(), log.failure());
-        let is_based = tokio::select! {
-            based = based.wait_for(|based| Some(log_id) <= *based) => based.is_ok(),
-            _ = failed_before.wait_for(Option::is_some) => false,
+        // openraft purges while the leader's snapshot is still being installed, so wait until the base has reached `log_id`.
+        let (mut base_id, mut failure) = (log.shared.base_id.subscribe(), log.failure());
+        let is_covered = tokio::select! {
+            reached = base_id.wait_for(|id| Some(log_id) <= *id) => reached.is_ok(),
+            _ = failure.wait_for(Option::is_some) => false,
         };
-        if !is_based {
-            // Entries that the metadata log may not have stay.
+        if !is_covered {
+            // Keep the entries: the metadata log may not have their records.
             return Err(failed(
                 ErrorSubject::Log(log_id),
                 ErrorVerb::Delete,
@@ -597,11 +592,11 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         }
         let purged = move || {
             let mut state = log.state();
-            // Nothing waits for it, so it needs no fsync of its own.
-            log.done(state.append(vec![Record::Purge(log_id)]))?;
-            let waste = state.waste();
-            if WASTE_MAX < waste && state.journal.size() / 2 < waste {
-                *state = log.done(state.rewritten(&*log.shared.disk, &log.shared.path))?;
+            // No fsync: a purge that is lost in a crash does no harm.
+            log.fail_on_error(state.append(vec![Record::Purge(log_id)]))?;
+            let obsolete_size = state.obsolete_size();
+            if OBSOLETE_SIZE_MAX < obsolete_size && state.journal.size() / 2 < obsolete_size {
+                *state = log.fail_on_error(state.rewritten(&*log.shared.disk, &log.shared.path))?;
             }
             Ok(())
         };
@@ -619,12 +614,12 @@ fn damaged(what: &str) -> Error {
     Error::Corrupt(format!("the controller's journal holds a damaged {what}"))
 }
 
-/// How a journal names its node.
+/// The owner, as the journal stores it.
 pub(crate) fn owner(node_id: NodeId, cluster_id: &str) -> String {
     format!("node {node_id} of cluster {cluster_id}")
 }
 
-/// An error with what caused it.
+/// Formats an error with its chain of causes.
 pub(crate) fn chain(err: &Error) -> String {
     let causes = std::iter::successors(std::error::Error::source(err), |err| err.source());
     causes.fold(err.to_string(), |text, cause| format!("{text}: {cause}"))

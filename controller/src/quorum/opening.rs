@@ -1,17 +1,17 @@
-//! What the controller finds in its directory, and how it makes that its own.
+//! Opens the controller's directory at startup, and decides how the node enters the quorum.
 //!
 //! ```text
 //! __cluster_metadata-0/
-//!   00000000000000000000.log ...    the metadata log, ours and Apache Kafka's alike
-//!   *.checkpoint  quorum-state      Kafka's; we write them too
-//!   raft.journal                    ours: the node that wrote it is the controller of this log
-//!   raft.identities                 ours: which journal votes for each node id
-//!   raft/                           the same as format version 1 has it
+//!   00000000000000000000.log ...    the metadata log, in Apache Kafka's format
+//!   *.checkpoint  quorum-state      snapshots and vote, in Apache Kafka's format
+//!   raft.journal                    the Raft log; if it exists, sordini owns the directory
+//!   raft.identities                 which disk votes for each node id
+//!   raft/                           the Raft log of format version 1
 //! ```
 //!
-//! Taking over the log of a single voter from Apache Kafka is one rename: the journal is whole and on disk before it gets its name, and
-//! until then no record of Kafka's has been changed. Kafka ignores the journal, so it can open the directory again. What it then writes is
-//! taken over like the first time. For several voters, see [`super::migration::takeover`].
+//! The takeover of a single voter from Apache Kafka is one rename: the journal is complete and synced before it gets its name, and until
+//! then none of Kafka's records is changed. Kafka ignores the journal, so it can open the directory again. If it writes to the log, the
+//! next start repeats the takeover. For several voters, see [`super::migration::takeover`].
 
 use std::{collections::BTreeMap, fmt, path::Path, sync::Arc};
 
@@ -49,22 +49,22 @@ use crate::{
 
 const LOG: &str = "sordini_replication::controller::opening";
 
-/// In the folder of the metadata log while `sordini migrate revert` writes entries into it that may not be committed.
+/// A marker file in the metadata folder, while `sordini migrate revert` appends entries to the log that may not be committed.
 pub(super) const REVERTING: &str = "raft.reverting";
 
-/// In the log directory while `sordini metadata recover` replaces the metadata folder. It holds the name under which the old one is kept.
+/// A marker file in the log directory, while `sordini metadata recover` replaces the metadata folder. It holds the old folder's new name.
 pub(super) const RECOVERING: &str = ".sordini_recovering";
 
-/// What starting a controller on a directory will do. Its text says it to the operator.
+/// What a controller finds in its directory at startup. `Display` gives the log message for the operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opening {
-    /// There is no cluster yet: one begins.
+    /// No metadata: a new cluster starts.
     New,
-    /// `kafka-storage format` was here: the cluster it described begins.
+    /// `kafka-storage format` has prepared the directory: the cluster starts as formatted.
     Formatted,
-    /// Our own: it goes on.
+    /// Metadata that sordini wrote: the node resumes.
     Ours,
-    /// An Apache Kafka node's: it is taken over.
+    /// Metadata that Apache Kafka wrote: sordini takes it over.
     Kafkas,
 }
 
@@ -76,27 +76,27 @@ impl fmt::Display for Opening {
             Opening::Ours => "found the metadata of this node",
             Opening::Kafkas => {
                 "found the metadata of an Apache Kafka node: taking it over. A journal (raft.journal) is \
-                 added beside its log in one step, and the log goes on where it ends. No file of \
+                 added beside its log in one step, and the log continues where it ends. No file of \
                  Apache Kafka's is removed, and it can open the directory again"
             }
         })
     }
 }
 
-/// Looks, and touches nothing.
+/// Inspects `log_dir` without changing it.
 pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
     let root = list(disk, log_dir)?;
-    let beginning = match root.iter().any(|name| name == BOOTSTRAP) {
+    let if_empty = match root.iter().any(|name| name == BOOTSTRAP) {
         true => Opening::Formatted,
         false => Opening::New,
     };
     if root.iter().all(|name| name != LOG_NAME) {
-        return Ok(beginning);
+        return Ok(if_empty);
     }
     let dir = log_dir.join(LOG_NAME);
     let names = list(disk, &dir)?;
-    let ours = [log::JOURNAL, log::RELEASED, REVERTING];
-    if names.iter().any(|name| ours.contains(&&**name)) {
+    let own_files = [log::JOURNAL, log::FORMAT_1_DIR, REVERTING];
+    if names.iter().any(|name| own_files.contains(&&**name)) {
         return Ok(Opening::Ours);
     }
     let mut has_records = false;
@@ -107,12 +107,12 @@ pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
             .map_err(|err| Error::io("stat", &path, err))?;
         has_records |= 0 < size;
     }
-    let checkpoints = SnapshotFile::list(disk, &dir)?;
-    Ok(match checkpoints.last() {
+    let snapshots = SnapshotFile::list(disk, &dir)?;
+    Ok(match snapshots.last() {
         _ if has_records => Opening::Kafkas,
-        Some(checkpoint) if 0 < checkpoint.end_offset => Opening::Kafkas,
+        Some(snapshot) if 0 < snapshot.end_offset => Opening::Kafkas,
         Some(_) => Opening::Formatted,
-        None => beginning,
+        None => if_empty,
     })
 }
 
@@ -131,32 +131,32 @@ pub(crate) struct Setup {
     pub(crate) metadata_versions: Option<(i16, i16)>,
 }
 
-/// What stands between a node and its place in Raft.
+/// How a node enters the quorum.
 pub(crate) enum Entrance {
-    /// Nothing.
+    /// It has a Raft log, so Raft can start at once.
     Journal(Opened),
-    /// The take-over of Apache Kafka's log. With it go the voters' directory ids, where the log has them.
+    /// It is a voter with Apache Kafka's log, and waits for the takeover. The map has the voters' directory ids, if the log records them.
     Waiting(Arc<Inherited>, BTreeMap<NodeId, Uuid>),
-    /// It is no voter. Apache Kafka may have left the log of an observer.
+    /// It is not a voter. It may have the log of an Apache Kafka observer.
     Observer(Option<Arc<Inherited>>),
 }
 
-/// Opens log and journal, at the same time where they do not depend on each other.
+/// Opens the metadata log and the Raft log, concurrently where they do not depend on each other.
 pub(crate) async fn open(
     setup: &Setup,
     directories: &[Arc<Directory>],
 ) -> Result<(Arc<MetadataLog>, Entrance), Error> {
-    let (home, voters) = (setup.directory.path(), &setup.voters);
-    let dir = home.join(LOG_NAME);
-    check_not_recovering(&*setup.disk, home)?;
-    let found = opening(&*setup.disk, home)?;
+    let (log_dir, voters) = (setup.directory.path(), &setup.voters);
+    let dir = log_dir.join(LOG_NAME);
+    check_not_recovering(&*setup.disk, log_dir)?;
+    let found = opening(&*setup.disk, log_dir)?;
     if matches!(found, Opening::New | Opening::Formatted) {
-        check_beginning(setup, directories).await?;
-        // Of several voters, the others know what begins.
+        check_empty_start(setup, directories).await?;
+        // One of several voters cannot tell yet whether the cluster is new.
         if voters.membership.voter_set().is_voter(setup.node_id)
             && (found == Opening::Formatted || !voters.are_several())
         {
-            info!(target: LOG, dir = %home.display(), "{found}");
+            info!(target: LOG, dir = %log_dir.display(), "{found}");
         }
         match setup.disk.create_dir(&dir) {
             Err(err) if err.kind() != std::io::ErrorKind::AlreadyExists => {
@@ -164,16 +164,16 @@ pub(crate) async fn open(
             }
             _ => {}
         }
-        // Otherwise a power cut could take the folder, with all votes and entries that were synced in it.
-        let synced = setup.disk.sync_dir(home);
-        synced.map_err(|err| Error::io("fsync", home, err))?;
+        // Otherwise a power failure could lose the folder, with all votes and entries that were synced in it.
+        let synced = setup.disk.sync_dir(log_dir);
+        synced.map_err(|err| Error::io("fsync", log_dir, err))?;
     } else if setup.disk.size(&dir.join(REVERTING)).is_ok() {
         return Err(Error::Setup(format!(
-            "`sordini migrate revert` has not finished with {}: run it again before you start either program",
+            "`sordini migrate revert` has not finished with {}: run it again before you start sordini or Apache Kafka",
             dir.display()
         )));
     } else if found == Opening::Ours {
-        info!(target: LOG, dir = %home.display(), "{found}");
+        info!(target: LOG, dir = %log_dir.display(), "{found}");
     }
     let log = {
         let setup = setup.clone();
@@ -189,13 +189,13 @@ pub(crate) async fn open(
     };
     let (log, journal) = tokio::try_join!(blocking(log), blocking(journal))?;
     let journal = match journal {
-        None if found != Opening::Kafkas => match begin(setup, &log).await? {
+        None if found != Opening::Kafkas => match create_raft_log(setup, &log).await? {
             None => {
                 voters.become_observer();
                 info!(target: LOG, "this controller has no metadata and no vote: it follows the active controller as an observer");
                 return Ok((log, Entrance::Observer(None)));
             }
-            begun => begun,
+            created => created,
         },
         journal => journal,
     };
@@ -203,18 +203,18 @@ pub(crate) async fn open(
     let entrance = blocking({
         let (setup, log) = (setup.clone(), log.clone());
         move || match journal {
-            Some(journal) => unless_foreign(&setup, &log, journal),
+            Some(journal) => resume_or_inherit(&setup, &log, journal),
             None => inherit(&setup, &log),
         }
     });
     let entrance = entrance.await?;
     if let Entrance::Journal((journal, _)) = &entrance {
-        // Former voters may remember an earlier journal of this one.
+        // Former voters may remember an earlier identity of this node.
         match journal.vote().filter(|_| is_inherited) {
             Some(vote) => voters.identities.renew_after(vote.leader_id.term).await?,
             None => voters.identities.init_own(),
         }
-        take_membership(setup, &log, journal).await?;
+        init_membership(setup, &log, journal).await?;
     }
     Ok((log, entrance))
 }
@@ -229,7 +229,7 @@ pub(super) fn check_not_recovering(disk: &dyn Disk, log_dir: &Path) -> Result<()
     )))
 }
 
-/// Opens the metadata log of a log directory, or begins it.
+/// Opens the metadata log of a log directory, or creates it.
 pub(super) fn open_log(
     directory: &Directory,
     disk: Arc<dyn Disk>,
@@ -243,12 +243,12 @@ pub(super) fn open_log(
     MetadataLog::new(log, disk, &directory.path().join(LOG_NAME), history).map(Arc::new)
 }
 
-/// Returns when this controller, which has no metadata, may go on: to begin a cluster, or to get the metadata from other voters.
-async fn check_beginning(setup: &Setup, directories: &[Arc<Directory>]) -> Result<(), Error> {
+/// Returns when a controller without metadata may proceed, either to start a new cluster or to get the metadata from the other voters.
+async fn check_empty_start(setup: &Setup, directories: &[Arc<Directory>]) -> Result<(), Error> {
     if !setup.voters.membership.voter_set().is_voter(setup.node_id) {
         return Ok(());
     }
-    let (home, logs) = (setup.directory.path(), ExistingLogs::find(directories)?);
+    let (log_dir, logs) = (setup.directory.path(), ExistingLogs::find(directories)?);
     if setup.voters.are_several() {
         if let Some(logs) = logs {
             let why = logs.refusal("no controller has metadata so far");
@@ -257,29 +257,29 @@ async fn check_beginning(setup: &Setup, directories: &[Arc<Directory>]) -> Resul
         return Ok(());
     }
     if let Some(logs) = logs {
-        let missing = format!("{} has no metadata", home.display());
+        let missing = format!("{} has no metadata", log_dir.display());
         return Err(Error::Setup(logs.refusal(&missing)));
     }
-    if has_had_other_voters(&*setup.disk, home)? {
+    if has_had_other_voters(&*setup.disk, log_dir)? {
         return Err(Error::Setup(format!(
-            "{} has no metadata, and this node has been one of several voters: no second cluster begins with their id. Name them in \
-             controller.quorum.bootstrap.servers, and remove controller.quorum.voters",
-            home.display()
+            "{} has no metadata, and this node has been one of several voters: it does not start a second cluster with their cluster id. \
+             List them in controller.quorum.bootstrap.servers, and remove controller.quorum.voters",
+            log_dir.display()
         )));
     }
-    let formatted = formatted_voters(&*setup.disk, home, setup.node_id)?;
+    let formatted = formatted_voters(&*setup.disk, log_dir, setup.node_id)?;
     if formatted.iter().any(|id| *id != setup.node_id) {
         return Err(Error::Setup(format!(
-            "{} was formatted for a quorum of the nodes {formatted:?}, and controller.quorum.voters would have this node begin a \
+            "{} was formatted for a quorum of the nodes {formatted:?}, and controller.quorum.voters would make this node start a \
              cluster of its own with their cluster id: remove that setting",
-            home.display()
+            log_dir.display()
         )));
     }
     Ok(())
 }
 
-/// The first journal of a node without metadata: a new cluster's, or as it has found the other voters. `None` if it is no voter.
-async fn begin(setup: &Setup, log: &MetadataLog) -> Result<Option<Opened>, Error> {
+/// Creates the Raft log of a node without metadata, for a new cluster or from the other voters' status. `None` if the node is no voter.
+async fn create_raft_log(setup: &Setup, log: &MetadataLog) -> Result<Option<Opened>, Error> {
     let (voters, node_id) = (&setup.voters, setup.node_id);
     let (disk, dir, owner) = (setup.disk.clone(), log.dir().to_owned(), setup.owner());
     if !voters.are_several() {
@@ -298,8 +298,8 @@ async fn begin(setup: &Setup, log: &MetadataLog) -> Result<Option<Opened>, Error
     blocking(move || RaftLog::join(disk, &dir, &owner, vote, start).map(Some)).await
 }
 
-/// Has the voters go by the journal. Only the voters of a quorum that has never changed follow from `controller.quorum.voters`.
-async fn take_membership(
+/// Initializes the membership from the Raft log. `controller.quorum.voters` applies only to a quorum whose voters have never changed.
+async fn init_membership(
     setup: &Setup,
     log: &Arc<MetadataLog>,
     journal: &RaftLog,
@@ -307,14 +307,14 @@ async fn take_membership(
     let (voters, membership) = (&setup.voters, journal.membership());
     let known: Vec<NodeId> = membership.voter_ids().collect();
     let configured: Vec<NodeId> = voters.node.settings.voters.keys().copied().collect();
-    // A node that is catching up may have only the first memberships, of a time when another disk had its id.
-    let is_behind = journal.lost_end().is_some() && known.len() < 2;
-    if known == configured || configured.is_empty() || is_dynamic(&membership) || is_behind {
+    // A node that is catching up may have only early memberships, from a time when another disk had its id.
+    let is_catching_up = journal.lost_end().is_some() && known.len() < 2;
+    if known == configured || configured.is_empty() || is_dynamic(&membership) || is_catching_up {
         if known != configured && !configured.is_empty() && is_dynamic(&membership) {
             warn!(target: LOG, "controller.quorum.voters is ignored: the voters have changed, and are {known:?}");
         }
         voters.membership.init(&membership);
-        if is_behind {
+        if is_catching_up {
             voters.become_several();
         }
         return Ok(());
@@ -322,30 +322,30 @@ async fn take_membership(
     if known != [setup.node_id] {
         return Err(Error::Setup(format!(
             "controller.quorum.voters names the nodes {configured:?}, and the metadata in {} belongs to a quorum of \
-             {known:?}, which cannot be changed by configuration: name these nodes. Their addresses may be new",
+             {known:?}, which cannot be changed by configuration: list {known:?} there. Their addresses may change",
             log.dir().display()
         )));
     }
     voters.bootstrap.expand(journal).await?;
     let (log, journal) = (log.clone(), journal.clone());
-    blocking(move || widen(&log, &journal, membership_of(configured))).await
+    blocking(move || expand(&log, &journal, membership_of(configured))).await
 }
 
-/// Others vote from now on as well. They have nothing, and get what there is as a checkpoint.
-fn widen(log: &MetadataLog, journal: &RaftLog, membership: Membership) -> Result<(), Error> {
+/// Expands a quorum of one to `membership`. The new voters have no log, and get the metadata as a snapshot.
+fn expand(log: &MetadataLog, journal: &RaftLog, membership: Membership) -> Result<(), Error> {
     let base = journal.base();
     log.cut_damage(base.end_offset)?;
     let end = journal.end(&base, log.end_offset())?;
     log.truncate(end.end_offset)?;
     log.flush()?;
-    journal.begin_behind(&Base {
+    journal.restart_after(&Base {
         membership: StoredMembership::new(end.applied, membership),
         ..end
     })
 }
 
-/// Goes on with the journal, unless Apache Kafka has had the directory since.
-fn unless_foreign(
+/// Resumes with the Raft log, unless Apache Kafka has written to the metadata log since sordini last ran.
+fn resume_or_inherit(
     setup: &Setup,
     log: &Arc<MetadataLog>,
     opened: Opened,
@@ -355,7 +355,7 @@ fn unless_foreign(
     if !is_foreign(log, journal)? {
         return Ok(Entrance::Journal(opened));
     }
-    // Theirs began where the log ended then.
+    // Apache Kafka's records start where sordini's last epoch ends in the log.
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
     let (_, theirs) = log
         .log()
@@ -368,8 +368,8 @@ fn unless_foreign(
         end = log.end_offset(),
         epoch = log.latest_epoch(),
         lost = (ours - theirs).max(0),
-        "Apache Kafka has changed the metadata since the last start of this program: taking it over again. \
-         Records that a power cut took from the log before are lost"
+        "Apache Kafka has changed the metadata since the last start of sordini: taking it over again. \
+         Any records that an earlier power failure removed from the log are lost"
     );
     let entrance = inherit(setup, log)?;
     if !matches!(entrance, Entrance::Journal(_)) {
@@ -394,8 +394,10 @@ pub(super) fn check_owner(journal: &RaftLog, log: &MetadataLog, owner: &str) -> 
     )))
 }
 
-/// Has Apache Kafka written to the log since the journal was? A vote is in the journal before anything is written in its term, and an
-/// entry before its records. A log that is shorter than the journal says nothing: a power cut takes its end, which is not synced.
+/// Whether Apache Kafka has written to the metadata log since the last write to the Raft log.
+///
+/// sordini persists a vote before any record of its term, and an entry before its records, so its metadata log is never ahead of the Raft
+/// log. A shorter metadata log proves nothing: its tail is not synced, and a power failure can lose it.
 pub(super) fn is_foreign(log: &MetadataLog, journal: &RaftLog) -> Result<bool, Error> {
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
     if u64::try_from(log.latest_epoch()).is_ok_and(|epoch| term < epoch) {
@@ -407,11 +409,11 @@ pub(super) fn is_foreign(log: &MetadataLog, journal: &RaftLog) -> Result<bool, E
     }
     let state = QuorumState::read(log.disk(), log.dir())?;
     if journal.last().is_none() && state.is_some() {
-        // A crash has come while Apache Kafka's log was given up.
+        // The node crashed while it was discarding Apache Kafka's log.
         return log.clear().map(|()| false);
     }
     if state.is_some_and(|it| term <= it.epoch) {
-        // It has followed a leader of this program.
+        // Apache Kafka ran here as the follower of a sordini leader.
         return Ok(true);
     }
     Err(Error::Corrupt(format!(
@@ -434,11 +436,11 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
         info!(target: LOG, dir = %setup.directory.path().display(), "{}", Opening::Kafkas);
         return take_over_alone(setup, log, &image, membership, term).map(Entrance::Journal);
     }
-    // Apache Kafka writes the file before any record of an epoch.
+    // Apache Kafka writes `quorum-state` before any record of an epoch.
     let Some(term) = term.filter(|term| u64::try_from(image.epoch).unwrap_or(0) <= *term) else {
         return Err(Error::Setup(format!(
-            "the metadata in {} has no journal of this program (raft.journal), and no quorum-state of Apache Kafka that fits it: one of \
-             them was lost, and with it the votes of this node. One of several controllers cannot go on without them. Keep this folder, \
+            "the metadata in {} has neither sordini's raft.journal nor a quorum-state of Apache Kafka that matches the log: one of \
+             them was lost, and with it the votes of this node. One of several controllers cannot start without them. Keep this folder, \
              and see \"Damaged metadata\" in docs/storage.md. Nothing has been changed",
             log.dir().display()
         )));
@@ -484,7 +486,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
     Ok(Entrance::Waiting(inherited, directories))
 }
 
-/// The voters of Apache Kafka's log: those in it, or at `kraft.version` 0 those of the configuration.
+/// The voters of Apache Kafka's quorum: those recorded in the log, or the configured ones at `kraft.version` 0.
 fn inherited_membership(
     setup: &Setup,
     log: &MetadataLog,
@@ -493,7 +495,7 @@ fn inherited_membership(
 ) -> Result<Membership, Error> {
     let settings = &setup.voters.node.settings;
     let recorded = image.voter_nodes();
-    // Other voters can be named for a single one later.
+    // A single voter gets a static membership, so that `controller.quorum.voters` can add voters later.
     let is_alone =
         settings.voters.len() < 2 && matches!(recorded, [only] if only.voter_id == setup.node_id);
     if !recorded.is_empty() && !is_alone {
@@ -530,7 +532,7 @@ fn inherited_membership(
     }
 }
 
-/// All of a single voter's log is committed. `term` is the epoch in `quorum-state`.
+/// Takes over the log of a single voter, all of which is committed. `term` is the epoch in `quorum-state`.
 fn take_over_alone(
     setup: &Setup,
     log: &MetadataLog,
@@ -538,7 +540,7 @@ fn take_over_alone(
     membership: Membership,
     term: Option<u64>,
 ) -> Result<Opened, Error> {
-    // As the last leader would have: the log is about to become a checkpoint, which has no open transaction.
+    // Abort an open transaction, as a new leader would. The log is about to become a snapshot, which cannot hold one.
     if let Some(abort) = abort_transaction(image, now())? {
         log.append(&abort, image.epoch)?;
     }
@@ -552,21 +554,21 @@ fn take_over_alone(
         membership: StoredMembership::new(applied, membership),
         end_offset,
     };
-    // Not committed: the next term is the first of ours.
+    // The vote is not marked as committed, so sordini first leads in the next term.
     let last_term = epoch(image.epoch.max(log.latest_epoch())).max(term.unwrap_or(0));
     let vote = Vote::new(last_term, setup.node_id);
     log.flush()?;
     RaftLog::seed(setup.disk.clone(), log.dir(), &setup.owner(), &base, &vote)
 }
 
-/// As Apache Kafka 4.4 does not know what is below its minimum, nor what comes after it.
+/// Refuses a `metadata.version` outside the supported range, as Apache Kafka 4.4 does.
 fn check_metadata_version(
     setup: &Setup,
     log: &MetadataLog,
     image: &ClusterImage,
 ) -> Result<(), Error> {
     let level = image.feature(METADATA_VERSION);
-    // The first records of a cluster say the level, and they may not have been written yet.
+    // A cluster's first records set the level, and they may not have been written yet.
     let has_begun = 0 < level || !image.brokers.is_empty() || 0 < image.topic_count();
     let (min, max) = setup.metadata_versions.unwrap_or_default();
     if !has_begun || (min..=max).contains(&level) {
@@ -578,7 +580,7 @@ fn check_metadata_version(
     };
     Err(Error::Setup(format!(
         "the metadata in {} has metadata.version {level} finalized, and this version can take over {min} to {max}; nothing has been \
-         changed. To go on, {advice}",
+         changed. To continue, {advice}",
         log.dir().display(),
     )))
 }

@@ -1,6 +1,6 @@
-//! Starts Raft, which is openraft, and tells when it has failed.
+//! Starts openraft, and reports when it has failed.
 //!
-//! A quorum of one elects itself at once, keeps no timers, and talks to nobody.
+//! A quorum of one elects itself at once, runs no timers, and opens no connections.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,15 +18,15 @@ use crate::error::Error;
 
 const LOG: &str = "sordini_replication::controller::raft";
 
-/// No append takes longer.
-const APPEND_MAX: Duration = Duration::from_secs(3600);
+/// openraft's timeout for AppendEntries. It is long enough never to expire.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// Why nothing is decided any more.
+/// Why the controller can no longer commit anything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failed {
-    /// The journal that Raft's log is in cannot be written or read, or a checkpoint cannot be written.
+    /// The Raft log cannot be written or read, or a snapshot cannot be written.
     Storage(String),
-    /// Raft has a fault.
+    /// openraft has panicked.
     Raft(String),
 }
 
@@ -49,7 +49,7 @@ pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result
     if voters.are_several() {
         return Ok(raft);
     }
-    // Answered once Raft has read its log, where it may find that it leads already.
+    // This returns once Raft has read its log, which may show that this node is the leader already.
     raft.is_initialized().await.map_err(|err| fatal(&err))?;
     if !raft.metrics().borrow().state.is_leader() {
         raft.trigger().elect().await.map_err(|err| fatal(&err))?;
@@ -69,21 +69,20 @@ fn config(voters: &Voters) -> Config {
     let election = millis(voters.node.timeouts().election).max(2);
     Config {
         cluster_name: "sordini".to_owned(),
-        // Checkpoints are due by bytes and age, which the controller watches.
+        // The controller triggers snapshots itself, by size and by age.
         snapshot_policy: SnapshotPolicy::Never,
         // `election::campaign` starts the elections.
         enable_elect: false,
-        // How long a voter may take for its vote, and, from a millisecond more on, for how long one that hears the leader
-        // takes no other.
+        // The minimum is the timeout of a vote request. The maximum is the leader lease: a voter grants no vote for that long after it has
+        // heard from the leader.
         election_timeout_min: election,
         election_timeout_max: election + 1,
-        // Heartbeats are sent, and time for appends is given, by `election::heartbeats`. Raft would give an append no more than
-        // this.
-        heartbeat_interval: millis(APPEND_MAX),
+        // `election::heartbeats` sends the heartbeats and times out appends. openraft uses this value as its AppendEntries timeout.
+        heartbeat_interval: millis(APPEND_TIMEOUT),
         enable_tick: false,
-        // One that is a little behind need not load all of the metadata.
+        // A follower that lags a little then needs no snapshot.
         max_in_snapshot_log_to_keep: if voters.are_several() { 1000 } else { 0 },
-        // Others refuse more.
+        // The other nodes refuse a request with more entries.
         max_payload_entries: ENTRIES_MAX as u64,
         ..Config::default()
     }
@@ -91,11 +90,11 @@ fn config(voters: &Voters) -> Config {
 
 pub(crate) type Metrics = watch::Receiver<RaftMetrics<NodeId, BasicNode>>;
 
-/// Completes when Raft has ended though nobody has told it to, and says why.
+/// Completes when Raft has stopped without a shutdown, and returns the cause.
 pub(crate) async fn failed(mut metrics: Metrics) -> Failed {
     let end = metrics.wait_for(|it| it.running_state.is_err()).await;
     let fatal = end.ok().and_then(|it| it.running_state.clone().err());
-    // Raft says why it ends, unless it panics.
+    // openraft reports why it stops, unless it panics.
     let fatal = fatal.unwrap_or(Fatal::Panicked);
     let why = format!("the controller has failed: {fatal}");
     match fatal {
@@ -116,7 +115,7 @@ mod tests {
 
     /// A panic drops the sender, and leaves the metrics as they were.
     #[tokio::test]
-    async fn raft_has_failed_if_it_ends_without_a_word() {
+    async fn raft_has_failed_if_it_stops_without_an_error() {
         let (_, metrics) = watch::channel(RaftMetrics::new_initial(1));
         let failed = tokio::time::timeout(Duration::from_secs(1), failed(metrics));
         assert!(matches!(failed.await, Ok(Failed::Raft(_))));

@@ -1,7 +1,7 @@
-//! The way out of a lost quorum: makes a new one from what is left of the metadata, on stopped nodes.
+//! Recovery from the loss of a majority: builds a new quorum from the surviving metadata, on stopped nodes.
 //!
-//! Each chosen voter computes the same [`Plan`] from the same [`Source`], and installs it as a checkpoint with a journal behind it. The
-//! source may be old, so every number that must never repeat jumps far ahead, and no replica counts as in sync.
+//! Each chosen voter computes the same [`Plan`] from the same [`Source`], and installs it as a snapshot with an empty Raft log after it.
+//! The source may be stale, so every number that must never repeat jumps far ahead, and no replica counts as in sync.
 
 mod source;
 
@@ -49,7 +49,7 @@ use crate::{
 
 /// More elections than the lost quorum can have held since the source. Voters refuse epochs that are 2^20 ahead.
 const EPOCH_JUMP: i32 = 100_000;
-/// More records than it can have written. A broker's epoch is an offset.
+/// More records than the lost quorum can have written. A broker's epoch is an offset.
 const OFFSET_JUMP: i64 = 1 << 30;
 /// For the leader epoch and the partition epoch of each partition.
 const PARTITION_JUMP: i32 = 1_000_000;
@@ -59,7 +59,7 @@ const PRODUCER_ID_JUMP: i64 = 1 << 40;
 pub const KEEP_REMOTE_SEGMENTS: &str = "sordini.remote.log.keep.abandoned";
 const REMOTE_METADATA_TOPIC: &str = "__remote_log_metadata";
 
-/// Is [`KEEP_REMOTE_SEGMENTS`] set?
+/// Whether [`KEEP_REMOTE_SEGMENTS`] is set.
 pub fn keeps_remote_segments(image: &ClusterImage) -> bool {
     let configs = image.configs_of(&Resource::all_brokers());
     configs
@@ -67,7 +67,7 @@ pub fn keeps_remote_segments(image: &ClusterImage) -> bool {
         .is_some_and(|it| it == "true")
 }
 
-/// What every chosen voter begins with.
+/// The state that every chosen voter starts with.
 #[derive(Debug)]
 pub struct Plan {
     image: ClusterImage,
@@ -90,7 +90,7 @@ impl Plan {
         is_static: bool,
         round: u8,
     ) -> Result<Plan, Error> {
-        let mut image = jumped(&source.image, round)?;
+        let mut image = jump_ahead(&source.image, round)?;
         if let Some(quorum) = &source.image.quorum {
             image.replay_control(&ControlRecord::KRaftVersion(quorum.version.clone()));
             image.replay_control(&ControlRecord::Voters(VotersRecord {
@@ -108,7 +108,7 @@ impl Plan {
             true => membership_of(addresses.into_keys()),
             false => dynamic_membership(addresses),
         };
-        // FNV-1a. It tells mistakes apart, such as another backup or other voters.
+        // FNV-1a. It reveals an operator's mistake, such as a different backup or different voters on one node.
         let ids = membership.voter_ids().flat_map(i32::to_be_bytes);
         let bytes = encode(&image)?
             .into_iter()
@@ -132,7 +132,7 @@ impl Plan {
         })
     }
 
-    /// Is the new quorum ahead of `source`? It is not if that comes from an earlier recovery of the same round.
+    /// Whether the new quorum is ahead of `source`. It is not if `source` comes from an earlier recovery with the same `round`.
     pub fn is_ahead_of(&self, source: &Source) -> bool {
         source.image.epoch < self.image.epoch && source.image.offset < self.image.offset
     }
@@ -142,8 +142,8 @@ impl Plan {
         &self.token
     }
 
-    /// Replaces the metadata folder in `log_dir`, and returns where the old one is kept. Blocks. After a crash it can be called again, and
-    /// the node does not start until it has been.
+    /// Replaces the metadata folder in `log_dir`, and returns where the old one is kept. Blocks. After a crash it must be called again:
+    /// the node does not start until it has completed.
     ///
     /// # Errors
     ///
@@ -156,7 +156,7 @@ impl Plan {
     ) -> Result<PathBuf, Error> {
         let directory = Directory::open(disk.clone(), log_dir, identity, FILES_MAX, now())?;
         let installed = self.install_in(&directory, disk, identity);
-        // The broker's clean stop stays known.
+        // Preserve the broker's clean shutdown marker.
         let closed = directory.close(directory.previous_broker_epoch().unwrap_or(-1));
         let kept = installed?;
         closed?;
@@ -169,27 +169,27 @@ impl Plan {
         disk: &Arc<dyn Disk>,
         identity: &Identity,
     ) -> Result<PathBuf, Error> {
-        let home = directory.path();
-        let (dir, marker) = (home.join(LOG_NAME), home.join(RECOVERING));
-        let kept = match kept_folder(&**disk, home)? {
+        let log_dir = directory.path();
+        let (dir, marker) = (log_dir.join(LOG_NAME), log_dir.join(RECOVERING));
+        let kept = match kept_folder(&**disk, log_dir)? {
             Some(kept) => kept,
             None => {
                 let name = State::Stray.name_of(LOG_NAME);
                 storage::directory::create(&**disk, &dir)?;
                 let marked = storage::checkpoint::replace(&**disk, &marker, name.as_bytes());
-                let kept = home.join(name);
+                let kept = log_dir.join(name);
                 let moved = marked.and_then(|()| disk.rename(&dir, &kept));
                 moved.map_err(|err| Error::io("rename", &dir, err))?;
                 kept
             }
         };
         let sync = || {
-            disk.sync_dir(home)
-                .map_err(|err| Error::io("fsync", home, err))
+            disk.sync_dir(log_dir)
+                .map_err(|err| Error::io("fsync", log_dir, err))
         };
         sync()?;
         storage::directory::create(&**disk, &dir)?;
-        // What an attempt has left that broke off.
+        // Remove the files of an interrupted attempt.
         for entry in disk
             .list(&dir)
             .map_err(|err| Error::io("list", &dir, err))?
@@ -201,7 +201,7 @@ impl Plan {
         directory.forget(&[LOG_NAME.to_owned()])?;
         if 1 < self.membership.voter_ids().count() {
             seal(&**disk, &dir)?;
-            note_other_voters(&**disk, home)?;
+            note_other_voters(&**disk, log_dir)?;
         }
         let log = open_log(
             directory,
@@ -209,11 +209,11 @@ impl Plan {
             &storage::config::Config::default(),
             HISTORY,
         )?;
-        let checkpoint = SnapshotFile::write(&**disk, &dir, &self.image)?;
-        log.go_on_behind(checkpoint.id())?;
+        let snapshot = SnapshotFile::write(&**disk, &dir, &self.image)?;
+        log.go_on_behind(snapshot.id())?;
         log.flush()?;
         let term = u64::from(self.image.epoch.unsigned_abs());
-        // Above every index of an earlier journal, as in a take-over.
+        // Above every index of an earlier Raft log, as in a takeover.
         let applied = Some(log_id(
             term,
             (term << 32) + self.image.offset.unsigned_abs(),
@@ -221,9 +221,9 @@ impl Plan {
         let base = Base {
             applied,
             membership: StoredMembership::new(applied, self.membership.clone()),
-            end_offset: checkpoint.end_offset,
+            end_offset: snapshot.end_offset,
         };
-        // Every earlier journal counts as replaced. A chosen voter's own entry is one generation higher, and wins at its first message.
+        // Every earlier Raft log counts as replaced. A chosen voter's own identity is one generation higher, and wins at its first message.
         let generation = identity::generation_in(term);
         let unknown = identity::Identity {
             generation: generation - 1,
@@ -261,7 +261,7 @@ impl Plan {
     }
 }
 
-/// The node's own metadata folder. After a recovery that broke off, it is the one that was set aside.
+/// The node's own metadata folder. After an interrupted recovery, it is the one that was set aside.
 ///
 /// # Errors
 ///
@@ -291,8 +291,8 @@ fn kept_folder(disk: &dyn Disk, log_dir: &Path) -> Result<Option<PathBuf>, Error
     Ok(kept.filter(|it| disk.list(it).is_ok()))
 }
 
-/// The image that is safe to go on with, however old `source` is. An open metadata transaction is left out.
-fn jumped(source: &ClusterImage, round: u8) -> Result<ClusterImage, Error> {
+/// An image that is safe to continue from, however stale `source` is. An open metadata transaction is left out.
+fn jump_ahead(source: &ClusterImage, round: u8) -> Result<ClusterImage, Error> {
     let too_high = || {
         Error::Setup("an epoch or an offset of this source is too high for a recovery".to_owned())
     };

@@ -34,7 +34,7 @@ const CHUNK_SIZE: usize = 1 << 20;
 pub(super) struct SnapshotTransfer {
     metadata: Arc<MetadataLog>,
     incoming: Mutex<Option<IncomingSnapshot>>,
-    /// A transfer that begins again must not replace the file while Raft installs it.
+    /// A restarted transfer must not replace the file while Raft installs it.
     installing: Semaphore,
 }
 
@@ -62,8 +62,8 @@ impl SnapshotTransfer {
         let mut incoming = self.incoming.lock().await;
         match self.add(incoming.take(), chunk).await {
             Ok(Received::All(snapshot_file)) => Ok(Some(snapshot_file)),
-            Ok(Received::Part(so_far)) => {
-                *incoming = Some(so_far);
+            Ok(Received::Part(partial)) => {
+                *incoming = Some(partial);
                 Ok(None)
             }
             Err(err) => Err(format!("it cannot receive a snapshot: {err}")),
@@ -72,12 +72,12 @@ impl SnapshotTransfer {
 
     /// Receives a chunk, and has Raft install the snapshot after the last one. Returns the vote for the response.
     pub(super) async fn install(&self, raft: &Raft, chunk: SnapshotChunk) -> Result<Vote, String> {
-        let _alone = self.installing.acquire().await;
+        let _permit = self.installing.acquire().await;
         let (vote, last, last_membership) = (chunk.vote, chunk.last, chunk.membership.clone());
         let Some(received) = self.receive(chunk).await? else {
             return Ok(vote);
         };
-        info!(target: LOG, end_offset = received.end_offset, "the metadata comes as a snapshot from the leader");
+        info!(target: LOG, end_offset = received.end_offset, "installing a snapshot of the metadata from the leader");
         let snapshot = Snapshot {
             meta: SnapshotMeta {
                 last_log_id: Some(last),
@@ -87,14 +87,14 @@ impl SnapshotTransfer {
             snapshot: Box::new(received.clone()),
         };
         let installed = raft.install_full_snapshot(vote, snapshot).await;
-        // The installation has renamed the file, unless this node had more already.
+        // The installation has renamed the file, unless this node's log was ahead of the snapshot.
         let _ = received.remove(self.metadata.disk());
         Ok(installed.map_err(|_| "it has stopped")?.vote)
     }
 
     async fn add(
         &self,
-        mut so_far: Option<IncomingSnapshot>,
+        mut partial: Option<IncomingSnapshot>,
         chunk: SnapshotChunk,
     ) -> Result<Received, Error> {
         let metadata = self.metadata.clone();
@@ -104,10 +104,10 @@ impl SnapshotTransfer {
                 epoch: chunk.epoch,
             };
             let disk = metadata.disk();
-            let continued = so_far.take_if(|it| {
+            let continued = partial.take_if(|it| {
                 it.snapshot_file.id() == id && it.size == chunk.position && 0 < chunk.position
             });
-            if let Some(abandoned) = so_far {
+            if let Some(abandoned) = partial {
                 let _ = abandoned.snapshot_file.remove(disk);
             }
             let mut incoming = match continued {
@@ -138,13 +138,13 @@ impl SnapshotTransfer {
         .await
     }
 
-    /// A node has refused this node's snapshot. If the file is damaged, a new one is written from the image in memory.
+    /// Runs after a peer has refused this node's snapshot. If the file is damaged, a new one is written from the image in memory.
     pub(super) async fn replace_if_damaged(&self, raft: &Raft, snapshot: &Snapshot<TypeConfig>) {
         let (metadata, snapshot_file) = (self.metadata.clone(), snapshot.snapshot.clone());
         if let Ok(false) = blocking(move || snapshot_file.is_whole(metadata.disk())).await {
             error!(
                 target: LOG,
-                "the snapshot that another controller needs is damaged here: writing a new one"
+                "this node's snapshot, which another controller needs, is damaged: writing a new one"
             );
             // If Raft has stopped, another task reports that.
             let _ = raft.trigger().snapshot().await;
@@ -200,12 +200,12 @@ mod tests {
     use crate::quorum::{fixture::Fixture, raft, types::log_id};
 
     #[tokio::test]
-    async fn a_transfer_that_has_broken_off_leaves_no_file() {
+    async fn an_interrupted_transfer_leaves_no_file() {
         let fixture = Fixture::new();
         let metadata = fixture.log.clone();
         let files = || metadata.disk().list(metadata.dir()).unwrap().len();
         let transfer = SnapshotTransfer::new(metadata.clone());
-        let (before, mut so_far) = (files(), None);
+        let (before, mut partial) = (files(), None);
         for end_offset in [70, 80] {
             let chunk = SnapshotChunk {
                 vote: Vote::new_committed(3, 2),
@@ -217,10 +217,10 @@ mod tests {
                 position: 0,
                 bytes: Bytes::from_static(b"beginning"),
             };
-            let Ok(Received::Part(part)) = transfer.add(so_far, chunk).await else {
+            let Ok(Received::Part(part)) = transfer.add(partial, chunk).await else {
                 panic!("the chunk is not the last");
             };
-            so_far = Some(part);
+            partial = Some(part);
             assert_eq!(files(), before + 1);
         }
     }

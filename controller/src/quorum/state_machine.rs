@@ -1,12 +1,11 @@
-//! What the agreed entries do: append to the metadata log, fold, publish.
+//! Raft's state machine: it appends committed entries to the metadata log, replays them into the image, and publishes that.
 //!
-//! - Raft's log is the journal, and the metadata log follows from it: the same entries give the same
-//!   bytes at the same offsets, since nothing here reads a clock or decides anything.
-//! - So appending needs no fsync. After a crash the metadata log is cut back to the end of the newest
-//!   entry that it holds whole, and Raft applies what comes after that entry again.
-//! - Raft's log is cut only behind a [`Base`]: a position up to which the metadata log is on disk. It
-//!   moves with each checkpoint.
-//! - A voter that lags too far behind gets a checkpoint of the leader's, and its metadata log begins there.
+//! - The metadata log is derived from the Raft log. The same entries give the same bytes at the same offsets, because nothing here reads a
+//!   clock or decides anything.
+//! - So an append needs no fsync. After a crash the metadata log is truncated to its last complete entry, and Raft applies the later
+//!   entries again.
+//! - The Raft log is purged only up to a [`Base`], a position up to which the metadata log is synced. Each snapshot advances it.
+//! - A voter that lags too far gets the leader's snapshot, and its metadata log restarts there.
 
 use std::sync::{Arc, Mutex};
 
@@ -39,7 +38,7 @@ pub(crate) struct State {
 }
 
 impl State {
-    /// Brings metadata log and Raft's log to the same place, and folds what is before it.
+    /// Aligns the metadata log with the Raft log, and replays it into an image.
     pub(crate) fn open(
         images: Arc<Images>,
         log: Arc<MetadataLog>,
@@ -47,13 +46,13 @@ impl State {
         are_several: bool,
     ) -> Result<State, Error> {
         let base = raft_log.base();
-        let checkpoints = SnapshotFile::list(log.disk(), log.dir())?;
-        let newest = checkpoints
+        let snapshot_files = SnapshotFile::list(log.disk(), log.dir())?;
+        let newest = snapshot_files
             .into_iter()
-            .find(|checkpoint| 0 < base.end_offset && checkpoint.end_offset == base.end_offset);
-        if let Some(checkpoint) = newest.as_ref().filter(|_| are_several) {
-            // A crash has come while it was taken over from another voter.
-            log.go_on_behind(checkpoint.id())?;
+            .find(|it| 0 < base.end_offset && it.end_offset == base.end_offset);
+        if let Some(snapshot_file) = newest.as_ref().filter(|_| are_several) {
+            // The node may have crashed while it was installing this snapshot from the leader.
+            log.go_on_behind(snapshot_file.id())?;
         }
         log.cut_damage(base.end_offset)?;
         if log.end_offset() < base.end_offset {
@@ -69,7 +68,7 @@ impl State {
             membership,
             end_offset,
         } = match are_several {
-            true => raft_log.traced_end(&base, log.end_offset())?,
+            true => raft_log.end_of_records(&base, log.end_offset())?,
             false => raft_log.end(&base, log.end_offset())?,
         };
         if end_offset < log.end_offset() {
@@ -84,15 +83,15 @@ impl State {
 
         let image = Arc::new(log.load(&images.current().cluster_id)?);
         images.publish(image.clone())?;
-        let snapshot = newest.map(|checkpoint| {
+        let snapshot = newest.map(|snapshot_file| {
             let meta = SnapshotMeta {
                 last_log_id: base.applied,
                 last_membership: base.membership,
-                snapshot_id: checkpoint.name(),
+                snapshot_id: snapshot_file.name(),
             };
             Snapshot {
                 meta,
-                snapshot: Box::new(checkpoint),
+                snapshot: Box::new(snapshot_file),
             }
         });
         Ok(State {
@@ -122,10 +121,10 @@ impl State {
 
     fn append(&mut self, term: u64, batches: &Batches) -> Result<Applied, Error> {
         let epoch = i32::try_from(term)
-            .map_err(|_| Error::Corrupt(format!("Raft's term {term} is no leader epoch")))?;
+            .map_err(|_| Error::Corrupt(format!("Raft's term {term} overflows an epoch")))?;
         let batches = batches
             .of_term(term)
-            .map_err(|err| Error::Corrupt(format!("an agreed batch: {err}")))?;
+            .map_err(|err| Error::Corrupt(format!("a committed batch: {err}")))?;
         let Some(batches) = batches else {
             return Ok(Applied::Void);
         };
@@ -154,9 +153,9 @@ impl RaftStateMachine<TypeConfig> for State {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for entry in entries {
-            answers.push(match &entry.payload {
+            results.push(match &entry.payload {
                 EntryPayload::Blank => Applied::Done,
                 EntryPayload::Membership(membership) => {
                     self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
@@ -165,7 +164,7 @@ impl RaftStateMachine<TypeConfig> for State {
                 EntryPayload::Normal(batches) => self
                     .append(entry.log_id.leader_id.term, batches)
                     .map_err(|err| {
-                        tracing::error!(target: LOG, error = %err, entry = %entry.log_id, "cannot apply");
+                        tracing::error!(target: LOG, error = %err, entry = %entry.log_id, "cannot apply a committed entry");
                         StorageIOError::apply(entry.log_id, AnyError::new(&err))
                     })?,
             });
@@ -173,7 +172,7 @@ impl RaftStateMachine<TypeConfig> for State {
         }
         self.publish()
             .map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
-        Ok(answers)
+        Ok(results)
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -187,7 +186,7 @@ impl RaftStateMachine<TypeConfig> for State {
         }
     }
 
-    /// Checkpoints of other voters are received before Raft hears of them.
+    /// Unused: `SnapshotTransfer` receives the whole file before it passes a snapshot to openraft.
     async fn begin_receiving_snapshot(
         &mut self,
     ) -> Result<Box<SnapshotFile>, StorageError<NodeId>> {
@@ -198,28 +197,28 @@ impl RaftStateMachine<TypeConfig> for State {
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta<NodeId, openraft::BasicNode>,
-        checkpoint: Box<SnapshotFile>,
+        snapshot_file: Box<SnapshotFile>,
     ) -> Result<(), StorageError<NodeId>> {
         let (log, raft_log) = (self.log.clone(), self.raft_log.clone());
         let cluster_id = self.image.cluster_id.clone();
         let base = Base {
             applied: meta.last_log_id,
             membership: meta.last_membership.clone(),
-            end_offset: checkpoint.end_offset,
+            end_offset: snapshot_file.end_offset,
         };
         let installed = crate::blocking::blocking(move || {
-            let image = checkpoint.read(log.disk(), &cluster_id)?;
-            let image = image.ok_or_else(|| Error::Corrupt("a damaged checkpoint".to_owned()))?;
-            let checkpoint = checkpoint.settle(log.disk(), log.dir())?;
-            // From here on a start goes on with it, even if the log has not come so far.
+            let image = snapshot_file.read(log.disk(), &cluster_id)?;
+            let image = image.ok_or_else(|| Error::Corrupt("a damaged snapshot".to_owned()))?;
+            let snapshot_file = snapshot_file.settle(log.disk(), log.dir())?;
+            // From here on a restart resumes from this snapshot, even if the metadata log has not reached it.
             raft_log.set_base(&base)?;
-            log.go_on_behind(checkpoint.id())?;
-            Ok((image, checkpoint))
+            log.go_on_behind(snapshot_file.id())?;
+            Ok((image, snapshot_file))
         });
-        let (image, checkpoint) = installed.await.map_err(|err| {
-            // Raft waits to cut its log, and does not hear of this before that has ended.
+        let (image, snapshot_file) = installed.await.map_err(|err| {
+            // openraft is waiting in `purge`, and would not see this error until that returns. The failure ends the wait.
             self.raft_log.fail(format!(
-                "a checkpoint of another controller cannot be taken over: {}",
+                "cannot install the leader's snapshot: {}",
                 chain(&err)
             ));
             snapshot_failed(&err)
@@ -231,7 +230,7 @@ impl RaftStateMachine<TypeConfig> for State {
             .map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
         let snapshot = Snapshot {
             meta: meta.clone(),
-            snapshot: Box::new(checkpoint),
+            snapshot: Box::new(snapshot_file),
         };
         keep_newest(&self.snapshot, &snapshot);
         Ok(())
@@ -244,7 +243,7 @@ impl RaftStateMachine<TypeConfig> for State {
     }
 }
 
-/// Writes a checkpoint of the image as it was when this was made, while entries go on being applied.
+/// Writes a snapshot of the image that it was created with, while Raft applies further entries.
 pub(crate) struct Builder {
     log: Arc<MetadataLog>,
     raft_log: RaftLog,
@@ -264,15 +263,15 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         };
         let written = task::spawn_blocking(move || -> Result<SnapshotFile, Error> {
             log.flush()?;
-            let checkpoint = SnapshotFile::write(log.disk(), log.dir(), &image)?;
+            let snapshot_file = SnapshotFile::write(log.disk(), log.dir(), &image)?;
             log.damage().repaired();
             raft_log.set_base(&base)?;
             log.retain(network::clock::now())?;
-            Ok(checkpoint)
+            Ok(snapshot_file)
         })
         .await;
-        let checkpoint = match written {
-            Ok(Ok(checkpoint)) => checkpoint,
+        let snapshot_file = match written {
+            Ok(Ok(snapshot_file)) => snapshot_file,
             Ok(Err(err)) => return Err(snapshot_failed(&err)),
             Err(err) => return Err(snapshot_failed(&err)),
         };
@@ -280,16 +279,16 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
             meta: SnapshotMeta {
                 last_log_id: self.applied,
                 last_membership: self.membership.clone(),
-                snapshot_id: checkpoint.name(),
+                snapshot_id: snapshot_file.name(),
             },
-            snapshot: Box::new(checkpoint),
+            snapshot: Box::new(snapshot_file),
         };
         keep_newest(&self.snapshot, &snapshot);
         Ok(snapshot)
     }
 }
 
-/// A checkpoint of another voter may have come while one was written here.
+/// Keeps the newer snapshot: one from the leader may have been installed while this node was writing its own.
 fn keep_newest(known: &Mutex<Option<Snapshot<TypeConfig>>>, snapshot: &Snapshot<TypeConfig>) {
     let mut known = lock(known);
     let last = known.as_ref().and_then(|known| known.meta.last_log_id);
@@ -299,7 +298,7 @@ fn keep_newest(known: &Mutex<Option<Snapshot<TypeConfig>>>, snapshot: &Snapshot<
 }
 
 fn snapshot_failed<E: std::error::Error + 'static>(err: &E) -> StorageError<NodeId> {
-    tracing::error!(target: LOG, error = %err, "cannot write a checkpoint of the metadata");
+    tracing::error!(target: LOG, error = %err, "cannot write a snapshot of the metadata");
     StorageIOError::write_snapshot(None, AnyError::new(err)).into()
 }
 
@@ -313,9 +312,9 @@ mod tests {
         quorum::{fixture::Fixture, types::log_id},
     };
 
-    /// Raft cuts its log behind a checkpoint that it takes for installed, and does nothing else meanwhile.
+    /// openraft purges its log up to a snapshot before the installation has finished, and does nothing else meanwhile.
     #[tokio::test]
-    async fn a_checkpoint_that_cannot_be_taken_over_ends_raft_and_cuts_nothing() {
+    async fn a_failed_snapshot_installation_stops_raft_and_purges_nothing() {
         let mut fixture = Fixture::new();
         let last = log_id(3, 40);
         let log = fixture.log.clone();
@@ -333,8 +332,8 @@ mod tests {
         let installed = fixture.state.install_snapshot(&meta, Box::new(empty)).await;
         assert!(installed.is_err());
         let why = fixture.raft_log.failure().borrow().clone();
-        let why = why.expect("whoever waits for the journal is told");
-        assert!(why.contains("damaged checkpoint"), "{why}");
+        let why = why.expect("the Raft log reports the failure");
+        assert!(why.contains("damaged snapshot"), "{why}");
         assert!(fixture.raft_log.purge(last).await.is_err());
         assert_eq!(fixture.raft_log.last(), Some(LogId::default()));
     }

@@ -1,8 +1,8 @@
-//! The types that Raft works with.
+//! The types that openraft is instantiated with.
 //!
-//! - What they agree on is record batches: an entry holds the very bytes that are appended to the
-//!   metadata log, but for base offset and leader epoch, which follow from the entry's place.
-//! - At most one leader in a term (`single-term-leader`), because the term is the leader epoch.
+//! - An entry holds record batches: the exact bytes that are appended to the metadata log, except for the base offset and the leader epoch,
+//!   which follow from the entry's position and term.
+//! - A term has at most one leader (openraft's `single-term-leader`), because the term is the leader epoch.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ pub(crate) type Vote = openraft::Vote<NodeId>;
 pub(crate) type Membership = openraft::Membership<NodeId, BasicNode>;
 pub(crate) type StoredMembership = openraft::StoredMembership<NodeId, BasicNode>;
 
-/// Record batches, one after the other, at offsets counted from 0.
+/// Concatenated record batches, with offsets counted from 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Batches(pub(crate) Bytes);
 
@@ -42,25 +42,24 @@ pub(crate) struct Position {
     pub(crate) end_offset: i64,
 }
 
-/// What has become of an entry that was agreed on.
+/// The result of applying a committed entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Applied {
     Done,
-    /// Its records were decided on in another term than the one that it was written in, and so without knowing what came
-    /// in between.
+    /// The entry was skipped. Its records were computed in one term and appended in another, so they may rest on stale metadata.
     Void,
 }
 
 impl Batches {
-    /// The batches of an entry of this term, if they count. Every controller comes to the same.
+    /// The batches of an entry of `term`, or `None` if they were computed in another term. Every controller gets the same result.
     pub(crate) fn of_term(&self, term: u64) -> Result<Option<Vec<Batch>>, BatchError> {
         let batches = Batch::split(self.0.clone())?;
         // Format version 1 wrote no epoch, and had no other voters.
-        let is_foreign = |batch: &Batch| {
+        let is_of_other_term = |batch: &Batch| {
             let epoch = batch.header().leader_epoch;
             0 <= epoch && u64::try_from(epoch) != Ok(term)
         };
-        Ok((!batches.iter().any(is_foreign)).then_some(batches))
+        Ok((!batches.iter().any(is_of_other_term)).then_some(batches))
     }
 }
 
@@ -80,14 +79,14 @@ pub(crate) fn log_id(term: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term, NodeId::default()), index)
 }
 
-/// These nodes vote. Their addresses are configured, or in the metadata.
+/// A static membership. The voters' addresses are in the configuration or in the metadata.
 pub(crate) fn membership_of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
     let node = |id| (id, BasicNode::default());
     let nodes: BTreeMap<NodeId, BasicNode> = voters.into_iter().map(node).collect();
     Membership::new(vec![nodes.keys().copied().collect()], nodes)
 }
 
-/// These nodes vote, at these addresses (`host:port`).
+/// A dynamic membership: the voters with their addresses (`host:port`).
 pub(crate) fn dynamic_membership(addresses: BTreeMap<NodeId, String>) -> Membership {
     let ids = addresses.keys().copied().collect();
     Membership::new(vec![ids], nodes_at(addresses))
@@ -98,7 +97,7 @@ pub(crate) fn nodes_at(addresses: BTreeMap<NodeId, String>) -> BTreeMap<NodeId, 
     nodes.map(|(id, addr)| (id, BasicNode { addr })).collect()
 }
 
-/// Has this membership its own addresses? It has since its first change, and `controller.quorum.voters` does not count any more.
+/// Whether the membership holds addresses. It does from its first change on, and `controller.quorum.voters` is then ignored.
 pub(crate) fn is_dynamic(membership: &Membership) -> bool {
     membership.nodes().any(|(_, node)| !node.addr.is_empty())
 }

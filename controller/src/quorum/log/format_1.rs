@@ -1,7 +1,7 @@
-//! What format version 1 kept Raft's log in: a RocksDB database, in a folder of its own.
+//! Converts the Raft log of format version 1, a RocksDB database in a folder of its own.
 //!
-//! It is read once and becomes the journal, which is on disk before anything of the database is
-//! removed. Each pair of the database is a record of the journal: its key and then its value.
+//! The database is read once. The journal is synced before any file of the database is removed. Each key-value pair becomes one record of
+//! the journal: the key, followed by the value.
 
 mod database;
 mod table;
@@ -17,14 +17,14 @@ use super::record::{ENTRY, OWNER, PURGE};
 use crate::error::Error;
 
 pub(super) const DIR: &str = "raft";
-/// Where a database was made, and where one went, while another node's log was taken over.
-const LEFT_OVER: [&str; 2] = ["raft.new", "raft.old"];
+/// Temporary folders of a takeover in format version 1: the new database, and the one that it replaced.
+const TEMPORARY_DIRS: [&str; 2] = ["raft.new", "raft.old"];
 
 /// The database's content as records of a journal, or `None` if there is no database.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vec<Vec<u8>>>, Error> {
     let dir = dir.join(DIR);
     let names = names(disk, &dir)?;
-    // Names the newest manifest, and comes last when a database is made.
+    // RocksDB writes `CURRENT` last when it creates a database.
     if names.iter().all(|name| name != "CURRENT") {
         return Ok(None);
     }
@@ -46,7 +46,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vec<Vec<u8>>>, 
     }
     let pairs = database.pairs();
     if pairs.iter().all(|(key, _)| key != &[OWNER]) {
-        // Whose it is was written first, with the first entry.
+        // The owner was written first, with the first entry, so the database is empty.
         return Ok(None);
     }
     let purged = pairs
@@ -56,7 +56,7 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vec<Vec<u8>>>, 
             value.try_get_u64().ok()?;
             value.try_get_u64().ok()
         });
-    // A table may be one whose place another has taken, and hold entries that were purged since.
+    // A table that was compacted may still exist, and hold entries that were purged since.
     let is_needed = |key: &[u8]| match key {
         [ENTRY, index @ ..] => {
             let index = index.try_into().map(u64::from_be_bytes);
@@ -69,17 +69,17 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vec<Vec<u8>>>, 
         .filter(|(key, _)| is_needed(key))
         .map(|(key, value)| [key, value].concat())
         .collect();
-    // Entries come in their order, and after the mark that says which was purged last.
+    // The sort is stable: the entries keep their order, and follow the purge record.
     records.sort_by_key(|record| record.first() == Some(&ENTRY));
     Ok(Some(records))
 }
 
-/// Removes the database, which the journal has taken the place of.
+/// Removes the database, once the journal has replaced it.
 pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    for name in [DIR].iter().chain(&LEFT_OVER) {
+    for name in [DIR].iter().chain(&TEMPORARY_DIRS) {
         let dir = dir.join(name);
         let names = names(disk, &dir)?;
-        // A database without this file is none: what is left after a crash is not taken for one.
+        // Remove `CURRENT` first, so that the files left by a crash are not taken for a database.
         let (current, others): (Vec<_>, Vec<_>) = names.iter().partition(|name| *name == "CURRENT");
         for name in current.iter().chain(&others) {
             let path = dir.join(name);
@@ -96,7 +96,7 @@ pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// The files of a folder, in their order; none, if there is no folder.
+/// The sorted file names of a folder. Empty if it does not exist.
 fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
     let entries = match disk.list(dir) {
         Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

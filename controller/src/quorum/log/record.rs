@@ -1,4 +1,4 @@
-//! The records of the controller's journal as bytes, and back.
+//! The encoding of the records in `raft.journal`.
 
 use bytes::{Buf, BufMut, Bytes};
 use openraft::EntryPayload;
@@ -15,7 +15,7 @@ const BASE: u8 = b'b';
 pub(super) const ENTRY: u8 = b'e';
 const TRUNCATE: u8 = b't';
 pub(super) const PURGE: u8 = b'p';
-const RETURN: u8 = b'r';
+const LOST_END: u8 = b'r';
 
 const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
@@ -27,12 +27,12 @@ pub(super) enum Record {
     Vote(Vote),
     Base(Base),
     Entry(Entry),
-    /// Entries from this index on are void.
+    /// Entries from this index on are removed.
     Truncate(u64),
-    /// Entries up to this one are not needed.
+    /// Entries up to this one are no longer needed.
     Purge(LogId),
-    /// The journal before this one was lost, and had no entry that counts behind this one.
-    Return(LogId),
+    /// An earlier Raft log of this node was lost, and had no committed entry after this one.
+    LostEnd(LogId),
 }
 
 impl Record {
@@ -66,8 +66,8 @@ impl Record {
                 out.put_u8(PURGE);
                 put_log_id(&mut out, last);
             }
-            Record::Return(last) => {
-                out.put_u8(RETURN);
+            Record::LostEnd(last) => {
+                out.put_u8(LOST_END);
                 put_log_id(&mut out, last);
             }
         }
@@ -102,7 +102,7 @@ fn parse(mut bytes: &[u8]) -> Option<Record> {
         }
         TRUNCATE => Record::Truncate(bytes.try_get_u64().ok()?),
         PURGE => Record::Purge(get_log_id(&mut bytes)?),
-        RETURN => Record::Return(get_log_id(&mut bytes)?),
+        LOST_END => Record::LostEnd(get_log_id(&mut bytes)?),
         _ => return None,
     };
     Some(record)
@@ -156,7 +156,7 @@ fn get_log_id(bytes: &mut &[u8]) -> Option<LogId> {
     Some(log_id(term, bytes.try_get_u64().ok()?))
 }
 
-/// Rare and small things are JSON: the types are openraft's, and so is their shape.
+/// Votes and memberships are rare and small, so they are stored as the JSON of openraft's types.
 fn put_json(out: &mut Vec<u8>, value: &impl serde::Serialize) {
     serde_json::to_writer(out, value).expect("plain data has a JSON form");
 }

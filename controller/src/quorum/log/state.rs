@@ -1,4 +1,4 @@
-//! A journal, and what its records amount to.
+//! The journal file, with the state that a replay of its records gives.
 
 use std::{collections::VecDeque, path::Path};
 
@@ -20,14 +20,14 @@ pub(super) struct State {
     pub(super) content: Content,
 }
 
-/// What the records of a journal amount to. Only [`Content::replay`] changes it.
+/// The result of replaying the journal. Only [`Content::replay`] changes it.
 #[derive(Debug, Default)]
 pub(super) struct Content {
     pub(super) owner: String,
     pub(super) vote: Option<Vote>,
     pub(super) base: Option<Base>,
     pub(super) purged: Option<LogId>,
-    /// What an earlier journal of this node may have held, that was lost.
+    /// The last entry that a lost Raft log of this node may have held.
     pub(super) lost: Option<LogId>,
     /// The index of the first entry.
     pub(super) first: u64,
@@ -36,7 +36,7 @@ pub(super) struct Content {
     memberships: Vec<StoredMembership>,
 }
 
-/// Where an entry is, and its term.
+/// An entry's position in the file, and its term.
 #[derive(Debug, Clone, Copy)]
 struct Stored {
     place: Place,
@@ -51,7 +51,7 @@ impl Content {
             Record::Base(base) => self.base = Some(base),
             Record::Entry(entry) => {
                 if entry.log_id.index != self.end() {
-                    return Err(damaged("row of entries"));
+                    return Err(damaged("entry sequence"));
                 }
                 let term = entry.log_id.leader_id.term;
                 self.entries.push_back(Stored { place, term });
@@ -77,12 +77,12 @@ impl Content {
                 }
                 self.purged = Some(last);
             }
-            Record::Return(lost) => self.lost = Some(lost),
+            Record::LostEnd(lost) => self.lost = Some(lost),
         }
         Ok(())
     }
 
-    /// Checks that `records` keep Raft's invariants. Requests of peers that would not are refused before they get here.
+    /// Checks that `records` keep Raft's invariants. A peer's request that would break them is refused before it gets here.
     fn check(&self, records: &[Record]) -> Result<(), String> {
         let term_of = |id: Option<LogId>| id.map_or(0, |id| id.leader_id.term);
         let (mut end, mut last_term) = (self.end(), term_of(self.last()));
@@ -137,14 +137,14 @@ impl Content {
         self.first + self.entries.len() as u64
     }
 
-    /// How many bytes each entry has, from an index on.
+    /// The size in bytes of each entry, starting at the index `from`.
     pub(super) fn sizes(&self, from: u64) -> impl Iterator<Item = usize> {
         let skipped = usize::try_from(from.saturating_sub(self.first)).unwrap_or(usize::MAX);
         let entries = self.entries.iter().skip(skipped);
         entries.map(|stored| stored.place.size())
     }
 
-    /// The last entry, be it purged.
+    /// The id of the last entry, even if it is purged.
     pub(super) fn last(&self) -> Option<LogId> {
         match self.entries.back() {
             Some(stored) => Some(log_id(stored.term, self.end() - 1)),
@@ -154,19 +154,19 @@ impl Content {
 
     /// The newest membership, committed or not.
     pub(super) fn membership(&self) -> Membership {
-        let based = self.base.as_ref().map(|base| &base.membership);
-        let known = based.into_iter().chain(self.memberships.last());
+        let of_base = self.base.as_ref().map(|base| &base.membership);
+        let known = of_base.into_iter().chain(self.memberships.last());
         let newest = known.max_by_key(|it| *it.log_id());
         newest.map(|it| it.membership().clone()).unwrap_or_default()
     }
 
-    /// The records that a journal of this content begins with; entries follow.
+    /// The records that precede the entries in a rewritten journal.
     fn head(&self) -> Vec<Vec<u8>> {
         let mut head = vec![Record::Owner(self.owner.clone())];
         head.extend(self.vote.map(Record::Vote));
         head.extend(self.base.clone().map(Record::Base));
         head.extend(self.purged.map(Record::Purge));
-        head.extend(self.lost.map(Record::Return));
+        head.extend(self.lost.map(Record::LostEnd));
         head.iter().map(Record::encode).collect()
     }
 }
@@ -196,7 +196,7 @@ impl State {
         Ok(journal.map(|journal| State { journal, content }))
     }
 
-    /// A new journal in the place of whatever is there.
+    /// Creates a journal, and replaces an existing one.
     pub(super) fn create(
         disk: &dyn Disk,
         path: &Path,
@@ -236,13 +236,13 @@ impl State {
         }
     }
 
-    pub(super) fn waste(&self) -> u64 {
+    pub(super) fn obsolete_size(&self) -> u64 {
         let entries = self.content.entries.iter();
         let used: usize = entries.map(|stored| stored.place.size()).sum();
         self.journal.size().saturating_sub(used as u64)
     }
 
-    /// The same content, without what was purged or replaced.
+    /// Rewrites the journal without its purged and truncated entries.
     pub(super) fn rewritten(&self, disk: &dyn Disk, path: &Path) -> Result<State, Error> {
         let mut records = self.content.head();
         for stored in &self.content.entries {

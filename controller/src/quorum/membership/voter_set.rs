@@ -3,7 +3,7 @@
 //! The ids come from Raft's membership, or from the configuration until the node has one. An address comes from the first of these that
 //! has one: the membership, `controller.quorum.voters`, the metadata, the initial controllers.
 //!
-//! After the first change of the voters the membership has all addresses, and `controller.quorum.voters` no longer counts.
+//! After the first change of the voters the membership has all addresses, and `controller.quorum.voters` is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,14 +21,14 @@ use crate::{
 pub(crate) struct VoterSet {
     /// The voters: two sets while they change, and none on a new observer. A joint majority is a majority of each set.
     pub(crate) sets: Vec<BTreeSet<NodeId>>,
-    /// `host:port` of the voters and of the learners. It is empty if it is not known.
+    /// `host:port` of the voters and of the learners. An unknown address is empty.
     pub(crate) addresses: BTreeMap<NodeId, String>,
-    /// The voters may differ from the configured ones.
+    /// Whether the voters may differ from the configured ones.
     pub(crate) is_dynamic: bool,
 }
 
 impl VoterSet {
-    /// By the configuration alone.
+    /// The voters according to the configuration alone.
     pub(crate) fn configured(settings: &Settings) -> VoterSet {
         let ids: Vec<NodeId> = match settings.voters.is_empty() {
             true => settings.initial.iter().map(|it| it.voter_id).collect(),
@@ -97,7 +97,7 @@ mod tests {
     use crate::quorum::types::dynamic_membership;
 
     #[test]
-    fn a_changed_membership_counts_more_than_the_file_and_the_file_more_than_the_metadata() {
+    fn addresses_come_from_the_membership_then_the_configuration_then_the_metadata() {
         let settings = Settings {
             voters: [(1, "file:1".to_owned())].into(),
             ..Settings::default()

@@ -1,7 +1,7 @@
-//! How much of the metadata log a waiting controller has seen committed.
+//! How much of the metadata log a controller has seen committed while it waits for the takeover.
 //!
-//! Its own log stands still, while it follows the active controller by Fetch. A take-over relies on the other voters' logs to have what
-//! was committed meanwhile, and a log that was restored from a backup has not.
+//! The node follows the active controller by Fetch, but does not append to its own log. A takeover relies on the other voters' logs for the
+//! records that were committed meanwhile, and a log that was restored from a backup lacks them.
 
 use std::{
     path::{Path, PathBuf},
@@ -14,7 +14,7 @@ use storage::disk::Disk;
 use super::quorum_state::read_file;
 use crate::{error::Error, metadata::Images, quorum::types::Position};
 
-/// Beside the metadata folder, so that it stays if an operator replaces that. It has one line: `CLUSTER EPOCH END_OFFSET`.
+/// A file beside the metadata folder, so that it survives if an operator replaces the folder. It has one line: `CLUSTER EPOCH END_OFFSET`.
 const NAME: &str = ".sordini_committed";
 
 pub(crate) struct Committed {
@@ -43,7 +43,7 @@ impl Committed {
         })
     }
 
-    /// Everything in `images` counts from now on.
+    /// Treats everything that is published to `images` as committed from now on.
     pub(crate) fn follow(&self, images: Arc<Images>) {
         let _ = self.images.set(images);
     }
@@ -57,7 +57,7 @@ impl Committed {
         })
     }
 
-    /// The same, with what earlier processes have seen.
+    /// As [`Self::fetched`], but including what was saved before a restart.
     pub(crate) fn position(&self) -> Position {
         let (saved, fetched) = (*lock(&self.saved), self.fetched());
         Position {
@@ -82,7 +82,7 @@ impl Committed {
     }
 }
 
-/// Can a log that ends at `log` have everything up to `committed`? A later epoch does not make up for missing offsets.
+/// Whether a log that ends at `log` can have everything up to `committed`. A later epoch does not make up for missing offsets.
 pub(crate) fn covers(log: Position, committed: Position) -> bool {
     committed.epoch <= log.epoch && committed.end_offset <= log.end_offset
 }

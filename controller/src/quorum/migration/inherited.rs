@@ -1,7 +1,7 @@
-//! A metadata log that Apache Kafka has written as one of several voters, until this node has a journal.
+//! The metadata log that Apache Kafka wrote on one of several controllers, until this node has a Raft log.
 //!
-//! Every step leaves files that mean the same to Apache Kafka, so either program may follow a crash. Each step blocks, and does nothing
-//! if the log or the vote has changed since the caller looked. See [`super::takeover`] for their order.
+//! Every step leaves files that Apache Kafka interprets the same way, so either sordini or Apache Kafka may start after a crash. Each step
+//! blocks, and does nothing if the log or the vote has changed since the caller read them. See [`super::takeover`] for their order.
 
 use std::sync::{Arc, Mutex};
 
@@ -34,21 +34,21 @@ pub(crate) struct Inherited {
     log: Arc<MetadataLog>,
     /// The voters, as this log or the configuration names them.
     membership: Membership,
-    /// `None` once there is a journal.
+    /// `None` once there is a Raft log.
     vote_state: Mutex<Option<VoteState>>,
     committed: Committed,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct VoteState {
-    /// This node votes in no epoch up to this one any more, and takes no log of an earlier one.
+    /// This node grants no more votes in epochs up to this one, and accepts no snapshot of an earlier epoch.
     term: u64,
     position: Position,
 }
 
-/// The log of the node that has won the vote, as the others get it.
+/// The log of the elected node, as the snapshot that it sends to the others.
 pub(crate) struct Offer {
-    pub(crate) checkpoint: SnapshotFile,
+    pub(crate) snapshot_file: SnapshotFile,
     pub(crate) base: Base,
 }
 
@@ -74,17 +74,17 @@ impl Inherited {
         }
     }
 
-    /// This node neither votes for a log that lacks any of it, nor accepts one.
+    /// What this node has seen committed. It neither votes for a log that lacks any of that, nor accepts one.
     pub(crate) fn committed(&self) -> &Committed {
         &self.committed
     }
 
-    /// The term and the end of the log. `None` once there is a journal.
+    /// The term and the end of the log. `None` once there is a Raft log.
     pub(crate) fn vote_state(&self) -> Option<(u64, Position)> {
         lock(&self.vote_state).map(|it| (it.term, it.position))
     }
 
-    /// Votes for a candidate whose log ends at `position`, by Raft's rule. Returns whether it has.
+    /// Votes for a candidate whose log ends at `position`, by Raft's election restriction. Returns whether the vote was granted.
     pub(crate) fn vote(
         &self,
         term: u64,
@@ -99,11 +99,11 @@ impl Inherited {
         else {
             return Ok(false);
         };
-        self.promise(own, term, candidate)?;
+        self.persist_vote(own, term, candidate)?;
         Ok(true)
     }
 
-    /// Begins `term` in the log, as its elected leader. Returns the whole log as a checkpoint.
+    /// Starts `term` in the log, as its elected leader. Returns the whole log as a snapshot.
     pub(crate) fn lead(&self, term: u64) -> Result<Option<Offer>, Error> {
         let mut vote_state = lock(&self.vote_state);
         let (Some(own), Ok(epoch)) = (
@@ -123,10 +123,10 @@ impl Inherited {
         }
         self.log.flush()?;
         own.position = position(epoch, image.offset + 1);
-        // Above every index of an earlier journal, which a voter may still have. Raft takes a lower one for an entry that it has.
+        // Above every index of an earlier Raft log, which a voter may still have. openraft would take a lower one for a known entry.
         let applied = Some(log_id(term, (term << 32) + image.offset.unsigned_abs()));
         Ok(Some(Offer {
-            checkpoint: SnapshotFile::write_unsettled(self.log.disk(), self.log.dir(), &image)?,
+            snapshot_file: SnapshotFile::write_unsettled(self.log.disk(), self.log.dir(), &image)?,
             base: Base {
                 applied,
                 membership: StoredMembership::new(applied, self.membership.clone()),
@@ -136,30 +136,30 @@ impl Inherited {
     }
 
     /// Removes the file of an offer that no majority has accepted.
-    pub(crate) fn withdraw(&self, checkpoint: &SnapshotFile) -> Result<(), Error> {
-        checkpoint.remove(self.log.disk())
+    pub(crate) fn withdraw(&self, snapshot_file: &SnapshotFile) -> Result<(), Error> {
+        snapshot_file.remove(self.log.disk())
     }
 
-    /// Puts the checkpoint of the leader of `term` in the place of the log. Returns whether it has.
+    /// Replaces the log with the snapshot from the leader of `term`. Returns whether the snapshot was accepted.
     pub(crate) fn accept(
         &self,
         term: u64,
         leader: NodeId,
-        checkpoint: &SnapshotFile,
+        snapshot_file: &SnapshotFile,
     ) -> Result<bool, Error> {
         let mut vote_state = lock(&self.vote_state);
-        let offered = position(checkpoint.epoch, checkpoint.end_offset);
+        let offered = position(snapshot_file.epoch, snapshot_file.end_offset);
         let Some(own) = vote_state
             .as_mut()
             .filter(|it| it.term <= term && offered.epoch == term)
             .filter(|_| covers(offered, self.committed.position()))
         else {
-            checkpoint.remove(self.log.disk())?;
+            snapshot_file.remove(self.log.disk())?;
             return Ok(false);
         };
-        self.promise(own, term, leader)?;
+        self.persist_vote(own, term, leader)?;
         self.keep_copy()?;
-        checkpoint.settle(self.log.disk(), self.log.dir())?;
+        snapshot_file.settle(self.log.disk(), self.log.dir())?;
         self.log.yield_to_newest_checkpoint()?;
         own.position = offered;
         info!(
@@ -170,18 +170,18 @@ impl Inherited {
         Ok(true)
     }
 
-    /// Makes the journal of a log that ends at a committed `base`. `checkpoint` is that of this node's own offer.
-    pub(crate) fn go_on_behind(
+    /// Creates the Raft log for a metadata log that ends at the committed `base`. `snapshot_file` is this node's own offer, if it made one.
+    pub(crate) fn continue_after(
         &self,
         base: &Base,
-        checkpoint: Option<&SnapshotFile>,
+        snapshot_file: Option<&SnapshotFile>,
     ) -> Result<Option<Opened>, Error> {
         let mut vote_state = lock(&self.vote_state);
         let Some(own) = vote_state.filter(|it| Some(it.position) == position_of(base)) else {
             return Ok(None);
         };
-        if let Some(checkpoint) = checkpoint {
-            checkpoint.settle(self.log.disk(), self.log.dir())?;
+        if let Some(snapshot_file) = snapshot_file {
+            snapshot_file.settle(self.log.disk(), self.log.dir())?;
         }
         self.log.flush()?;
         let vote = Vote::new(own.term, self.node_id);
@@ -196,27 +196,27 @@ impl Inherited {
         Ok(Some(journal))
     }
 
-    /// Gives up the log for that of the other voters. One of them has a journal that ends with `last`, at `position`.
+    /// Discards the log, to replicate that of the other voters. One of them has a Raft log that ends with `last`, at `position`.
     pub(crate) fn replace(&self, last: LogId, position: Position) -> Result<Option<Opened>, Error> {
         let mut vote_state = lock(&self.vote_state);
         let own = vote_state.take_if(|it| it.position <= position);
         let start = Start::Return(last, self.membership.clone());
-        own.map(|own| self.begin_empty(own, start)).transpose()
+        own.map(|own| self.discard_log(own, start)).transpose()
     }
 
-    /// Gives up a log that has had no vote, because the leader is adding this node.
+    /// Discards an observer's log, because the leader is adding this node.
     pub(crate) fn replace_as_learner(&self, committed: LogId) -> Result<Option<Opened>, Error> {
         let mut vote_state = lock(&self.vote_state);
         vote_state
             .take()
-            .map(|own| self.begin_empty(own, Start::Learner(committed)))
+            .map(|own| self.discard_log(own, Start::Learner(committed)))
             .transpose()
     }
 
-    fn begin_empty(&self, own: VoteState, start: Start) -> Result<Opened, Error> {
+    fn discard_log(&self, own: VoteState, start: Start) -> Result<Opened, Error> {
         self.keep_copy()?;
         let vote = Some(Vote::new(own.term, self.node_id));
-        // The journal first: without it, an empty log would look like a node that has promised nothing.
+        // Create the Raft log first: without it, an empty metadata log would look like a node that has never voted or acknowledged.
         let journal = RaftLog::join(
             self.log.shared_disk(),
             self.log.dir(),
@@ -229,7 +229,7 @@ impl Inherited {
         Ok(journal)
     }
 
-    fn promise(&self, own: &mut VoteState, term: u64, candidate: NodeId) -> Result<(), Error> {
+    fn persist_vote(&self, own: &mut VoteState, term: u64, candidate: NodeId) -> Result<(), Error> {
         let state = QuorumState {
             epoch: term,
             voters: self.membership.voter_ids().collect(),
@@ -260,7 +260,7 @@ fn position(epoch: i32, end_offset: i64) -> Position {
     Position { epoch, end_offset }
 }
 
-/// Where a log ends that has just the records up to `base`.
+/// The end of a log that has exactly the records up to `base`.
 pub(crate) fn position_of(base: &Base) -> Option<Position> {
     base.applied.map(|id| Position {
         epoch: id.leader_id.term,

@@ -1,9 +1,9 @@
 //! `quorum-state`, the file in which a controller of Apache Kafka keeps its epoch and its vote.
 //!
-//! This program writes it whenever Apache Kafka may get the directory next. Both then keep the same promises.
+//! sordini writes it whenever Apache Kafka may run on the directory next, so that both honor the same votes.
 //!
-//! While one of several voters has a journal, its promises are in there, and its metadata log may lag. The file is then sealed: it has a
-//! version that Apache Kafka refuses, and is otherwise unchanged.
+//! While one of several voters has a Raft log, its vote and its acknowledged entries are there, and its metadata log may lag. The file is
+//! then sealed: it has a version that Apache Kafka refuses, and is otherwise unchanged.
 
 use std::{io, path::Path};
 
@@ -24,7 +24,7 @@ const NOTICE: &str = "sordini_notice";
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct QuorumState {
     pub(crate) epoch: u64,
-    /// Those of a static quorum. Empty at `kraft.version` 1.
+    /// The voters of a static quorum. Empty at `kraft.version` 1.
     pub(crate) voters: Vec<NodeId>,
 }
 
@@ -49,7 +49,7 @@ impl QuorumState {
         }))
     }
 
-    /// Replaces the file of node `own`, which has voted for `candidate` in this epoch. Every release reads this version of it.
+    /// Replaces the file of node `own`, which has voted for `candidate` in this epoch. Every Apache Kafka release reads version 0.
     pub(crate) fn write(
         &self,
         disk: &dyn Disk,
@@ -110,7 +110,7 @@ pub(crate) fn is_sealed(disk: &dyn Disk, dir: &Path) -> Result<bool, Error> {
     Ok(read_unless_damaged(disk, dir)?.is_some_and(|it| it.contains_key(REAL_VERSION)))
 }
 
-/// A node with a journal does not depend on the file.
+/// Treats a damaged file as missing: a node with a Raft log does not depend on it.
 fn read_unless_damaged(disk: &dyn Disk, dir: &Path) -> Result<Option<Map<String, Value>>, Error> {
     match read(disk, dir) {
         Err(Error::Setup(_)) => Ok(None),
@@ -127,7 +127,7 @@ fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Map<String, Value>>, Error
     read_file(disk, &path)?.map(parse).transpose()
 }
 
-/// All of a small file. `None` if there is none.
+/// Reads a whole small file. `None` if it does not exist.
 pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Error> {
     let read = || -> io::Result<Vec<u8>> {
         let file = disk.open_to_read(path)?;

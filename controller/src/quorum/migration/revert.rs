@@ -1,8 +1,8 @@
-//! The way back: a stopped controller's directory becomes Apache Kafka's.
+//! Reverts the directory of a stopped controller, so that Apache Kafka can run on it.
 //!
-//! The journal has this node's promises: its vote, and the entries that may count as committed because they are here. The metadata log
-//! lags behind it, and is not synced. Two nodes with such logs could elect a leader of Apache Kafka that lacks committed records. So all
-//! entries are written into the log, the vote into `quorum-state`, and the journal is removed.
+//! The Raft log has this node's vote, and the entries that it has acknowledged, which may be committed. The metadata log lags behind it,
+//! and is not synced. Two nodes with such logs could elect an Apache Kafka leader that lacks committed records. So all entries are appended
+//! to the metadata log, the vote is written to `quorum-state`, and the Raft log is removed.
 
 use std::{path::Path, sync::Arc};
 
@@ -30,10 +30,10 @@ use crate::{
     },
 };
 
-/// For the segments and indexes of one log.
+/// The limit of open files. It is enough for the segments and indexes of one log.
 pub(crate) const FILES_MAX: usize = 16;
 
-/// No checkpoint is removed.
+/// A retention that removes no snapshot.
 pub(crate) const HISTORY: History = History {
     bytes: u64::MAX,
     ms: -1,
@@ -44,12 +44,12 @@ pub(crate) const HISTORY: History = History {
 pub enum Reverted {
     /// The log was Apache Kafka's already.
     Unchanged,
-    /// The log ends here now, with a record of this epoch.
+    /// The log now ends at `end_offset`, with a record of `epoch`.
     Written { end_offset: i64, epoch: i32 },
 }
 
 /// Prepares the metadata in `log_dir` for an Apache Kafka that knows `metadata.version` up to `newest_metadata_version`. Blocks. After a
-/// crash it can be called again, and this program does not start until it has been.
+/// crash it must be called again: sordini does not start until it has completed.
 ///
 /// # Errors
 ///
@@ -79,7 +79,7 @@ pub fn revert(
     }
     let directory = Directory::open(disk.clone(), log_dir, identity, FILES_MAX, now())?;
     let reverted = revert_in(&directory, &disk, identity, newest_metadata_version);
-    // The broker's clean stop stays known.
+    // Preserve the broker's clean shutdown marker.
     let closed = directory.close(directory.previous_broker_epoch().unwrap_or(-1));
     let reverted = reverted?;
     closed?;
@@ -108,11 +108,11 @@ fn revert_in(
         )?;
         let is_resumed = disk.size(&marker).is_ok();
         if is_resumed {
-            // The LeaderChange of the last attempt is in no entry.
+            // The interrupted attempt may have appended a LeaderChange record, which is in no Raft entry.
             log.truncate(journal.position()?.end_offset.min(log.end_offset()))?;
         }
         if is_resumed || !is_foreign(&log, &journal)? {
-            let (image, batches) = whole_log(&log, &journal, identity)?;
+            let (image, batches) = missing_batches(&log, &journal, identity)?;
             check(&journal, &image, identity.node_id, newest_metadata_version)?;
             let marked = storage::checkpoint::replace(&**disk, &marker, &[]);
             marked.map_err(|err| Error::io("write", &marker, err))?;
@@ -135,8 +135,8 @@ fn revert_in(
     Ok(reverted)
 }
 
-/// The batches that the log lacks, with their epochs, and the image behind them.
-fn whole_log(
+/// The batches that the metadata log lacks, with their epochs, and the image after their replay.
+fn missing_batches(
     log: &Arc<MetadataLog>,
     journal: &RaftLog,
     identity: &Identity,
@@ -149,11 +149,11 @@ fn whole_log(
     for entry in journal.entries_after(state.applied())? {
         let term = entry.log_id.leader_id.term;
         if let EntryPayload::Normal(normal) = &entry.payload {
-            let counting = normal
+            let valid = normal
                 .of_term(term)
                 .map_err(|err| Error::Corrupt(format!("Raft entry {}: {err}", entry.log_id)))?;
             batches.extend(
-                counting
+                valid
                     .into_iter()
                     .flatten()
                     .map(|batch| (batch, epoch(term))),
@@ -161,7 +161,7 @@ fn whole_log(
         }
     }
     let mut image = ClusterImage::clone(state.image());
-    // A leader's first entry has no records, and commits those before it. Apache Kafka must see that this log has come to its epoch.
+    // A leader's first entry has no records, but commits the earlier ones. A LeaderChange shows Apache Kafka that the log has that epoch.
     let last_epoch = journal.last().map_or(0, |id| epoch(id.leader_id.term));
     let written_epoch = batches.last().map_or(image.epoch, |(_, epoch)| *epoch);
     if (0..last_epoch).contains(&written_epoch) {
@@ -206,7 +206,7 @@ fn check(
     let level = image.feature(METADATA_VERSION);
     if newest_metadata_version < level {
         return refuse(&format!(
-            "the cluster has metadata.version {level}, and that release of Apache Kafka knows {newest_metadata_version} and older: go \
+            "the cluster has metadata.version {level}, and that release of Apache Kafka supports {newest_metadata_version} and older: go \
              back to a newer release"
         ));
     }

@@ -1,21 +1,21 @@
-//! The take-over of a quorum of several voters from Apache Kafka.
+//! The takeover of a quorum of several voters from Apache Kafka.
 //!
-//! A committed record is in the directories of a majority of the voters. Once this program runs a majority of them, the newest of their
-//! logs has every such record, and Apache Kafka's voters can commit nothing more. Until then a node waits, and changes none of Apache Kafka's files.
+//! A committed record is on a majority of the voters. Once sordini runs a majority, the newest of their logs has every such record, and
+//! Apache Kafka's voters can commit nothing more. Until then a node waits, and changes none of Apache Kafka's files.
 //!
-//! 1. The node with the newest log requests the votes of the others that wait. They are kept in `quorum-state`.
-//! 2. It begins its epoch in its log, and sends the log as a checkpoint. The others put that in the place of theirs.
-//! 3. When a majority has it, it is committed. Only then does the node make a journal, since Raft never takes back a checkpoint.
-//! 4. The others see that journal, make their own, and Raft elects a leader.
+//! 1. The node with the newest log requests the votes of the other waiting nodes. They persist their votes in `quorum-state`.
+//! 2. It starts its epoch in its log, and sends the log as a snapshot. The others replace their logs with it.
+//! 3. The snapshot is committed once a majority has it. Only then does the node create a Raft log, since Raft never rolls back a snapshot.
+//! 4. The others see that Raft log and create their own, and Raft elects a leader.
 //!
-//! Steps 1 and 2 are an election and a replication by the rules of Apache Kafka's own Raft, in its files. No committed record is lost,
-//! whichever program runs a directory next, and another majority can repeat them. With five voters, a node may be left with a checkpoint that
-//! no majority has had. This program replaces it, but Apache Kafka would take it for committed, and fail on that node.
+//! Steps 1 and 2 are an election and a replication by the rules of KRaft, in Apache Kafka's files. No committed record is lost, whether
+//! sordini or Apache Kafka runs on a directory next, and another majority can repeat the steps. With five voters, a node may be left with a
+//! snapshot that never reached a majority. sordini replaces it, but Apache Kafka would treat it as committed, and fail on that node.
 //!
-//! A node that comes later gives up its log as soon as it sees a journal that has all of it.
+//! A node that joins later discards its log as soon as it sees a Raft log that contains all of it.
 //!
-//! A directory that was restored from a backup breaks the first premise. So no node takes part with a log below what it has
-//! [seen committed](super::committed).
+//! A directory that was restored from a backup may lack committed records that it once had. So no node takes part with a log that ends
+//! before what it has [seen committed](super::committed).
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -42,31 +42,31 @@ use crate::{
 
 const LOG: &str = "sordini_replication::quorum::takeover";
 
-/// How far the first epoch is above Apache Kafka's. A voter of Apache Kafka that is alone may raise its epoch every second, and ignores
-/// leaders below it.
+/// How far sordini's first epoch is above Apache Kafka's. An isolated voter of Apache Kafka may raise its epoch every second, and ignores
+/// leaders of lower epochs.
 const EPOCH_GAP: u64 = 1000;
 
 /// Between two requests to another voter.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// After a take-over that has not found its majority, and after a step of another candidate.
+/// The wait after a takeover attempt without a majority, and after another candidate has made progress.
 const BACKOFF: Duration = Duration::from_millis(500);
 
-/// How long there may be no active controller before the log says why, and how often it does.
+/// The delay before the first warning that there is no active controller, and between warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
     Wait,
-    /// Take over. No node that waits is in a later term than this.
-    Claim(u64),
-    /// Another voter's journal begins where this log ends.
-    GoOnBehind(Base),
-    /// Another voter's journal has all of this log, and ends here.
+    /// Campaign for the takeover. The value is the highest term of the waiting nodes.
+    Campaign(u64),
+    /// Keep this log: another voter's Raft log starts exactly where it ends.
+    ContinueAfter(Base),
+    /// Discard this log: another voter's Raft log contains all of it, and ends at this entry and position.
     Replace(LogId, Position),
 }
 
-/// Returns this node's journal, once it has one. `directories` are the voters' ids where the log has them.
+/// Runs the takeover, and returns this node's Raft log. `directories` has the voters' directory ids, if the metadata log records them.
 pub(crate) async fn run(
     voters: &Voters,
     inherited: Arc<Inherited>,
@@ -86,7 +86,8 @@ pub(crate) async fn run(
     // This node's own vote state, and when another candidate has last changed it.
     let (mut known, mut followed_at) = (None, None::<Instant>);
     loop {
-        let (term, position) = step(&inherited, |it| it.vote_state().ok_or(Error::Stopped)).await?;
+        let (term, position) =
+            run_blocking(&inherited, |it| it.vote_state().ok_or(Error::Stopped)).await?;
         if known
             .replace((term, position))
             .is_some_and(|it| it != (term, position))
@@ -94,8 +95,9 @@ pub(crate) async fn run(
             followed_at = Some(Instant::now());
         }
         let others = states.borrow_and_update().clone();
-        let committed = step(&inherited, |it| it.committed().save()).await?;
-        // A leader of this program that serves all of it has proven its log. The states that were polled may lag behind the Fetch.
+        let committed = run_blocking(&inherited, |it| it.committed().save()).await?;
+        // A sordini leader that has served everything up to `committed` has proven that its log is complete. The polled states may lag
+        // behind the Fetch.
         let is_proven = voters
             .observer
             .watch_leader()
@@ -103,24 +105,24 @@ pub(crate) async fn run(
             .as_ref()
             .is_some_and(|it| !it.is_kafka)
             && covers(inherited.committed().fetched(), committed);
-        let least = match is_proven {
+        let required = match is_proven {
             true => Position::default(),
             false => committed,
         };
         let own = (voters.node.id, term, position);
-        let next = next_step(own, least, &voters.membership.voter_set(), &others);
-        // A node that waits writes nothing of ours into Apache Kafka's folder.
+        let next = next_step(own, required, &voters.membership.voter_set(), &others);
+        // A waiting node writes no file of sordini's into Apache Kafka's folder.
         if next != Step::Wait {
             let voters = voters.clone();
             blocking(move || voters.identities.prepare_renewal_after(term)).await?;
         }
         let journal = match next {
             Step::Wait => None,
-            // It has the same log as that candidate now, which is about to finish.
-            Step::Claim(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => None,
-            Step::Claim(highest) => {
+            // This node now has the same log as the other candidate, which is about to finish.
+            Step::Campaign(_) if followed_at.is_some_and(|at| at.elapsed() < BACKOFF) => None,
+            Step::Campaign(highest) => {
                 known = None;
-                let journal = claim(
+                let journal = campaign(
                     voters,
                     &inherited,
                     highest + std::mem::replace(&mut gap, 1),
@@ -132,11 +134,11 @@ pub(crate) async fn run(
                 }
                 journal
             }
-            Step::GoOnBehind(base) => {
-                step(&inherited, move |it| it.go_on_behind(&base, None)).await?
+            Step::ContinueAfter(base) => {
+                run_blocking(&inherited, move |it| it.continue_after(&base, None)).await?
             }
             Step::Replace(last, position) => {
-                step(&inherited, move |it| it.replace(last, position)).await?
+                run_blocking(&inherited, move |it| it.replace(last, position)).await?
             }
         };
         if let Some(journal) = journal {
@@ -148,7 +150,7 @@ pub(crate) async fn run(
             next_warning = Instant::now() + WARNING_INTERVAL;
         } else if next_warning <= Instant::now() {
             next_warning += WARNING_INTERVAL;
-            warn_of_standstill(voters, &others, position, committed);
+            warn_of_no_leader(voters, &others, position, committed);
         }
         // This node's own log changes too, if it accepts an offer.
         let _ = tokio::time::timeout(POLL_INTERVAL, states.changed()).await;
@@ -166,7 +168,7 @@ async fn poll(
         let described = voters.client.describe(id, true).await.ok();
         let described = described.filter(|it| directory.is_none_or(|known| known == it.directory));
         let state = described.map(|it| it.state);
-        // A member reads its journal to respond.
+        // A member reads its Raft log to respond.
         let is_costly = matches!(state, Some(ReportedState::Member { log: Some(_), .. }));
         states.send_if_modified(|states| {
             let before = match state {
@@ -179,8 +181,8 @@ async fn poll(
     }
 }
 
-/// What the node `own`, in its term and with the end of its log, does about the states of the `others`. No log counts that lacks
-/// anything up to `committed`.
+/// Chooses this node's next step from the states of the `others`. `own` is its id, its term and the end of its log. A log that does not
+/// reach `committed` is never chosen.
 fn next_step(
     own: (NodeId, u64, Position),
     committed: Position,
@@ -195,7 +197,7 @@ fn next_step(
             ReportedState::Member { log: Some(log), .. }
                 if position_of(&log.base) == Some(own_position) =>
             {
-                return Step::GoOnBehind(log.base.clone());
+                return Step::ContinueAfter(log.base.clone());
             }
             ReportedState::Member { log: Some(log), .. } if own_position <= log.position => {
                 return Step::Replace(log.last, log.position);
@@ -209,20 +211,20 @@ fn next_step(
     }
     let waits = |id| id == own_id || matches!(others.get(&id), Some(ReportedState::Waiting { .. }));
     match is_newest && voter_set.is_majority(waits) {
-        true => Step::Claim(highest),
+        true => Step::Campaign(highest),
         false => Step::Wait,
     }
 }
 
 /// Steps 1 to 3. `None` if a majority has not taken part to the end.
-async fn claim(
+async fn campaign(
     voters: &Voters,
     inherited: &Arc<Inherited>,
     term: u64,
     position: Position,
 ) -> Result<Option<Opened>, Error> {
     let own = voters.node.id;
-    if !step(inherited, move |it| it.vote(term, own, position)).await? {
+    if !run_blocking(inherited, move |it| it.vote(term, own, position)).await? {
         return Ok(None);
     }
     info!(
@@ -241,7 +243,11 @@ async fn claim(
     if !has_majority(voters, vote).await {
         return Ok(None);
     }
-    let Some(Offer { checkpoint, base }) = step(inherited, move |it| it.lead(term)).await? else {
+    let Some(Offer {
+        snapshot_file,
+        base,
+    }) = run_blocking(inherited, move |it| it.lead(term)).await?
+    else {
         return Ok(None);
     };
     info!(
@@ -253,9 +259,9 @@ async fn claim(
         meta: SnapshotMeta {
             last_log_id: base.applied,
             last_membership: base.membership.clone(),
-            snapshot_id: checkpoint.name(),
+            snapshot_id: snapshot_file.name(),
         },
-        snapshot: Box::new(checkpoint.clone()),
+        snapshot: Box::new(snapshot_file.clone()),
     };
     let accept = |voters: Voters, id| {
         let snapshot = snapshot.clone();
@@ -269,10 +275,10 @@ async fn claim(
     };
     let is_committed = has_majority(voters, accept).await;
     let finish = move |it: &Inherited| match is_committed {
-        true => it.go_on_behind(&base, Some(&checkpoint)),
-        false => it.withdraw(&checkpoint).map(|()| None),
+        true => it.continue_after(&base, Some(&snapshot_file)),
+        false => it.withdraw(&snapshot_file).map(|()| None),
     };
-    step(inherited, finish).await
+    run_blocking(inherited, finish).await
 }
 
 /// Sends a request to all other voters at once. Returns as soon as those that agree are a majority with this node.
@@ -304,7 +310,7 @@ where
     true
 }
 
-async fn step<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     inherited: &Arc<Inherited>,
     work: impl FnOnce(&Inherited) -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Error> {
@@ -312,7 +318,7 @@ async fn step<T: Send + 'static>(
     blocking(move || work(&inherited)).await
 }
 
-fn warn_of_standstill(
+fn warn_of_no_leader(
     voters: &Voters,
     others: &BTreeMap<NodeId, ReportedState>,
     own: Position,
@@ -342,7 +348,7 @@ fn warn_of_standstill(
         warn!(
             target: LOG,
             "there is no active controller, and no take-over: this node has seen the metadata committed up to offset {} in epoch {}, \
-             and the newest log of the voters that run sordini ends at offset {} in epoch {}. The records between are missing, as after \
+             and the newest log of the voters that run sordini ends at offset {} in epoch {}. The records in between are missing, as after \
              a restore from a backup. {advice}. If no disk has them any more, see `sordini metadata recover` in docs/recovery.md",
             committed.end_offset, committed.epoch, newest.end_offset, newest.epoch
         );
@@ -393,16 +399,16 @@ mod tests {
             ),
             Step::Wait
         );
-        assert_eq!(step_of(2, [(1, waiting(9, at(7, 99)))]), Step::Claim(9));
-        assert_eq!(step_of(2, [(1, waiting(6, at(6, 500)))]), Step::Claim(7));
+        assert_eq!(step_of(2, [(1, waiting(9, at(7, 99)))]), Step::Campaign(9));
+        assert_eq!(step_of(2, [(1, waiting(6, at(6, 500)))]), Step::Campaign(7));
         assert_eq!(step_of(2, [(1, waiting(8, at(8, 90)))]), Step::Wait);
-        // Of equal logs, that of the lowest id.
+        // Between equal logs, the lowest id wins.
         assert_eq!(step_of(2, [(1, waiting(7, OWN))]), Step::Wait);
-        assert_eq!(step_of(2, [(3, waiting(7, OWN))]), Step::Claim(7));
+        assert_eq!(step_of(2, [(3, waiting(7, OWN))]), Step::Campaign(7));
     }
 
     #[test]
-    fn a_log_is_given_up_only_for_a_journal_that_has_all_of_it() {
+    fn a_log_is_discarded_only_for_a_raft_log_that_contains_it() {
         let base = |it: Position| Base {
             applied: Some(log_id(it.epoch, 50)),
             membership: Default::default(),
@@ -419,7 +425,7 @@ mod tests {
         };
         assert_eq!(
             step_of(2, [(1, member(OWN, at(8, 120)))]),
-            Step::GoOnBehind(base(OWN))
+            Step::ContinueAfter(base(OWN))
         );
         assert_eq!(
             step_of(2, [(1, member(at(7, 90), OWN))]),
@@ -429,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn no_node_claims_with_a_log_below_what_it_has_seen_committed() {
+    fn no_node_campaigns_with_a_log_below_what_it_has_seen_committed() {
         let (term, position) = (7, at(7, 50));
         let step = |committed| {
             step_after(
@@ -438,7 +444,7 @@ mod tests {
                 [(1, ReportedState::Waiting { term, position })],
             )
         };
-        assert_eq!(step(OWN), Step::Claim(7));
+        assert_eq!(step(OWN), Step::Campaign(7));
         for committed in [at(7, 101), at(6, 101), at(8, 90)] {
             assert_eq!(step(committed), Step::Wait);
         }

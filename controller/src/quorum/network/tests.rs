@@ -50,23 +50,23 @@ const POSITION: Position = Position {
 const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 
 #[test]
-fn what_is_sent_is_what_arrives() {
+fn every_message_survives_a_round_trip() {
     for request in requests() {
         let body = request.encode(NEWEST);
-        let arrived = Request::decode(request.key(), NEWEST, body).unwrap();
-        assert_eq!(format!("{arrived:?}"), format!("{request:?}"));
-        check_request(&arrived).unwrap();
+        let decoded = Request::decode(request.key(), NEWEST, body).unwrap();
+        assert_eq!(format!("{decoded:?}"), format!("{request:?}"));
+        check_request(&decoded).unwrap();
     }
     for (key, body) in responses() {
         let response = response(body);
-        let arrived = Decoded::decode(key, *VERSIONS.end(), response.encode(NEWEST));
-        assert_eq!(arrived, Ok(Decoded::Response(response)));
+        let decoded = Decoded::decode(key, *VERSIONS.end(), response.encode(NEWEST));
+        assert_eq!(decoded, Ok(Decoded::Response(response)));
     }
 }
 
-/// A released controller gets the bytes that it knows, and nothing that it would misread.
+/// A controller of an earlier release gets the bytes that it knows, and nothing that it would misread.
 #[test]
-fn version_1_has_only_a_quorum_that_never_changes() {
+fn version_1_supports_only_a_static_quorum() {
     let status = request(RequestBody::Status);
     let head = [&[0, 0, 0, 1, 0, 0, 0, 2, 0, 22], CLUSTER.as_bytes()].concat();
     let voters = [0, 0, 0, 3, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3];
@@ -74,14 +74,14 @@ fn version_1_has_only_a_quorum_that_never_changes() {
     let snapshot = with_header(request(RequestBody::InstallSnapshot(chunk())), |it| {
         it.identities = None
     });
-    let arrived = Request::decode(QUORUM_INSTALL_SNAPSHOT, 1, snapshot.encode(1)).unwrap();
-    assert_eq!(format!("{arrived:?}"), format!("{snapshot:?}"));
+    let decoded = Request::decode(QUORUM_INSTALL_SNAPSHOT, 1, snapshot.encode(1)).unwrap();
+    assert_eq!(format!("{decoded:?}"), format!("{snapshot:?}"));
     assert!(!with_header(status, |it| it.is_dynamic = true).fits(1));
     assert!(!request(RequestBody::Resign { term: 7 }).fits(1));
 }
 
 #[test]
-fn what_is_cut_or_goes_on_is_no_message() {
+fn a_truncated_or_overlong_message_is_malformed() {
     for request in requests() {
         let body = request.encode(NEWEST);
         for size in 0..body.len() {
@@ -102,9 +102,9 @@ fn what_is_cut_or_goes_on_is_no_message() {
     }
 }
 
-/// Any byte may be anything: it is understood or refused, and what is understood can be sent again.
+/// A corrupted request is either decoded or refused, and one that is decoded can be encoded again.
 #[test]
-fn no_byte_makes_it_panic() {
+fn no_corrupted_byte_causes_a_panic() {
     for request in requests() {
         let body = request.encode(NEWEST);
         for at in 0..body.len() {
@@ -121,7 +121,7 @@ fn no_byte_makes_it_panic() {
 }
 
 #[test]
-fn a_size_is_a_claim_and_not_a_reservation() {
+fn a_count_is_checked_before_memory_is_allocated() {
     let mut body = BytesMut::new();
     body.put_i32(1);
     body.put_i32(2);
@@ -135,9 +135,9 @@ fn a_size_is_a_claim_and_not_a_reservation() {
     assert!(err.to_string().contains("more voters"), "{err}");
 }
 
-/// Raft would panic, or the metadata log could not go on.
+/// These requests would make openraft panic, or could not be applied to the metadata log.
 #[test]
-fn what_no_voter_can_say_is_refused() {
+fn a_request_that_no_correct_voter_sends_is_refused() {
     let vote = |term, node, committed| Vote {
         committed,
         ..Vote::new(term, node)
@@ -154,12 +154,12 @@ fn what_no_voter_can_say_is_refused() {
         log_id: log_id(term, index),
         payload,
     };
-    let leads = vote(7, 1, true);
+    let valid = vote(7, 1, true);
     let prev = Some(log_id(6, 41));
     let blank = || entry(7, 42, EntryPayload::Blank);
     assert!(
         is_refused(append(vote(7, 2, true), prev, vec![blank()])),
-        "for another"
+        "a vote for another node"
     );
     assert!(
         is_refused(append(vote(7, 1, false), prev, vec![blank()])),
@@ -170,28 +170,32 @@ fn what_no_voter_can_say_is_refused() {
         is_refused(append(vote(1 << 31, 1, true), None, vec![])),
         "no epoch"
     );
-    let of_the_future = entry(8, 42, EntryPayload::Blank);
-    assert!(is_refused(append(leads, prev, vec![of_the_future])));
-    let of_the_past = entry(5, 42, EntryPayload::Blank);
-    assert!(is_refused(append(leads, prev, vec![of_the_past])));
+    let of_later_term = entry(8, 42, EntryPayload::Blank);
+    assert!(is_refused(append(valid, prev, vec![of_later_term])));
+    let of_earlier_term = entry(5, 42, EntryPayload::Blank);
+    assert!(is_refused(append(valid, prev, vec![of_earlier_term])));
     let gap = entry(7, 43, EntryPayload::Blank);
-    assert!(is_refused(append(leads, prev, vec![gap])));
+    assert!(is_refused(append(valid, prev, vec![gap])));
     let garbage = EntryPayload::Normal(Batches(Bytes::from_static(b"garbage")));
-    assert!(is_refused(append(leads, prev, vec![entry(7, 42, garbage)])));
+    assert!(is_refused(append(valid, prev, vec![entry(7, 42, garbage)])));
     let voters = EntryPayload::Membership(membership_of([1]));
-    assert!(is_refused(append(leads, prev, vec![entry(7, 42, voters)])));
+    assert!(is_refused(append(valid, prev, vec![entry(7, 42, voters)])));
     assert!(is_refused(append(
-        leads,
+        valid,
         None,
         vec![entry(0, 0, EntryPayload::Blank)]
     )));
 
-    let row = |count| (0..count).map(|at| entry(7, 42 + at as u64, EntryPayload::Blank));
-    assert!(!is_refused(append(leads, prev, row(ENTRIES_MAX).collect())));
-    assert!(is_refused(append(
-        leads,
+    let blanks = |count| (0..count).map(|at| entry(7, 42 + at as u64, EntryPayload::Blank));
+    assert!(!is_refused(append(
+        valid,
         prev,
-        row(ENTRIES_MAX + 1).collect()
+        blanks(ENTRIES_MAX).collect()
+    )));
+    assert!(is_refused(append(
+        valid,
+        prev,
+        blanks(ENTRIES_MAX + 1).collect()
     )));
 
     let status = |vote, last| RequestBody::Vote(VoteRequest::new(vote, last));
@@ -209,13 +213,13 @@ fn what_no_voter_can_say_is_refused() {
             ..chunk()
         })
     };
-    assert!(is_refused(chunk(0, 4)), "larger than all");
+    assert!(is_refused(chunk(0, 4)), "larger than the snapshot");
     assert!(is_refused(chunk(u64::MAX, u64::MAX)));
 }
 
-/// Raft would apply entries that are not there.
+/// Otherwise openraft would apply entries that it does not have.
 #[test]
-fn a_request_says_nothing_about_what_is_behind_its_entries() {
+fn the_commit_index_is_capped_at_the_last_entry_of_the_request() {
     let request = |commit, prev, entries: &[LogId]| AppendEntriesRequest {
         vote: Vote::new_committed(7, 1),
         prev_log_id: prev,
@@ -240,9 +244,9 @@ fn a_request_says_nothing_about_what_is_behind_its_entries() {
     assert_eq!(commit_within(&request(beyond, None, &[])), None);
 }
 
-/// There is none after the highest.
+/// No election could follow the highest term.
 #[test]
-fn nobody_jumps_to_the_last_of_all_terms() {
+fn a_term_far_ahead_is_implausible() {
     assert!(is_plausible_term(0, 1));
     assert!(is_plausible_term(7, 100_000));
     assert!(is_plausible_term(7, 3));
@@ -250,9 +254,9 @@ fn nobody_jumps_to_the_last_of_all_terms() {
     assert!(!is_plausible_term(7, u64::MAX));
 }
 
-/// A large append fills a slow link, so that nothing else of the leader may come through.
+/// A large append fills a slow link, so that the leader's heartbeats may not get through.
 #[test]
-fn a_part_of_an_append_says_who_sends_it() {
+fn a_partial_append_identifies_its_sender() {
     let frame = |request: &Request| {
         let mut frame = BytesMut::new();
         frame.put_i32(1 << 20);
@@ -273,7 +277,7 @@ fn a_part_of_an_append_says_who_sends_it() {
     assert_eq!(sending_leader(&frame(&request(RequestBody::Status))), None);
 }
 
-/// Else one process could respond for two voters, and be a majority with the sender.
+/// Otherwise one process could respond for two voters, and be a majority with the sender.
 #[test]
 fn a_request_for_another_voter_is_refused() {
     let voters = second_of_three(None);
@@ -284,16 +288,16 @@ fn a_request_for_another_voter_is_refused() {
     assert!(why.contains("controller.quorum.voters"), "{why}");
 }
 
-/// A node of another cluster that sends requests all the time must not keep this one from beginning.
+/// A node of another cluster that sends requests all the time must not keep this cluster from starting.
 #[test]
-fn a_voter_stays_known_while_a_stranger_with_its_id_sends_requests_too() {
+fn a_voter_stays_known_while_another_cluster_uses_its_id() {
     let voters = second_of_three(None);
     assert!(!voters.peers.has_sent_request(1, CLUSTER));
     voters.peers.note_request(1, CLUSTER);
     voters.peers.note_request(1, "");
     assert!(voters.peers.has_sent_request(1, CLUSTER) && voters.peers.has_sent_request(1, ""));
 
-    // What it keeps is limited.
+    // Only a limited number of cluster ids is remembered.
     for other in 0..100 {
         voters.peers.note_request(1, &other.to_string());
     }
@@ -319,7 +323,7 @@ fn a_response_from_another_process_is_ignored() {
     assert!(fault(&of_another_node).contains("node 3 responds at its address"));
     let of_another_cluster =
         |cluster_id: &str| response_from(1, cluster_id, newer(Vote::new(8, 3)));
-    assert!(fault(&of_another_cluster("elsewhere")).contains("belongs to the cluster elsewhere"));
+    assert!(fault(&of_another_cluster("other")).contains("belongs to the cluster other"));
     assert!(fault(&of_another_cluster("")).contains("has no cluster id"));
     for vote in [Vote::new(8, 4), Vote::new(1 << 31, 3)] {
         let fault = fault(&response(newer(vote)));
@@ -328,7 +332,7 @@ fn a_response_from_another_process_is_ignored() {
 }
 
 #[tokio::test]
-async fn a_process_in_the_place_of_a_voter_is_not_believed() {
+async fn a_response_from_the_wrong_node_fails_the_request() {
     let vote = Vote::new(8, 3);
     let newer = ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote));
     let false_voter = response_from(9, CLUSTER, newer);
@@ -336,9 +340,9 @@ async fn a_process_in_the_place_of_a_voter_is_not_believed() {
     assert!(why.contains("node 9 responds at its address"), "{why}");
 }
 
-/// Of two releases that know each other's versions, the newer one goes on in the older one's.
+/// If two releases have a version in common, the newer release falls back to it.
 #[tokio::test]
-async fn a_voter_that_knows_no_common_version_is_told_from_a_silent_one() {
+async fn a_voter_without_a_common_version_is_reported_as_such() {
     assert_eq!(common_version(&(0..=7)), Some(NEWEST));
     assert_eq!(common_version(&(1..=1)), Some(1));
     assert_eq!(common_version(&(NEWEST + 1..=7)), None);
@@ -359,7 +363,7 @@ async fn a_voter_that_knows_no_common_version_is_told_from_a_silent_one() {
     assert_eq!(&body[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 3]);
 }
 
-/// Why an append fails if the voter responds with these bytes.
+/// The error of an append if the voter responds with these bytes.
 async fn error_after(responses: Vec<Bytes>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -413,16 +417,16 @@ fn a_voter_without_a_log_promises_what_a_lost_one_may_have_promised() {
     };
     let first = Some(LogId::default());
     for (others, term, lost_end) in [
-        // A new cluster: nobody has anything, or an election of the first leader is under way.
+        // A new cluster: no voter has a log, or an election of the first leader is under way.
         (vec![status(0, None), status(0, None)], 0, None),
         (vec![status(0, first), status(3, first)], 3, None),
-        // One is as new as this one. The other knows.
+        // One other voter has no log either. The third has one.
         (
             vec![status(0, None), status(4, Some(log_id(4, 17)))],
             4,
             Some(log_id(4, 17)),
         ),
-        // The longest log is not the one with the newest end, and the highest term may be nobody's.
+        // The longest log is not the one with the newest end, and the highest term may have had no leader.
         (
             vec![
                 status(9, Some(log_id(2, 99))),
@@ -441,7 +445,7 @@ fn a_voter_without_a_log_promises_what_a_lost_one_may_have_promised() {
 }
 
 #[test]
-fn the_log_says_whom_an_election_waits_for() {
+fn the_diagnosis_names_the_voters_that_an_election_waits_for() {
     let full = |index| VoterStatus {
         last_log_id: Some(log_id(4, index)),
         ..VoterStatus::default()
@@ -474,8 +478,8 @@ fn second_of_three(cluster_id: Option<&str>) -> Voters {
 
 fn is_refused(body: RequestBody) -> bool {
     let request = request(body);
-    let arrived = Request::decode(request.key(), NEWEST, request.encode(NEWEST));
-    arrived.and_then(|request| check_request(&request)).is_err()
+    let decoded = Request::decode(request.key(), NEWEST, request.encode(NEWEST));
+    decoded.and_then(|request| check_request(&request)).is_err()
 }
 
 fn identities() -> Arc<Identities> {
@@ -501,7 +505,7 @@ fn request(body: RequestBody) -> Request {
     Request { header, body }
 }
 
-/// As node 1 of the same cluster gives it.
+/// A response from node 1 of the same cluster.
 fn response(body: ResponseBody) -> Response {
     response_from(1, CLUSTER, body)
 }
@@ -529,7 +533,7 @@ fn chunk() -> SnapshotChunk {
         epoch: 6,
         size: 1000,
         position: 100,
-        bytes: Bytes::from_static(b"piece"),
+        bytes: Bytes::from_static(b"chunk"),
     }
 }
 
@@ -618,7 +622,7 @@ fn responses() -> Vec<(i16, ResponseBody)> {
         }),
         (
             QUORUM_VOTE,
-            ResponseBody::Refused("node 1 belongs elsewhere".to_owned()),
+            ResponseBody::Refused("node 1 belongs to another cluster".to_owned()),
         ),
         (QUORUM_CONTROL, ResponseBody::Status(VoterStatus::default())),
         (

@@ -1,4 +1,4 @@
-//! Reads what is left of the metadata in a folder or a checkpoint file. No file of the source is opened for writing.
+//! Reads the surviving metadata from a folder or a snapshot file. No file of the source is opened for writing.
 
 use std::{
     fs, io,
@@ -25,23 +25,23 @@ use crate::{
     quorum::log::{JOURNAL, RaftLog},
 };
 
-/// The metadata in one place.
+/// The metadata that was read from one path.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Source {
     pub path: PathBuf,
     /// Everything that could be read, committed or not.
     pub image: ClusterImage,
-    /// The offset up to which the files prove that it was committed.
+    /// The offset up to which the files prove that the records were committed.
     pub committed: i64,
-    /// Whether a journal or a `meta.properties` proves that it is this cluster's.
+    /// Whether `raft.journal` or `meta.properties` proves that the metadata belongs to this cluster.
     pub has_cluster_id: bool,
     /// What was skipped, and why.
     pub damage: Vec<String>,
 }
 
 impl Source {
-    /// Reads a metadata folder, a log directory that has one, or a checkpoint file. Blocks. `None` if it holds no metadata.
+    /// Reads a metadata folder, a log directory that has one, or a snapshot file. Blocks. `None` if it holds no metadata.
     ///
     /// # Errors
     ///
@@ -64,11 +64,11 @@ impl Source {
             files = paths.map_err(unreadable)?;
             files.sort();
         }
-        let home = path.parent().filter(|_| path.ends_with(LOG_NAME));
-        if let Some(Ok(Some(found))) = home.map(|it| directory::cluster_id(&*disk::real(), it)) {
+        let log_dir = path.parent().filter(|_| path.ends_with(LOG_NAME));
+        if let Some(Ok(Some(found))) = log_dir.map(|it| directory::cluster_id(&*disk::real(), it)) {
             source.check_cluster(&found)?;
         }
-        source.read_checkpoint(&files);
+        source.read_snapshot(&files);
         let segments = files
             .iter()
             .filter(|it| it.extension().is_some_and(|it| it == "log"));
@@ -81,7 +81,7 @@ impl Source {
         if journal.is_file() {
             match source.read_journal(&journal) {
                 Err(err @ (Error::Setup(_) | Error::Io { .. })) => return Err(err),
-                // Its text advises on a start.
+                // The error's own text has advice for a startup, which is wrong here.
                 Err(_) => source
                     .damage
                     .push(format!("{} is damaged", journal.display())),
@@ -113,11 +113,11 @@ impl Source {
         }
     }
 
-    /// Loads the newest whole checkpoint.
-    fn read_checkpoint(&mut self, files: &[PathBuf]) {
+    /// Loads the newest intact snapshot.
+    fn read_snapshot(&mut self, files: &[PathBuf]) {
         let id_of = |file: &Path| {
             let name = file.file_name()?.to_str()?;
-            // The copy that a take-over keeps may have uncommitted records, and counts only if it is named itself.
+            // The copy that a takeover keeps may have uncommitted records, so it is used only if the operator names that very file.
             let name = name
                 .strip_suffix(".replaced")
                 .filter(|_| file == self.path)
@@ -147,7 +147,7 @@ impl Source {
     }
 
     fn read_segment(&mut self, path: &Path) -> Result<(), Error> {
-        /// A batch begins with its base offset and the length of its rest.
+        /// A batch begins with its base offset and the length of the remaining bytes.
         const PREFIX: usize = 12;
         let mut bytes = Bytes::from(fs::read(path).map_err(|err| Error::io("read", path, err))?);
         while !bytes.is_empty() {
@@ -167,7 +167,7 @@ impl Source {
         Ok(())
     }
 
-    /// Adds the entries that the log lacks. It works on a copy, because opening a journal repairs it.
+    /// Adds the Raft entries that the metadata log lacks. It works on a copy, because opening a journal repairs it.
     fn read_journal(&mut self, path: &Path) -> Result<(), Error> {
         let scratch = Scratch::new()?;
         let copy = scratch.0.join(JOURNAL);
@@ -179,9 +179,11 @@ impl Source {
         if let Some((_, found)) = journal.owner().split_once(" of cluster ") {
             self.check_cluster(found)?;
         }
-        // Only committed entries are applied to the log, unless Apache Kafka has had it since.
-        let (ours, (epoch, end_offset)) = (journal.position()?, self.position());
-        if u64::try_from(epoch).is_ok_and(|it| it <= ours.epoch) && end_offset <= ours.end_offset {
+        // Only committed entries are applied to the log, unless Apache Kafka has written to it since.
+        let (raft_end, (epoch, end_offset)) = (journal.position()?, self.position());
+        if u64::try_from(epoch).is_ok_and(|it| it <= raft_end.epoch)
+            && end_offset <= raft_end.end_offset
+        {
             self.committed = end_offset;
         }
         let base = journal.base();
@@ -203,7 +205,7 @@ impl Source {
         Ok(())
     }
 
-    /// Folds the next batch in, all of it or nothing. One that the image has, or that a later epoch has replaced, is skipped.
+    /// Replays the next batch, atomically. Skips a batch that the image has already, or that a later epoch has replaced.
     fn add(&mut self, batch: &Batch, offset: i64, epoch: i32) -> Result<(), Error> {
         if offset <= self.image.offset || epoch < self.image.epoch {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What the files of a RocksDB database amount to: of each key the value written last.
+//! The content of a RocksDB database: the latest value of each key.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ pub(super) const RANGE_DELETION: u8 = 0xf;
 
 #[derive(Default)]
 pub(super) struct Database {
-    /// The newest change of each key, by its sequence number: its value, or none if it was deleted.
+    /// The newest change of each key: its sequence number, and the value, or `None` for a deletion.
     changes: BTreeMap<Vec<u8>, (u64, Option<Vec<u8>>)>,
     deleted: Vec<DeletedRange>,
 }
@@ -22,7 +22,7 @@ struct DeletedRange {
 }
 
 impl Database {
-    /// Takes a change, in any order. `None` if its kind is not one that format version 1 wrote.
+    /// Adds a change. Changes may come in any order. `None` if format version 1 did not write this kind.
     pub(super) fn change(
         &mut self,
         sequence: u64,
@@ -79,7 +79,7 @@ pub(super) fn varint(bytes: &mut &[u8]) -> Option<u64> {
     None
 }
 
-/// As many bytes as the number before them says.
+/// Reads bytes that are prefixed with their size as a varint.
 pub(super) fn slice<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     let size = varint(bytes)?;
     take(bytes, size)

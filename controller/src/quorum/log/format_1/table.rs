@@ -1,8 +1,8 @@
-//! A table file of RocksDB's, in the only form that format version 1 wrote: `format_version` 7, no
+//! Reads a RocksDB table (SST) file, in the only form that format version 1 wrote: `format_version` 7, no
 //! compression, XXH3 as checksum.
 //!
 //! ```text
-//! blocks of pairs
+//! data blocks  key-value pairs
 //! index        a handle (position, size) for each of these blocks
 //! metaindex    handles by name: the index, the deleted ranges
 //! footer       53 bytes
@@ -19,7 +19,7 @@ const FOOTER: usize = 53;
 const TRAILER: usize = 5;
 const XXH3: u8 = 4;
 
-/// `None` if the file is not whole, or is of another form.
+/// `None` if the file is damaged, or has another format.
 pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
     let table = Table::open(bytes)?;
     let metaindex = pairs(table.block(table.metaindex)?)?;
@@ -46,7 +46,7 @@ type Handle = (usize, usize);
 struct Table<'a> {
     bytes: &'a [u8],
     metaindex: Handle,
-    /// Goes into each checksum, so that a block of another file does not pass.
+    /// Mixed into each checksum, so that a block of another file fails the check.
     context: u32,
 }
 
@@ -79,9 +79,9 @@ impl<'a> Table<'a> {
         (compression == 0 && is_whole).then_some(block)
     }
 
-    /// RocksDB's checksum of a block, its last byte and its place (`ComputeBuiltinChecksum`,
+    /// RocksDB's checksum of a block, its last byte and its position (`ComputeBuiltinChecksum`,
     /// `ChecksumModifierForContext`).
-    #[allow(clippy::cast_possible_truncation)] // Halves of numbers are what is wanted.
+    #[allow(clippy::cast_possible_truncation)] // The checksum uses 32-bit halves.
     fn checksum(&self, block: &[u8], last: u8, position: u64) -> u32 {
         let hash = XxHash3_64::oneshot(block) as u32;
         let hash = hash ^ u32::from(last).wrapping_mul(0x6b90_83d9);
@@ -94,7 +94,7 @@ impl<'a> Table<'a> {
     }
 }
 
-/// The pairs of a block. A key shares its beginning with the one before it.
+/// The pairs of a block. Each key shares a prefix with the previous one.
 fn pairs(block: &[u8]) -> Option<Vec<(Vec<u8>, &[u8])>> {
     let mut rest = entries(block)?;
     let mut pairs: Vec<(Vec<u8>, &[u8])> = Vec::new();
@@ -109,7 +109,7 @@ fn pairs(block: &[u8]) -> Option<Vec<(Vec<u8>, &[u8])>> {
     Some(pairs)
 }
 
-/// The handles of an index. Its keys do not share anything, and its values have no size.
+/// The handles of an index. Its keys share no prefix, and its values have no size field.
 fn index(block: &[u8]) -> Option<Vec<Handle>> {
     let mut rest = entries(block)?;
     let mut handles = Vec::new();
@@ -121,7 +121,7 @@ fn index(block: &[u8]) -> Option<Vec<Handle>> {
     Some(handles)
 }
 
-/// A block without the positions of its restarts, which are for searching.
+/// A block without its restart points, which only a search needs.
 fn entries(block: &[u8]) -> Option<&[u8]> {
     let (rest, count) = block.split_last_chunk()?;
     let count = usize::try_from(u32::from_le_bytes(*count)).ok()?;

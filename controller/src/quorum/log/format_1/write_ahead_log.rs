@@ -1,7 +1,7 @@
-//! A write-ahead log of RocksDB's: batches of changes, cut into blocks of 32 KiB.
+//! Reads a RocksDB write-ahead log: batches of changes, split into blocks of 32 KiB.
 //!
 //! ```text
-//! crc u32, size u16, kind u8, part of a batch     little-endian; the checksum is masked
+//! crc u32, size u16, kind u8, fragment of a batch     little-endian; the checksum is masked
 //! ```
 
 use bytes::Buf;
@@ -16,13 +16,13 @@ const FIRST: u8 = 2;
 const MIDDLE: u8 = 3;
 const LAST: u8 = 4;
 
-/// Reads up to the first part that does not pass its check, as RocksDB does: what a crash has torn
-/// was never acknowledged. `None` if a batch holds what format version 1 did not write.
+/// Reads up to the first fragment with a bad checksum, as RocksDB does: a write that a crash has torn was never acknowledged. `None` if a
+/// batch has a kind of change that format version 1 did not write.
 pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
     let mut batch = Vec::new();
     for block in bytes.chunks(BLOCK) {
         let mut rest = block;
-        // A shorter rest of a block is filled with zeros.
+        // The end of a block is padded with zeros if no header fits.
         while HEADER <= rest.len() {
             let crc = rest.get_u32_le();
             let size = usize::from(rest.get_u16_le());
@@ -47,12 +47,12 @@ pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
     Some(())
 }
 
-/// RocksDB stores no checksum as it is, so that one of bytes that hold one is not 0.
+/// RocksDB masks stored checksums, because the CRC of data that embeds its own CRC is degenerate.
 fn mask(crc: u32) -> u32 {
     crc.rotate_right(15).wrapping_add(0xa282_ead8)
 }
 
-/// A batch: the sequence number of its first change, how many there are, and they.
+/// Reads a batch: the sequence number of its first change, the count, and the changes.
 fn changes(mut batch: &[u8], database: &mut Database) -> Option<()> {
     let first = batch.try_get_u64_le().ok()?;
     let count = batch.try_get_u32_le().ok()?;

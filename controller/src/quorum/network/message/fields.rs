@@ -1,4 +1,4 @@
-//! The fields of voters' messages, as bytes and back (pure).
+//! The encoding of the fields in the quorum's RPCs (pure).
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -37,14 +37,14 @@ pub(super) fn put_entry(out: &mut BytesMut, entry: &Entry, version: i16) {
     }
 }
 
-pub(super) fn entry(body: &mut Bytes, only: Option<&Membership>) -> Result<Entry, Malformed> {
+pub(super) fn entry(body: &mut Bytes, fixed: Option<&Membership>) -> Result<Entry, Malformed> {
     let log_id =
-        optional_log_id(body)?.ok_or_else(|| Malformed::new("an entry without its place"))?;
+        optional_log_id(body)?.ok_or_else(|| Malformed::new("an entry without a log id"))?;
     let payload = match body.try_get_u8()? {
         BLANK => EntryPayload::Blank,
         NORMAL => EntryPayload::Normal(Batches(bytes(body)?)),
-        MEMBERSHIP => EntryPayload::Membership(match only {
-            Some(only) => only.clone(),
+        MEMBERSHIP => EntryPayload::Membership(match fixed {
+            Some(fixed) => fixed.clone(),
             None => membership(body)?,
         }),
         _ => return Err(Malformed::new("an unknown kind of entry")),
@@ -115,8 +115,7 @@ pub(super) fn identities(
     body: &mut Bytes,
     version: i16,
 ) -> Result<Option<Arc<Identities>>, Malformed> {
-    let read =
-        || Identities::decode(body).ok_or_else(|| Malformed::new("identities that are none"));
+    let read = || Identities::decode(body).ok_or_else(|| Malformed::new("invalid identities"));
     (IDENTIFIED <= version)
         .then(read)
         .map(|it| it.map(Arc::new))
@@ -210,7 +209,7 @@ pub(super) fn optional_log_id(body: &mut Bytes) -> Result<Option<LogId>, Malform
     Ok(Some(log_id(term, index)))
 }
 
-/// Nodes have no negative ids.
+/// -1 stands for `None`: node ids are never negative.
 pub(super) fn put_node(out: &mut BytesMut, id: Option<NodeId>) {
     out.put_i32(id.unwrap_or(-1));
 }
@@ -224,11 +223,11 @@ pub(super) fn flag(body: &mut Bytes) -> Result<bool, Malformed> {
     match body.try_get_u8()? {
         0 => Ok(false),
         1 => Ok(true),
-        _ => Err(Malformed::new("neither yes nor no")),
+        _ => Err(Malformed::new("a boolean that is neither 0 nor 1")),
     }
 }
 
-/// What is too long for its field is cut.
+/// Truncates a string that is too long for its field.
 pub(super) fn put_text(out: &mut BytesMut, text: &str) {
     let mut size = text.len().min(usize::from(i16::MAX.unsigned_abs()));
     while !text.is_char_boundary(size) {
@@ -241,7 +240,7 @@ pub(super) fn put_text(out: &mut BytesMut, text: &str) {
 pub(super) fn text(body: &mut Bytes) -> Result<String, Malformed> {
     let size = usize::from(body.try_get_u16()?);
     let text = take(body, size)?;
-    let text = str::from_utf8(&text).map_err(|_| Malformed::new("a text that is none"))?;
+    let text = str::from_utf8(&text).map_err(|_| Malformed::new("a string that is not UTF-8"))?;
     Ok(text.to_owned())
 }
 
@@ -291,6 +290,6 @@ pub(super) fn take(body: &mut Bytes, size: usize) -> Result<Bytes, Malformed> {
 pub(super) fn end(body: &Bytes) -> Result<(), Malformed> {
     match body.is_empty() {
         true => Ok(()),
-        false => Err(Malformed::new("there is something behind its end")),
+        false => Err(Malformed::new("it has trailing bytes")),
     }
 }
