@@ -19,14 +19,14 @@ use super::{
     partition_change::Change,
 };
 
-/// Responds with the actions that were carried out. `reports` are those of the brokers' disks.
+/// Returns the actions that were carried out. `reports` are the brokers' disk reports.
 pub fn decide(
     ctx: &Context<'_>,
     mut actions: Actions,
     reports: &disks::Reports,
 ) -> Decision<Actions> {
-    // These come first, because a partition's next move may replace the mark that they remove.
-    let mut records: Vec<MetadataRecord> = actions.updates.iter().map(written).collect();
+    // The updates come first, because a partition's next move may replace the move marker that they remove.
+    let mut records: Vec<MetadataRecord> = actions.updates.iter().map(record_of).collect();
     let mut keep =
         |decided: Option<Vec<MetadataRecord>>| decided.map(|it| records.extend(it)).is_some();
     actions.cancel.retain(|key| keep(cancel(ctx, *key)));
@@ -71,11 +71,16 @@ fn start(
         election,
         ..change
     };
-    let mark = OwnMove::of(planned).map(|own| written(&Update::Move(planned.key(), Some(own))));
-    Some([change.record()?.into()].into_iter().chain(mark).collect())
+    let marker = OwnMove::of(planned).map(|own| record_of(&Update::Move(planned.key(), Some(own))));
+    Some(
+        [change.record()?.into()]
+            .into_iter()
+            .chain(marker)
+            .collect(),
+    )
 }
 
-/// The target is not in the ISR, or the move would have ended. The replicas return to their old order.
+/// Cancels a move that the balancer started, and restores the old replica order. A target in the ISR would have completed the move.
 fn cancel(ctx: &Context<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
     let own = tasks::own_move(ctx.image, key)?;
     let change = change_of(ctx, key).filter(|it| !it.isr.contains(&own.target))?;
@@ -87,7 +92,7 @@ fn cancel(ctx: &Context<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
     };
     Some(vec![
         change.record()?.into(),
-        written(&Update::Move(key, None)),
+        record_of(&Update::Move(key, None)),
     ])
 }
 
@@ -99,7 +104,7 @@ fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
         return None;
     }
     let (mut records, response) = brokers::unregister(ctx, id).into_parts();
-    records.push(written(&Update::Decommission(
+    records.push(record_of(&Update::Decommission(
         id,
         Some(Decommission::Done(broker.log_dirs.clone())),
     )));
@@ -119,6 +124,6 @@ fn is_target(ctx: &Context<'_>, id: i32) -> bool {
         && !tasks::is_decommissioned(ctx.image, id)
 }
 
-fn written(update: &Update) -> MetadataRecord {
+fn record_of(update: &Update) -> MetadataRecord {
     update.record().into()
 }

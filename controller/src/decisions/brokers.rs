@@ -1,8 +1,7 @@
-//! Brokers: who is registered, and who may serve (pure).
+//! Broker registration, fencing and controlled shutdown (pure).
 //!
-//! A broker registers anew each time it starts, under a new incarnation id, and gets an epoch: the
-//! offset its registration was decided at. Registered it is fenced, seen by clients but not serving,
-//! until it says that it has caught up.
+//! A broker registers at every start, with a new incarnation id. Its broker epoch is the offset of the first record of that decision. A
+//! newly registered broker is fenced, and serves no clients, until it reports that it has caught up with the metadata log.
 
 use cluster::{Broker, ClusterImage, Endpoint, METADATA_VERSION};
 use protocol::records::metadata::{
@@ -19,10 +18,10 @@ use super::{
 };
 use crate::error::{Reason, Refusal};
 
-/// Directory ids up to this one mean something else.
+/// Directory ids below this value are reserved.
 const RESERVED_DIRECTORIES: u128 = 100;
 
-/// A range of levels of a feature.
+/// The levels of a feature that a node supports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SupportedFeature {
     pub name: String,
@@ -30,28 +29,27 @@ pub struct SupportedFeature {
     pub max: i16,
 }
 
-/// What a broker says when it comes up.
+/// A broker's registration request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Registration {
     pub broker_id: i32,
     pub cluster_id: String,
-    /// Made up anew by each start of the process.
+    /// Generated at every start of the process.
     pub incarnation_id: Uuid,
     pub endpoints: Vec<Endpoint>,
     pub features: Vec<SupportedFeature>,
     pub rack: Option<String>,
     pub log_dirs: Vec<Uuid>,
-    /// The epoch it had when it last stopped in good order, -1 if it did not.
+    /// The broker epoch of the previous process if it shut down cleanly, or -1.
     pub previous_epoch: i64,
-    /// It has nothing to catch up with and serves from the start: a broker with its controller in
-    /// the same process.
+    /// Unfences the broker as it registers. A broker whose controller runs in the same process has no metadata to catch up with.
     pub ready: bool,
 }
 
 /// Registers a broker, and returns its broker epoch.
 ///
 /// `replaced` is the epoch of the registration that the caller knows to be dead, or `None` if the id was free. Of two processes that
-/// register at the same time, the second is refused. `intact` names the logs that an unclean shutdown has left whole.
+/// register at the same time, the second is refused. `intact` names the logs that lost nothing in an unclean shutdown.
 pub fn register(
     ctx: &mut Context<'_>,
     replaced: Option<i64>,
@@ -67,7 +65,7 @@ pub fn register(
     }
     match check(ctx.image, registration) {
         Err(refusal) => Decision::refused(Err(refusal)),
-        Ok(()) => registered(ctx, registration, intact),
+        Ok(()) => accept(ctx, registration, intact),
     }
 }
 
@@ -122,7 +120,7 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
         ));
     }
     for (name, finalized) in &image.features {
-        // A broker that does not name a feature can do without it only.
+        // A broker that does not list a feature supports only level 0.
         let (min, max) = registration
             .features
             .iter()
@@ -142,7 +140,7 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
     Ok(())
 }
 
-fn registered(
+fn accept(
     ctx: &mut Context<'_>,
     registration: &Registration,
     intact: Option<&Intact>,
@@ -186,7 +184,7 @@ fn registered(
         log_dirs: registration.log_dirs.clone(),
         ..RegisterBrokerRecord::default()
     }));
-    // Who may lead depends on what the records so far say about who has everything.
+    // The next elections depend on the ISR and ELR changes in the records so far.
     let mut image = ctx.image.clone();
     replay(&mut image, &records);
     let lost =
@@ -195,19 +193,19 @@ fn registered(
     records.extend(lost);
     if registration.ready && amended.is_none_or(|broker| broker.fenced) {
         records.push(fencing(id, epoch, UNFENCE));
-        records.extend(leaders::after_arrival(&with_image(&image, ctx), id));
+        records.extend(leaders::after_unfencing(&with_image(&image, ctx), id));
     }
     Decision::accepted(records, epoch)
 }
 
 fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
     for record in records {
-        // What cannot be replayed here cannot be proposed either, and is refused there.
+        // A record that fails to replay here is refused when it is proposed.
         let _ = image.replay(image.offset + 1, record);
     }
 }
 
-/// The same, on another image.
+/// `ctx` with another image.
 fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<'a> {
     Context {
         image,
@@ -217,23 +215,23 @@ fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<
     }
 }
 
-/// Lets a registered broker serve, and gives it the partitions that waited for it.
+/// Unfences a broker, and elects leaders for the partitions that were waiting for it.
 pub fn unfence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
     decide(ctx.image, id, epoch, |broker| {
         if !broker.fenced {
             return Vec::new();
         }
         let mut records = vec![fencing(id, epoch, UNFENCE)];
-        records.extend(leaders::after_arrival(ctx, id));
+        records.extend(leaders::after_unfencing(ctx, id));
         records
     })
 }
 
-/// Stops clients from using a broker, and others take over what it led. A broker that is fenced already leaves the ISRs that it
-/// has stayed in since its restart.
+/// Fences a broker, and moves its leaderships to other replicas. A broker that is already fenced leaves the ISRs in which it has stayed
+/// since its restart.
 pub fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
     decide(ctx.image, id, epoch, |broker| {
-        let mut records = leaders::after_departure(ctx, id);
+        let mut records = leaders::after_fencing_or_shutdown(ctx, id);
         if !broker.fenced {
             records.push(fencing(id, epoch, FENCE));
         }
@@ -241,10 +239,10 @@ pub fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refu
     })
 }
 
-/// Fences a broker that may only be pausing, before its session has expired.
+/// Fences a broker that its [witnesses](super::witnesses) find silent, before its session expires. The broker may only be paused.
 ///
 /// Refused with [`Reason::EligibleLeadersNotAvailable`] if that would expose a partition to an unclean election. The broker then stays
-/// unfenced, so no later election passes it over either, whichever controller is active.
+/// unfenced, so no later election skips it either, whichever controller is active.
 pub fn fence_witnessed(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
     let Some((topic, index)) = leaders::needed_by(ctx, id) else {
         return fence(ctx, id, epoch);
@@ -255,8 +253,7 @@ pub fn fence_witnessed(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Resul
     )
 }
 
-/// A broker wants to stop: what it leads moves to others before it does. Whoever has applied the offset in the answer knows
-/// that.
+/// Starts a controlled shutdown: the broker's leaderships move to other replicas. Returns the offset at which the move is complete.
 pub fn begin_controlled_shutdown(
     ctx: &Context<'_>,
     id: i32,
@@ -273,7 +270,7 @@ pub fn begin_controlled_shutdown(
             ..BrokerRegistrationChangeRecord::default()
         };
         let mut records = vec![MetadataRecord::BrokerRegistrationChange(change)];
-        records.extend(leaders::after_departure(ctx, id));
+        records.extend(leaders::after_fencing_or_shutdown(ctx, id));
         records
     })
     .into_parts();
@@ -282,7 +279,7 @@ pub fn begin_controlled_shutdown(
     Decision::new(records, response)
 }
 
-/// Forgets a broker that is not coming back.
+/// Unregisters a broker that will not return.
 pub fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refusal>> {
     let Some(broker) = ctx.image.brokers.get(&id) else {
         return Decision::refused_for(
@@ -290,15 +287,15 @@ pub fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refusal>> {
             format!("Broker ID {id} is not currently registered"),
         );
     };
-    // This process is broker and controller: what forgets the broker that runs leaves nobody who could serve, and the
-    // broker would not hear of it. A real controller does as it is told; its broker is another process, which says so.
+    // This process is both broker and controller. Unregistering its running broker could leave no broker to serve, and the broker would not
+    // notice. Apache Kafka's controller accepts the request, because its broker runs separately and reports the error.
     if id == ctx.node_id && !broker.fenced {
         return Decision::refused_for(
             Reason::InvalidRequest,
             format!("Broker {id} is running. Only a stopped broker can be unregistered"),
         );
     }
-    let mut records = leaders::after_removal(ctx, id);
+    let mut records = leaders::after_unregistration(ctx, id);
     records.push(MetadataRecord::UnregisterBroker(UnregisterBrokerRecord {
         broker_id: id,
         broker_epoch: broker.epoch,
@@ -306,7 +303,7 @@ pub fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refusal>> {
     Decision::accepted(records, ())
 }
 
-/// A request by a broker is from the incarnation that is registered.
+/// Checks that a broker's request comes from its registered incarnation.
 pub(super) fn check_epoch(image: &ClusterImage, id: i32, epoch: i64) -> Result<(), Refusal> {
     let stale = |message| Err(Refusal::new(Reason::StaleBrokerEpoch, message));
     match image.brokers.get(&id) {
@@ -349,7 +346,7 @@ mod tests {
     use crate::decisions::script::check;
 
     #[test]
-    fn a_broker_that_is_gone_is_told_so() {
+    fn a_request_for_an_unregistered_broker_is_refused() {
         check(
             "unregister 1 => BrokerIdNotRegistered: Broker ID 1 is not currently registered
              broker 1
@@ -400,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn witnesses_leave_an_eligible_replica_to_a_partition_that_allows_unclean_elections() {
+    fn witnesses_fence_no_eligible_replica_of_a_partition_that_allows_unclean_elections() {
         check(&format!(
             "broker 1
              broker 2
@@ -450,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn producer_ids_come_in_blocks_to_who_is_registered() {
+    fn only_registered_brokers_get_blocks_of_producer_ids() {
         check(
             "broker 1
              ids 1 => 0..1000

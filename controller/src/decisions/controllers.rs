@@ -1,7 +1,7 @@
 //! Registrations of controllers (KIP-919): their endpoints, and the feature levels that they support (pure).
 //!
-//! A registration is independent of the vote. It holds feature upgrades back until it is removed, also after its controller has
-//! left the quorum.
+//! A registration is independent of the voter set. It blocks upgrades to feature levels that it does not support until it is removed, even
+//! after its controller has left the quorum.
 
 use std::ops::RangeInclusive;
 
@@ -80,7 +80,7 @@ pub(crate) fn unregister(
 mod tests {
     use super::*;
 
-    /// The log leaves out a record that its metadata.version lacks, so the request would succeed without an effect.
+    /// The log drops a record that its metadata.version does not support, so the request would succeed without an effect.
     #[test]
     fn a_request_is_refused_exactly_while_the_log_has_no_record_for_it() {
         let registration = |controller_id| RegisterControllerRecord {

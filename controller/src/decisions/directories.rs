@@ -1,8 +1,7 @@
-//! Log directories: where a broker keeps its replicas, and what follows when a directory fails (pure).
+//! Log directories: the assignment of replicas to them, and their failure (pure).
 //!
-//! A replica in a directory that its broker does not have online cannot be in sync and cannot lead. The
-//! broker says where each replica is once it has put it somewhere, and which directories it has left when
-//! one fails (KIP-858).
+//! A replica in an offline directory cannot be in the ISR and cannot lead. A broker reports the directory of each replica that it has
+//! placed, and its remaining directories when one fails (KIP-858).
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -13,13 +12,13 @@ use uuid::Uuid;
 use super::{Context, Decision, brokers, leaders};
 use crate::error::Refusal;
 
-/// From this metadata.version (3.7-IV2) on the cluster knows directories.
+/// The first metadata.version with directory ids, 3.7-IV2.
 const METADATA_VERSION_FOR_DIRECTORIES: i16 = 17;
 
-/// And from this one on (4.3-IV0) that some take no new partitions.
+/// The first metadata.version with cordoned directories, 4.3-IV0.
 const METADATA_VERSION_FOR_CORDONS: i16 = 30;
 
-/// A broker's replica of a partition is in this directory.
+/// The directory that holds a broker's replica of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Assignment {
     pub topic_id: Uuid,
@@ -27,7 +26,7 @@ pub struct Assignment {
     pub directory: Uuid,
 }
 
-/// Where a new replica goes: a broker with one directory has no choice, any other says it later.
+/// The directory of a new replica. It is unassigned unless the broker has exactly one: the broker reports its choice later.
 pub(super) fn default_directory(image: &ClusterImage, broker: i32) -> Uuid {
     match image.brokers.get(&broker).map(|b| b.log_dirs.as_slice()) {
         Some([only]) => *only,
@@ -35,30 +34,29 @@ pub(super) fn default_directory(image: &ClusterImage, broker: i32) -> Uuid {
     }
 }
 
-/// A broker tells where replicas of it are. What is known already, or of a partition that is gone, changes
-/// nothing.
+/// Records the directories of a broker's replicas. An assignment that is already recorded, or whose partition is gone, is ignored.
 pub fn assign(
     ctx: &Context<'_>,
     broker: i32,
     epoch: i64,
-    places: &[Assignment],
+    assignments: &[Assignment],
 ) -> Decision<Result<(), Refusal>> {
     if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
         return Decision::refused(Err(refusal));
     }
     let mut by_topic: HashMap<Uuid, BTreeMap<i32, Uuid>> = HashMap::new();
-    for place in places {
-        let of_topic = by_topic.entry(place.topic_id).or_default();
-        of_topic.insert(place.index, place.directory);
+    for assignment in assignments {
+        let of_topic = by_topic.entry(assignment.topic_id).or_default();
+        of_topic.insert(assignment.index, assignment.directory);
     }
     let records = match knows_directories(ctx.image) {
-        true => leaders::after_placement(ctx, broker, &by_topic),
+        true => leaders::after_assignment(ctx, broker, &by_topic),
         false => Vec::new(),
     };
     Decision::accepted(records, ())
 }
 
-/// Directories of a broker have failed, and `online` are those it has left.
+/// Records a directory failure. `online` lists the broker's remaining directories.
 pub fn fail(
     ctx: &Context<'_>,
     broker: i32,
@@ -69,8 +67,8 @@ pub fn fail(
         return Decision::refused(Err(refusal));
     }
     let known = ctx.image.brokers.get(&broker);
-    let is_news = known.is_some_and(|known| known.log_dirs != online);
-    if !is_news || !knows_directories(ctx.image) {
+    let has_changed = known.is_some_and(|known| known.log_dirs != online);
+    if !has_changed || !knows_directories(ctx.image) {
         return Decision::accepted(Vec::new(), ());
     }
     let mut records = leaders::after_directory_failure(ctx, broker, online);
@@ -85,7 +83,7 @@ pub fn fail(
     Decision::accepted(records, ())
 }
 
-/// Directories of a broker take no new partitions, all others do (KIP-1066).
+/// Replaces the broker's cordoned directories, which take no new partitions (KIP-1066).
 pub fn cordon(
     ctx: &Context<'_>,
     broker: i32,
@@ -96,10 +94,10 @@ pub fn cordon(
         return Decision::refused(Err(refusal));
     }
     let known = ctx.image.brokers.get(&broker);
-    let is_news = known.is_some_and(|known| known.cordoned() != cordoned);
-    let has_words = METADATA_VERSION_FOR_CORDONS <= ctx.image.feature(METADATA_VERSION);
+    let has_changed = known.is_some_and(|known| known.cordoned() != cordoned);
+    let is_supported = METADATA_VERSION_FOR_CORDONS <= ctx.image.feature(METADATA_VERSION);
     let mut records = Vec::new();
-    if is_news && has_words {
+    if has_changed && is_supported {
         let change = BrokerRegistrationChangeRecord {
             broker_id: broker,
             broker_epoch: epoch,
@@ -119,9 +117,9 @@ pub fn knows_directories(image: &ClusterImage) -> bool {
 mod tests {
     use crate::decisions::script::check;
 
-    /// As Apache Kafka 4.4.0 decided when one of a broker's two directories ran full.
+    /// Matches what Apache Kafka 4.4.0 did when one of a broker's two directories filled up.
     #[test]
-    fn what_is_in_a_directory_that_fails_has_no_leader() {
+    fn a_partition_in_a_failed_directory_has_no_leader() {
         check(
             "broker 1 dirs=210,211
              create orders 0:1 1:1 => 2x1
@@ -140,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_that_turns_up_elsewhere_leads_again() {
+    fn a_replica_that_is_found_in_another_directory_leads_again() {
         check(
             "broker 1 dirs=210,211
              create orders 0:1 => 1x1
@@ -151,7 +149,7 @@ mod tests {
         );
     }
 
-    /// The other replica would delete all its records to follow it.
+    /// If it led, the other replica would truncate its whole log.
     #[test]
     fn a_replica_on_a_new_disk_is_not_eligible() {
         check(
@@ -170,7 +168,7 @@ mod tests {
         );
     }
 
-    /// Directory 2 is that of logs which cannot be opened.
+    /// Directory 2 is `LOST_DIRECTORY`, which a broker reports for a log that it cannot open.
     #[test]
     fn replicas_that_cannot_be_opened_are_out_and_the_last_leader_returns() {
         check(
@@ -201,9 +199,9 @@ mod tests {
         );
     }
 
-    /// In the words of Apache Kafka 4.4.0.
+    /// The messages are those of Apache Kafka 4.4.0.
     #[test]
-    fn who_has_all_directories_cordoned_gets_no_new_partitions() {
+    fn a_broker_with_all_directories_cordoned_gets_no_new_partitions() {
         check(
             "broker 1 dirs=210,211
              cordon 1 210
@@ -222,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn another_broker_leads_what_one_has_lost() {
+    fn another_replica_takes_over_after_a_directory_failure() {
         check(
             "broker 1 dirs=210,211
              broker 2

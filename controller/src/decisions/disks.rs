@@ -1,11 +1,11 @@
-//! Hung and full log directories: which replicas give way to others (pure).
+//! Moves leadership and ISR membership away from hung or full log directories (pure).
 //!
-//! A broker reports the state of its directories in each heartbeat, unless all are healthy. Nothing is recorded: such a directory has
-//! lost nothing, and its replicas return to the ISR as any follower does.
+//! A broker reports the state of its directories in each heartbeat, unless all are healthy. The states are not written to the metadata log:
+//! such a directory has lost nothing, and its replicas rejoin the ISR like any follower.
 //!
-//! - A replica in a hung directory leaves the ISR. So does one in a full directory, if enough members stay.
-//! - It does so only for a member of the ISR that is clearly better off. Nothing moves if all disks hang, are slow or fill up.
-//! - A directory counts as slow for a while after a hang. Leadership therefore does not go round among disks that keep stalling.
+//! - A replica in a hung directory leaves the ISR. So does one in a full directory, if `min.insync.replicas` members remain.
+//! - A replica leaves only if another ISR member has a clearly better disk. Nothing moves if all disks hang, are slow or fill up.
+//! - A directory counts as slow for a while after a hang, so that leadership does not rotate among disks that keep stalling.
 //! - No election here is unclean, and no partition loses its leader.
 
 use std::collections::BTreeMap;
@@ -21,18 +21,18 @@ use crate::error::Refusal;
 /// A report names at most this many directories.
 const DIRECTORIES_MAX: usize = 1024;
 
-/// What the replicas in a directory can do. Later states are worse.
+/// The health of a log directory. Later variants are worse.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     #[default]
     Healthy,
-    /// It is nearly full.
+    /// The directory is nearly full.
     Low,
-    /// It refuses producers.
+    /// The directory refuses writes from producers.
     Full,
-    /// They keep their roles, and take over from no other replica.
+    /// Its replicas keep their roles, but take over from no other replica.
     Slow,
-    /// They can follow but not lead, because a hang elsewhere keeps the broker from applying metadata.
+    /// Its replicas can follow but not lead, because a hang in another directory keeps the broker from applying metadata.
     CannotLead,
     Hung,
 }
@@ -41,7 +41,7 @@ pub enum State {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report(BTreeMap<Uuid, State>);
 
-/// The last reports of brokers, by their ids.
+/// The latest report of each broker, by broker id.
 pub type Reports = BTreeMap<i32, Report>;
 
 impl Report {
@@ -73,7 +73,7 @@ impl Report {
         field.into()
     }
 
-    /// Reads the entries that are whole. An unknown state counts as slow.
+    /// Decodes the complete entries. An unknown state counts as slow.
     pub fn decode(mut field: &[u8]) -> Self {
         let next = || {
             let id = Uuid::from_u128(field.try_get_u128().ok()?);
@@ -90,7 +90,7 @@ impl Report {
         Self::new(std::iter::from_fn(next).take(DIRECTORIES_MAX))
     }
 
-    /// A replica whose directory is not recorded has the state that all directories have.
+    /// A replica whose directory is not known gets the best state among the broker's directories.
     fn state_of(&self, directory: Option<Uuid>) -> State {
         let known = directory.and_then(|id| self.0.get(&id));
         let state = known.or_else(|| self.0.values().min());
@@ -98,7 +98,7 @@ impl Report {
     }
 }
 
-/// Has other replicas take over from those that `broker` has reported. Responds with the number of changed partitions.
+/// Moves leadership and ISR membership away from the unhealthy directories of `broker`. Returns the number of changed partitions.
 pub fn relieve(
     ctx: &Context<'_>,
     broker: i32,
@@ -123,8 +123,8 @@ pub(super) fn state_of(reports: &Reports, partition: &PartitionInfo, id: i32) ->
     report.map_or(State::Healthy, |it| it.state_of(partition.directory_of(id)))
 }
 
-/// Would follower `id` hold up writes that its leader accepts, because its disk is full?
-pub(super) fn holds_up(reports: &Reports, partition: &PartitionInfo, id: i32) -> bool {
+/// Whether the full disk of follower `id` would block writes that its leader accepts.
+pub(super) fn blocks_writes(reports: &Reports, partition: &PartitionInfo, id: i32) -> bool {
     let state_of = |id| state_of(reports, partition, id);
     state_of(id) == State::Full && state_of(partition.leader) < State::Full
 }
@@ -145,7 +145,8 @@ fn change(
         (State::Hung, _) | (State::CannotLead, true) => State::Full,
         (State::Full, true) if change.min_isr() < partition.isr.len() => State::Healthy,
         (State::Full, false)
-            if holds_up(reports, partition, broker) && change.min_isr() < partition.isr.len() =>
+            if blocks_writes(reports, partition, broker)
+                && change.min_isr() < partition.isr.len() =>
         {
             State::Low
         }
@@ -164,7 +165,7 @@ pub(super) mod tests {
     use super::*;
     use crate::decisions::script::check;
 
-    /// Reads the words `DIR=STATE` of a script.
+    /// Parses the `DIR=STATE` arguments of a script line.
     pub(crate) fn parse(words: &[&str]) -> Report {
         Report::new(words.iter().map(|word| {
             let (id, name) = word.split_once('=').unwrap();
@@ -266,7 +267,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_report_survives_its_encoding_and_junk_is_harmless() {
+    fn a_report_round_trips_and_junk_is_harmless() {
         let states = STATES.map(|(state, _)| state);
         let report = Report::new((100..).map(Uuid::from_u128).zip(states));
         assert_eq!(Report::decode(&report.encode()), report);

@@ -1,7 +1,7 @@
-//! In-sync replicas: what leaders say of who follows them (pure).
+//! AlterPartition: ISR changes that partition leaders propose (pure).
 //!
-//! A leader asks for a new in-sync set, and serves by the old one until that is agreed on. Checks and
-//! codes come in the order of Apache Kafka's `ReplicationControlManager.alterPartition`.
+//! A leader proposes a new ISR, and uses the old one until the change is committed. The checks and error codes follow the order of Apache
+//! Kafka's `ReplicationControlManager.alterPartition`.
 
 use cluster::{ClusterImage, PartitionInfo, Topic};
 use protocol::records::metadata::MetadataRecord;
@@ -9,13 +9,13 @@ use uuid::Uuid;
 
 use super::{
     Context, Decision, brokers,
-    disks::{Reports, State, holds_up, state_of},
+    disks::{Reports, State, blocks_writes, state_of},
     leaders,
     partition_change::Change,
 };
 use crate::error::{Reason, Refusal};
 
-/// The in-sync set that the leader of a partition wants.
+/// The ISR that the leader of a partition proposes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsrProposal {
     pub topic_id: Uuid,
@@ -23,18 +23,18 @@ pub struct IsrProposal {
     pub leader_epoch: i32,
     pub partition_epoch: i32,
     pub isr: Vec<Member>,
-    /// The leader has not made its log whole yet after an unclean election.
+    /// The leader is still recovering from an unclean election.
     pub recovering: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Member {
     pub broker_id: i32,
-    /// With which the follower fetches; -1 if the leader does not know it.
+    /// The broker epoch in the follower's fetch requests, or -1 if the leader does not know it.
     pub broker_epoch: i64,
 }
 
-/// How a partition stands after a wish was granted.
+/// The state of a partition after a proposal was accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderAndIsr {
     pub leader: i32,
@@ -46,8 +46,9 @@ pub struct LeaderAndIsr {
 
 /// Accepts or refuses each proposal on its own. All are refused if `broker_epoch` is stale.
 ///
-/// A proposal that completes a reassignment can elect another leader. It is applied, and its response is NEW_LEADER_ELECTED. No replica
-/// joins an ISR that it would leave again by the `reports` of its disk: the last fetch of a hung one may have been waiting at the leader.
+/// A proposal that completes a reassignment can elect another leader. It is applied, and its response is NEW_LEADER_ELECTED. A replica may
+/// not join the ISR if the disk `reports` would remove it again. A replica on a hung disk can look caught up, because its last fetch may
+/// have been waiting at the leader.
 pub fn alter(
     ctx: &Context<'_>,
     broker_id: i32,
@@ -59,7 +60,7 @@ pub fn alter(
         return Decision::refused(Err(refusal));
     }
     let mut records = Vec::new();
-    let mut grant = |proposal: &IsrProposal| {
+    let mut accept = |proposal: &IsrProposal| {
         let (topic, partition) = check(ctx.image, broker_id, proposal)?;
         let mut joining = proposal
             .isr
@@ -70,7 +71,7 @@ pub fn alter(
             || Change::of(ctx, topic, proposal.index, partition).min_isr() < proposal.isr.len();
         if joining.any(|id| {
             state_of(reports, partition, id) == State::Hung
-                || holds_up(reports, partition, id) && has_enough()
+                || blocks_writes(reports, partition, id) && has_enough()
         }) {
             return Err(Refusal::bare(Reason::IneligibleReplica));
         }
@@ -83,23 +84,23 @@ pub fn alter(
             isr,
             proposal.recovering,
         );
-        let mut granted = PartitionInfo::clone(partition);
+        let mut updated = PartitionInfo::clone(partition);
         if let Some(change) = change {
-            granted.change(&change);
+            updated.change(&change);
             records.push(MetadataRecord::PartitionChange(change));
         }
-        if granted.leader != broker_id {
+        if updated.leader != broker_id {
             return Err(Refusal::bare(Reason::NewLeaderElected));
         }
         Ok(LeaderAndIsr {
-            leader: granted.leader,
-            leader_epoch: granted.leader_epoch,
-            isr: granted.isr,
-            recovering: granted.leader_recovering,
-            partition_epoch: granted.partition_epoch,
+            leader: updated.leader,
+            leader_epoch: updated.leader_epoch,
+            isr: updated.isr,
+            recovering: updated.leader_recovering,
+            partition_epoch: updated.partition_epoch,
         })
     };
-    let response = proposals.iter().map(&mut grant).collect();
+    let response = proposals.iter().map(&mut accept).collect();
     Decision::accepted(records, response)
 }
 
@@ -156,7 +157,7 @@ mod tests {
     use crate::decisions::script::check;
 
     #[test]
-    fn the_in_sync_set_shrinks_and_grows_as_the_leader_says() {
+    fn the_isr_shrinks_and_expands_as_the_leader_proposes() {
         check(
             "broker 1
              broker 2
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_it_below_its_minimum_may_still_lead() {
+    fn a_replica_that_leaves_the_isr_below_its_minimum_is_eligible() {
         check(
             "broker 1
              broker 2
@@ -180,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_leader_says_so_and_only_of_replicas_that_can_follow() {
+    fn only_the_leader_may_propose_and_only_active_replicas_may_join() {
         check(
             "broker 1
              broker 2
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wish_from_another_epoch_changes_nothing() {
+    fn a_proposal_from_another_epoch_changes_nothing() {
         check(
             "broker 1
              broker 2
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unclean_leader_says_when_its_log_is_whole() {
+    fn an_unclean_leader_reports_when_it_has_recovered() {
         check(
             "broker 1
              create orders 0:1 => 1x1

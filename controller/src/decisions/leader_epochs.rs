@@ -1,7 +1,7 @@
 //! A leader's request for a later leader epoch (pure).
 //!
-//! Remote storage may have records of epochs that restored metadata does not know. The log goes on after them, in an epoch that no
-//! record has.
+//! After metadata is restored, remote storage may hold records of leader epochs that the metadata does not know. The log must continue
+//! after those records, in an epoch that none of them has.
 
 use cluster::ClusterImage;
 use protocol::records::metadata::{MetadataRecord, PartitionRecord};
@@ -23,7 +23,7 @@ pub struct Raise {
     pub above: i32,
 }
 
-/// Repeating a request that was granted succeeds, and writes nothing.
+/// Raises the partition's leader epoch above `raise.above`. A repeated request succeeds, and writes nothing.
 pub fn raise(image: &ClusterImage, raise: Raise) -> Decision<Result<(), Refusal>> {
     match record(image, raise) {
         Ok(record) => Decision::accepted(Vec::from_iter(record.map(MetadataRecord::Partition)), ()),

@@ -1,11 +1,11 @@
-//! Who leads a partition (pure).
+//! Partition leader elections (pure).
 //!
-//! A broker came or went, an administrator asked, a leader shrank its in-sync set: [`Change`] finds the leader, whatever
-//! the reason.
+//! An election follows a change of a broker's state, an ElectLeaders request or an ISR change. [`Change`] picks the leader in every case.
 //!
 //! - A fenced broker never leads. A broker that registers again gives up its leaderships.
-//! - A replica that may have lost records is not eligible: after a power cut, on another disk, or on a new broker with an old id. One
-//!   that claims to have lost nothing, after a kill or with `flush.messages=1`, keeps its place until its log is compared.
+//! - A replica that may have lost records is not eligible: after a power loss, on another disk, or on a new broker with an old id. A
+//!   replica that claims to have lost nothing, after a kill or with `flush.messages=1`, stays in the ISR or the ELR until its log is
+//!   compared.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -93,13 +93,13 @@ fn elect_one(
         .get(&index)
         .ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
     let logs = || reports.compare(ctx.image, (topic.id, index), partition);
-    let needless = match election {
+    let is_not_needed = match election {
         Election::Preferred => partition.leader == partition.preferred_leader(),
         Election::Unclean | Election::Online => {
             partition.has_leader() && !(replica.is_some() && logs().is_disputed())
         }
     };
-    if needless {
+    if is_not_needed {
         return Err(Refusal::bare(Reason::ElectionNotNeeded));
     }
     let change = Change {
@@ -131,11 +131,12 @@ fn elect_one(
     })
 }
 
-/// The operator has seen what this choice gives up, so no topic forbids it.
+/// Elects the replica that the operator has named. No topic forbids this, because the operator has seen which records it loses.
 fn elect_named(change: Change<'_>, replica: i32) -> Result<PartitionChangeRecord, Refusal> {
     let partition = change.partition;
     if !change.is_alive(replica) {
-        let why = format!("Broker {replica} does not run, or has no log of this partition.");
+        let why =
+            format!("Broker {replica} is not active, or has no online replica of this partition.");
         return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
     }
     let unchanged = unchanged(change.topic.id, change.index);
@@ -169,18 +170,18 @@ fn why_not_unclean(
     }
     if !ctx.rules.is_rebuilt_from_bucket(name) {
         return Some(format!(
-            "{name} must not lose records, so it has no unclean elections. To give records up nevertheless, name a replica: see `sordini leader-election --dry-run`."
+            "{name} must not lose records, so it has no unclean elections. To accept the loss of records, name the replica to elect: see `sordini leader-election --dry-run`."
         ));
     }
     let image = ctx.image;
     if !image.topics().any(|topic| is_tiered(image, topic)) {
         return None;
     }
-    let is_away = |id: &i32| image.brokers.contains_key(id) && !image.is_active(*id);
-    let away: Vec<i32> = partition.replicas.iter().copied().filter(is_away).collect();
+    let is_down = |id: &i32| image.brokers.contains_key(id) && !image.is_active(*id);
+    let down: Vec<i32> = partition.replicas.iter().copied().filter(is_down).collect();
     let advice = match targets {
-        _ if !away.is_empty() => format!(
-            "The brokers {away:?} may have them: start these, or unregister those that will not return."
+        _ if !down.is_empty() => format!(
+            "The brokers {down:?} may have them: start these, or unregister those that will not return."
         ),
         None => "Name the partition to force its election.".to_owned(),
         Some(_) => return None,
@@ -190,14 +191,14 @@ fn why_not_unclean(
     ))
 }
 
-/// Leaders for the partitions that have none and may now be led by `broker`, which is coming up.
-pub(super) fn after_arrival(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+/// Elects leaders for the leaderless partitions when `broker` is unfenced.
+pub(super) fn after_unfencing(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(ctx, |topic, index, partition| {
         if partition.has_leader() {
             return None;
         }
         Change {
-            arriving: Some(broker),
+            unfencing: Some(broker),
             ..Change::of(ctx, topic, index, partition)
         }
         .unclean_if_configured()
@@ -205,8 +206,8 @@ pub(super) fn after_arrival(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecor
     })
 }
 
-/// Takes `broker`, which is leaving, out of every in-sync set and off every lead.
-pub(super) fn after_departure(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+/// Removes `broker` from every ISR, and moves its leaderships, when it is fenced or starts a controlled shutdown.
+pub(super) fn after_fencing_or_shutdown(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(ctx, |topic, index, partition| {
         if !partition.isr.contains(&broker) {
             return None;
@@ -239,21 +240,21 @@ pub(super) fn needed_by<'a>(ctx: &Context<'a>, broker: i32) -> Option<(&'a str, 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Restart<'a> {
     pub(super) broker: i32,
-    /// The previous process did not stop cleanly: records that it had not flushed may be gone.
+    /// The previous process did not shut down cleanly, so unflushed records may be lost.
     pub(super) was_killed: bool,
-    /// The logs that have lost nothing all the same.
+    /// The logs that the broker claims have lost nothing despite that.
     pub(super) intact: Option<&'a Intact>,
     /// The new process takes part in [unclean recovery](super::recovery).
     pub(super) reports_logs: bool,
-    /// The same decision does not unfence the broker. It may take long to open its logs, or never finish.
+    /// The registration does not unfence the broker. The broker may take long to open its logs, or never finish.
     pub(super) stays_fenced: bool,
 }
 
-/// A replica that has lost nothing, or claims so, keeps its place in the ISR or the ELR. Any other must catch up with those that have
-/// one. If there are none, the replicas' logs decide. Where they cannot be compared, the last member stays in the ISR, and leads in a new
-/// leader epoch, by which consumers see what was lost.
+/// A replica that has lost nothing, or claims so, stays in the ISR or the ELR. Any other replica must catch up with those that stay. If
+/// none stays, unclean recovery compares the logs. Where it cannot, the last member stays in the ISR and leads in a new leader epoch, which
+/// lets consumers detect the truncation.
 ///
-/// A broker that stays fenced gives up its leaderships. It still has them if no controller saw its previous process end.
+/// A broker that stays fenced gives up its leaderships. It still has them if no controller noticed that its previous process had exited.
 pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
     let broker = restart.broker;
     let epoch = ctx.image.brokers.get(&broker).map(|it| it.epoch);
@@ -269,7 +270,7 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
         let compares_logs =
             restart.reports_logs && compares_logs(ctx.image, partition, Some(broker));
         if loss != Loss::None && (compares_logs || !is_last) {
-            return distrust(
+            return disqualify(
                 Change {
                     compares_logs,
                     ..change()
@@ -297,7 +298,7 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
                 leaving: Some(broker),
                 ..change()
             };
-            // A replica that has lost nothing is worth waiting for. It serves again in a moment.
+            // No unclean election if the replica has lost nothing: it will serve again shortly.
             return match loss {
                 Loss::None => change.record(),
                 Loss::Tail | Loss::Disk => change.unclean_if_configured().record(),
@@ -310,20 +311,20 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
     })
 }
 
-/// `broker` is unregistered. The next broker with this id has none of its records.
-pub(super) fn after_removal(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
+/// Removes an unregistered `broker` from every ISR and ELR. The next broker with this id has none of its records.
+pub(super) fn after_unregistration(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(ctx, |topic, index, partition| {
-        distrust(Change::of(ctx, topic, index, partition), broker, Loss::Tail)
+        disqualify(Change::of(ctx, topic, index, partition), broker, Loss::Tail)
     })
 }
 
-/// `broker` is neither in sync nor eligible any more.
-fn distrust(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionChangeRecord> {
+/// Removes `broker`, which may have lost records, from the ISR and the ELR.
+fn disqualify(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionChangeRecord> {
     let last_known = &change.partition.last_known_eligible_leader_replicas;
-    let was_trusted = change.isr.contains(&broker)
+    let was_candidate = change.isr.contains(&broker)
         || change.eligible.contains(&broker)
         || change.compares_logs && last_known.contains(&broker);
-    if !was_trusted {
+    if !was_candidate {
         return None;
     }
     Change {
@@ -336,7 +337,7 @@ fn distrust(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionChan
     .record()
 }
 
-/// Takes `broker` off every partition it keeps in a directory that is none of `online`.
+/// Removes `broker` from the ISR of every partition whose replica is in a directory that is not `online`.
 pub(super) fn after_directory_failure(
     ctx: &Context<'_>,
     broker: i32,
@@ -357,7 +358,7 @@ pub(super) fn after_directory_failure(
     })
 }
 
-/// The leader of a partition wants another in-sync set, and says whether its log is whole again.
+/// Applies the ISR and the leader recovery state that the partition's leader proposes.
 pub(super) fn after_proposal(
     ctx: &Context<'_>,
     topic: &Topic,
@@ -375,15 +376,15 @@ pub(super) fn after_proposal(
     .record()
 }
 
-/// Notes where replicas of `broker` are, by topic id and index. Who had no leader because of where it was
-/// thought to be may have one now.
-pub(super) fn after_placement(
+/// Records the directories of the replicas on `broker`, keyed by topic id and partition index. A partition that had no leader because its
+/// replica was recorded in an offline directory may get one.
+pub(super) fn after_assignment(
     ctx: &Context<'_>,
     broker: i32,
-    places: &HashMap<Uuid, BTreeMap<i32, Uuid>>,
+    assignments: &HashMap<Uuid, BTreeMap<i32, Uuid>>,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
-    for (id, indexes) in places {
+    for (id, indexes) in assignments {
         let Some(topic) = ctx.image.topic_by_id(*id) else {
             continue;
         };
@@ -402,27 +403,28 @@ pub(super) fn after_placement(
                 directories: Some(directories),
                 ..Change::of(ctx, topic, *index, partition)
             };
-            records.extend(placed(change, broker, *directory).map(MetadataRecord::PartitionChange));
+            records
+                .extend(assigned(change, broker, *directory).map(MetadataRecord::PartitionChange));
         }
     }
     records
 }
 
-/// What it means for a partition that its replica on `broker` is in `directory` now.
-fn placed(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<PartitionChangeRecord> {
+/// The change to a partition whose replica on `broker` is now in `directory`.
+fn assigned(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<PartitionChangeRecord> {
     let online = &change.ctx.image.brokers.get(&broker)?.log_dirs;
     if !may_be_online(directory, online) {
         change.isr = without(&change.isr, broker);
         if directory == LOST_DIRECTORY && 1 < change.replicas.len() {
-            // While the replica is eligible, the partition waits for it and not for its last leader.
+            // Remove the replica from the ELR. Otherwise the partition would wait for it, and not for its last leader.
             change.lost = Some((broker, Loss::Tail));
         }
         return change.unclean_if_configured().record();
     }
     let before = change.partition.directory_of(broker);
     if before.is_some_and(|it| !may_be_online(it, online)) && 1 < change.replicas.len() {
-        // The broker may have begun an empty log. If that led, all other replicas would delete their records.
-        // The first of the last known replicas begins none.
+        // The broker may have created an empty log. If that replica led, all others would truncate their records. The first replica of the
+        // last known ELR never creates one.
         let is_first =
             change.partition.last_known_eligible_leader_replicas.first() == Some(&broker);
         change.lost = Some((broker, if is_first { Loss::Tail } else { Loss::Disk }));
@@ -452,7 +454,7 @@ mod tests {
     use crate::decisions::script::check;
 
     #[test]
-    fn another_in_sync_replica_takes_over() {
+    fn another_isr_member_takes_over() {
         check(
             "broker 1
              broker 2
@@ -464,10 +466,9 @@ mod tests {
         );
     }
 
-    /// What Apache Kafka 4.4.0 wrote for the only replica of a partition, at a controlled shutdown
-    /// and at the start after it.
+    /// Matches what Apache Kafka 4.4.0 wrote for the only replica of a partition, at a controlled shutdown and at the next start.
     #[test]
-    fn the_last_replica_leaves_in_good_order_and_comes_back() {
+    fn the_last_replica_leads_again_after_a_clean_shutdown() {
         check(
             "broker 1
              create orders 0:1 => 1x1
@@ -478,9 +479,9 @@ mod tests {
         );
     }
 
-    /// Also as observed: what it had not flushed may be gone, so it leads unclean.
+    /// Also matches Apache Kafka. Unflushed records may be lost, so the election is unclean.
     #[test]
-    fn the_last_replica_was_killed_and_is_the_best_there_is() {
+    fn the_last_replica_is_elected_uncleanly_after_a_kill() {
         check(
             "broker 1
              create orders 0:1 => 1x1
@@ -489,9 +490,9 @@ mod tests {
         );
     }
 
-    /// It is not the one to lead without the other, though both left in good order first.
+    /// Both replicas were in the ELR before broker 1 crashed.
     #[test]
-    fn who_was_killed_after_leaving_waits_for_one_who_has_everything() {
+    fn a_replica_that_crashes_leaves_the_elr() {
         check(
             "broker 1
              broker 2
@@ -508,7 +509,7 @@ mod tests {
     }
 
     #[test]
-    fn who_crashed_and_is_back_before_anyone_noticed_must_catch_up_with_the_others() {
+    fn a_replica_that_restarts_after_an_unnoticed_crash_must_catch_up() {
         check(
             "broker 1
              broker 2
@@ -536,7 +537,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_without_everything_leads_unless_the_topic_says_so() {
+    fn an_out_of_sync_replica_leads_only_after_an_unclean_election() {
         check(
             "broker 1
              broker 2
@@ -583,7 +584,7 @@ mod tests {
         );
     }
 
-    /// Broker 2 was stopped too, while no controller ran. It is elected because nobody knows that.
+    /// Broker 2 also stopped while no controller ran. It is elected because the controller does not know that.
     #[test]
     fn a_leader_that_registers_again_keeps_its_place_in_the_isr() {
         for fate in ["fence 2", "register 2 killed", "register 2 clean"] {

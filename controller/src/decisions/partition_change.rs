@@ -1,16 +1,16 @@
-//! What a partition's new state is, and the record that takes it there (pure).
+//! Builds the `PartitionChangeRecord` for a change to one partition (pure).
 //!
-//! One function decides on the leader, whatever the reason for the change. It follows Apache Kafka's
-//! `PartitionChangeBuilder`, eligible leader replicas (KIP-966) included: a replica that left the in-sync set below
-//! `min.insync.replicas` in good order has everything that was committed, and may lead when the in-sync set is empty.
+//! One function picks the leader, whatever the reason for the change. It follows Apache Kafka's `PartitionChangeBuilder`, including
+//! eligible leader replicas (ELR, KIP-966). The high watermark stops while the ISR is below `min.insync.replicas`. A replica that leaves
+//! the ISR cleanly at or after that point has every committed record, and may lead when the ISR is empty.
 //!
-//! A fenced broker never leads. It can be in the ISR, if it has stopped cleanly and registered again before anything was committed
-//! without it. It leaves the ISR when another member is unfenced and elected, so that the new leader does not wait for it. It stays
-//! beside any other new leader, which may have stopped unnoticed while no controller ran.
+//! A fenced broker never leads. It can be in the ISR, if it shut down cleanly and registered again before anything was committed without
+//! it. It leaves the ISR when another member is unfenced and elected, so that the new leader does not wait for it. It stays in the ISR
+//! under any other new leader, because that leader may have stopped unnoticed while no controller ran.
 //!
-//! A replica that only [claims](super::recovery) to have lost nothing keeps its place, but leads only if it is `chosen`.
+//! A replica that only [claims](super::recovery) to have lost nothing stays in the ISR or the ELR, but leads only if it is `chosen`.
 //!
-//! A reassignment ends with any change that finds the new replicas in sync.
+//! Any change completes a reassignment whose new replicas are in the ISR.
 
 use cluster::{
     ClusterImage, LEADER_UNCHANGED, NO_LEADER, PartitionInfo, RECOVERED, RECOVERING, Topic,
@@ -26,50 +26,50 @@ use super::{
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Election {
-    /// The first of the replicas, if it may lead.
+    /// Elect the first replica, if it may lead.
     Preferred,
-    /// Stay with the leader there is, if it may lead.
+    /// Keep the current leader, if it may lead.
     Online,
-    /// Anyone alive rather than no one, and lose what it has not got.
+    /// If no clean election is possible, elect any live replica. The records that it lacks are lost.
     Unclean,
 }
 
-/// Where one partition shall go; [`Change::record`] finds the record that takes it there.
+/// The target state of one partition. [`Change::record`] builds the record for it.
 pub(super) struct Change<'a> {
     pub(super) ctx: &'a Context<'a>,
     pub(super) topic: &'a Topic,
     pub(super) index: i32,
     pub(super) partition: &'a PartitionInfo,
     pub(super) election: Election,
-    /// Counts as alive though the image still has it fenced.
-    pub(super) arriving: Option<i32>,
-    /// Counts as dead though the image still has it alive.
+    /// A broker that counts as alive although it is still fenced in the image.
+    pub(super) unfencing: Option<i32>,
+    /// A broker that counts as dead although it may still be active in the image.
     pub(super) leaving: Option<i32>,
-    /// May have lost records, and so is not eligible.
+    /// A replica that may have lost records, and so is not eligible.
     pub(super) lost: Option<(i32, Loss)>,
     /// With an empty ISR and ELR the partition waits for [unclean recovery](super::recovery), and not for its last known leader.
     pub(super) compares_logs: bool,
-    /// Leads, because the logs or an operator say so.
+    /// The leader that unclean recovery or an operator has chosen.
     pub(super) chosen: Option<i32>,
-    /// Have less than the chosen replica, and so are not eligible.
+    /// The replicas that lack records of the chosen one, and so are not eligible.
     pub(super) behind: Vec<i32>,
     /// The last known ELR to start from, without the leader.
     pub(super) last_known: Vec<i32>,
     /// The leader, or its successor, is [provisional](super::recovery).
     pub(super) is_provisional: bool,
-    /// Leads if the leader cannot, before replicas that come earlier.
+    /// The first candidate if the current leader cannot lead, ahead of the replica order.
     pub(super) successor: Option<i32>,
-    /// The leader has made its log whole after an unclean election.
+    /// The leader has recovered from an unclean election.
     pub(super) recovered: bool,
-    /// The in-sync set wanted.
+    /// The target ISR.
     pub(super) isr: Vec<i32>,
-    /// The eligible leaders to start from.
+    /// The ELR to start from.
     pub(super) eligible: Vec<i32>,
-    /// The replicas wanted, those that are still to be removed included.
+    /// The target replicas, including those that are still to be removed.
     pub(super) replicas: Vec<i32>,
     pub(super) adding: Vec<i32>,
     pub(super) removing: Vec<i32>,
-    /// Where the replicas that the partition has now are, if that is the change.
+    /// New directories for the partition's current replicas, if they change.
     pub(super) directories: Option<Vec<Uuid>>,
 }
 
@@ -86,7 +86,7 @@ impl<'a> Change<'a> {
             index,
             partition,
             election: Election::Online,
-            arriving: None,
+            unfencing: None,
             leaving: None,
             lost: None,
             compares_logs: compares_logs(ctx.image, partition, None),
@@ -124,10 +124,10 @@ impl<'a> Change<'a> {
     }
 
     pub(super) fn record(mut self) -> Option<PartitionChangeRecord> {
-        self.end_reassignment();
+        self.maybe_complete_reassignment();
         let partition = self.partition;
-        let member_arrives = |id| self.isr.contains(&id) && self.may_lead(id);
-        if !self.may_lead(partition.leader) && self.arriving.is_some_and(member_arrives) {
+        let is_electable_member = |id| self.isr.contains(&id) && self.may_lead(id);
+        if !self.may_lead(partition.leader) && self.unfencing.is_some_and(is_electable_member) {
             self.isr = self
                 .isr
                 .iter()
@@ -135,10 +135,10 @@ impl<'a> Change<'a> {
                 .filter(|id| self.is_alive(*id))
                 .collect();
         }
-        // An ISR that was empty when the feature was disabled is refilled only from the eligible replicas.
+        // An ISR that was empty when the ELR feature was disabled is refilled only from the ELR.
         let is_enabled = configs::tracks_eligible_leaders(self.ctx.image);
-        let is_to_recover = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
-        let tracks_eligible = is_enabled || partition.isr.is_empty() || is_to_recover;
+        let needs_recovery = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
+        let tracks_eligible = is_enabled || partition.isr.is_empty() || needs_recovery;
         self.eligible = match tracks_eligible {
             true => self.eligible_leaders(),
             false => Vec::new(),
@@ -153,42 +153,41 @@ impl<'a> Change<'a> {
                 self.isr = vec![leader];
                 self.eligible.retain(|id| *id != leader);
             } else if unclean {
-                // Its log is the partition's log from here on, whatever it lacks.
+                // The new leader's log is authoritative from now on, whatever it lacks.
                 self.isr = vec![leader];
                 if !partition.leader_recovering {
                     record.leader_recovery_state = RECOVERING;
                 }
             }
         }
-        let has_lost_a_replica = || {
+        let removes_a_replica = || {
             difference(&partition.replicas, &self.replicas)
                 .next()
                 .is_some()
         };
-        if record.leader == LEADER_UNCHANGED && has_lost_a_replica() {
-            // By the new epoch the removed replica's requests are known to be over.
+        if record.leader == LEADER_UNCHANGED && removes_a_replica() {
+            // Bump the leader epoch, which fences the requests of the removed replica.
             record.leader = leader;
         }
         if self.recovered && partition.leader_recovering && leader == partition.leader {
             record.leader_recovery_state = RECOVERED;
         }
-        // With enough replicas in sync, the others miss what is committed from now on.
-        let enough = if is_enabled { self.min_isr() } else { 1 };
-        let commits_go_on = unclean || enough <= self.isr.len();
-        if commits_go_on {
+        // With enough replicas in the ISR the high watermark advances, so the ELR would miss committed records.
+        let min_isr = if is_enabled { self.min_isr() } else { 1 };
+        let hwm_advances = unclean || min_isr <= self.isr.len();
+        if hwm_advances {
             self.eligible.clear();
         }
         if self.eligible != partition.eligible_leader_replicas {
             record.eligible_leader_replicas = Some(self.eligible.clone());
         }
-        // Without eligible leaders to fall back on, the last in-sync replica stays in the set: it is
-        // the only one known to have everything.
+        // Without an ELR, the last member stays in the ISR: no other replica is known to have every committed record.
         if self.isr != partition.isr && (tracks_eligible || !self.isr.is_empty()) {
             record.isr = Some(self.isr.clone());
         }
         if self.compares_logs {
             self.is_provisional &= !unclean;
-            let last_known = self.last_known(&record, leader, tracks_eligible && !commits_go_on);
+            let last_known = self.last_known(&record, leader, tracks_eligible && !hwm_advances);
             if last_known != partition.last_known_eligible_leader_replicas {
                 record.last_known_elr = Some(last_known);
             }
@@ -208,9 +207,8 @@ impl<'a> Change<'a> {
         (record != unchanged(self.topic.id, self.index)).then_some(record)
     }
 
-    /// The move to other brokers is over if all new replicas are in sync; if the partition gets fewer replicas, all that stay
-    /// must be.
-    fn end_reassignment(&mut self) {
+    /// Completes a reassignment once all added replicas are in the ISR. If the replication factor shrinks, all remaining replicas must be.
+    fn maybe_complete_reassignment(&mut self) {
         if self.adding.is_empty() && self.removing.is_empty() {
             return;
         }
@@ -220,7 +218,7 @@ impl<'a> Change<'a> {
             true => &replicas,
             false => &self.adding,
         };
-        let proven = Vec::from_iter(isr.iter().copied().filter(|id| !self.is_claim(*id)));
+        let proven = Vec::from_iter(isr.iter().copied().filter(|id| !self.is_unverified(*id)));
         if !proven.is_empty() && difference(awaited, &proven).next().is_none() {
             self.isr = isr;
             self.replicas = replicas;
@@ -229,7 +227,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The new leader, and whether it may lack what was committed.
+    /// The new leader, and whether the election is unclean.
     fn elected(&self, tracks_eligible: bool) -> (i32, bool) {
         let partition = self.partition;
         if let Some(chosen) = self.chosen {
@@ -256,10 +254,11 @@ impl<'a> Change<'a> {
         {
             return (last, true);
         }
-        // A member that is alive is about to be compared with the others. A replica that is being added has only a part of the log.
+        // No unclean election while a live ISR or ELR member awaits the comparison of its log. A replica that is being added has only a
+        // part of the log, and is skipped.
         let is_member = |id| self.isr.contains(&id) || self.eligible.contains(&id);
         if self.election == Election::Unclean
-            && !replicas().any(|id| is_member(id) && self.is_claim(id) && self.is_alive(id))
+            && !replicas().any(|id| is_member(id) && self.is_unverified(id) && self.is_alive(id))
             && let Some(leader) =
                 difference(&self.replicas, &self.adding).find(|id| self.is_alive(*id))
         {
@@ -272,11 +271,11 @@ impl<'a> Change<'a> {
         let in_sync = self.isr.contains(&id);
         (in_sync || self.isr.is_empty() && self.eligible.contains(&id))
             && self.is_alive(id)
-            && !self.is_claim(id)
+            && !self.is_unverified(id)
     }
 
-    /// Must the log of this member of the ISR or the ELR be compared before it leads?
-    fn is_claim(&self, id: i32) -> bool {
+    /// Whether this ISR or ELR member only claims to have lost nothing, so that its log must be compared before it leads.
+    fn is_unverified(&self, id: i32) -> bool {
         let has_caught_up = self.isr.contains(&id) && !self.partition.isr.contains(&id);
         self.compares_logs
             && self.last_known.contains(&id)
@@ -287,7 +286,7 @@ impl<'a> Change<'a> {
     pub(super) fn is_alive(&self, id: i32) -> bool {
         let image = self.ctx.image;
         self.leaving != Some(id)
-            && (self.arriving == Some(id) || image.is_active(id))
+            && (self.unfencing == Some(id) || image.is_active(id))
             && self.directory_is_online(image, id)
     }
 
@@ -303,7 +302,7 @@ impl<'a> Change<'a> {
         directory.is_none_or(|directory| may_be_online(directory, &broker.log_dirs))
     }
 
-    /// Where the broker keeps its replica; `None` if that is not noted, or if it has none yet.
+    /// The directory of the broker's replica. `None` if none is recorded, or if the broker has no replica yet.
     fn directory_of(&self, id: i32) -> Option<Uuid> {
         let at = self
             .partition
@@ -326,7 +325,7 @@ impl<'a> Change<'a> {
         self.replicas.iter().map(directory).collect()
     }
 
-    /// Who left the in-sync set in good order since it fell below its minimum.
+    /// The new ELR: the replicas that have left the ISR cleanly since it fell below `min.insync.replicas`.
     fn eligible_leaders(&self) -> Vec<i32> {
         if self.min_isr() <= self.isr.len() {
             return Vec::new();
@@ -345,7 +344,7 @@ impl<'a> Change<'a> {
         eligible
     }
 
-    /// The [last known ELR](super::recovery). The last leader is in it, as Apache Kafka shows it. Replicas outside the ISR stay only
+    /// The new [last known ELR](super::recovery). It includes the last leader, as in Apache Kafka. Replicas outside the ISR stay in it only
     /// while the high watermark `is_frozen`.
     fn last_known(&self, record: &PartitionChangeRecord, leader: i32, is_frozen: bool) -> Vec<i32> {
         let before = self.partition;
@@ -389,7 +388,7 @@ impl<'a> Change<'a> {
         let partition = self.partition;
         let known = &partition.last_known_eligible_leader_replicas;
         let emptied = record.isr.as_ref().is_some_and(Vec::is_empty);
-        // An ISR of fenced brokers has no leader. Its last member has everything that the last leader has committed.
+        // An ISR of fenced brokers has no leader. Its last member has every record that the last leader committed.
         let last = match partition.isr[..] {
             [member, ..] if !partition.has_leader() => member,
             _ => partition.leader,
@@ -397,8 +396,8 @@ impl<'a> Change<'a> {
         if emptied && known[..] != [last] {
             return Some(vec![last]);
         }
-        let leads_on = partition.has_leader() && record.leader != NO_LEADER;
-        if (0 <= record.leader || leads_on) && !known.is_empty() {
+        let keeps_a_leader = partition.has_leader() && record.leader != NO_LEADER;
+        if (0 <= record.leader || keeps_a_leader) && !known.is_empty() {
             return Some(Vec::new());
         }
         None

@@ -1,7 +1,7 @@
-//! Leaders that the controller elects without being asked (pure).
+//! Leader elections that the controller starts by itself (pure).
 //!
-//! - A preferred leader that has come back leads again, so that the load is spread as it was meant to be.
-//! - A partition without a leader gets one that may lack records, if its topic has come to allow that.
+//! - A preferred leader that has returned leads again, which restores the intended balance of load.
+//! - A leaderless partition gets an unclean election if its topic now allows one.
 
 use cluster::ClusterImage;
 use protocol::records::metadata::MetadataRecord;
@@ -14,10 +14,10 @@ use super::{
     recovery::{self, description},
 };
 
-/// The most elections of one decision, so that other decisions need not wait long.
+/// Limits the elections in one decision, so that other decisions are not delayed.
 const ELECTIONS_MAX: usize = 1000;
 
-/// Elects the preferred leaders, except those on a full or hung disk by the `reports`. Returns whether more elections may be due.
+/// Elects the preferred leaders, except those whose disk is full, slow or hung in `reports`. Returns whether more elections may be due.
 pub fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
     elect(ctx, |change| {
         let partition = change.partition;
@@ -31,7 +31,7 @@ pub fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
     })
 }
 
-/// Elects leaders where there is none. Answers whether there may be more.
+/// Elects leaders for leaderless partitions. Returns whether more elections may be due.
 pub fn find_leaders(ctx: &Context<'_>) -> Decision<bool> {
     elect(ctx, |change| {
         let is_due = !change.partition.has_leader();
@@ -39,7 +39,7 @@ pub fn find_leaders(ctx: &Context<'_>) -> Decision<bool> {
     })
 }
 
-/// A sentence on the partitions without a leader, and on the brokers for which the first of them wait. `None` if there are none.
+/// A log message that counts the leaderless partitions, and says what the first few wait for. `None` if there are none.
 pub fn offline(image: &ClusterImage) -> Option<String> {
     description::summary(image, &recovery::Reports::default())
 }
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_comes_to_allow_it_gets_a_leader_that_lacks_records() {
+    fn enabling_unclean_elections_gives_a_leaderless_partition_a_leader() {
         check(
             "broker 1
              broker 2

@@ -1,6 +1,6 @@
-//! Reassignment: partitions move to other brokers (pure).
+//! Partition reassignment (pure).
 //!
-//! A partition keeps its old replicas until the new ones are in sync. Whichever change comes then ends the move: see
+//! A partition keeps its old replicas until the new ones are in the ISR. The change that finds them there completes the reassignment: see
 //! [`Change`]. Checks and messages are those of Apache Kafka's `ReplicationControlManager.alterPartitionReassignments`.
 
 use cluster::{PartitionInfo, Topic};
@@ -8,28 +8,28 @@ use cluster::{PartitionInfo, Topic};
 use super::{Context, Decision, leaders::Election, partition_change::Change, topics};
 use crate::error::{Reason, Refusal};
 
-/// Where the replicas of a partition shall be.
+/// The target replicas of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reassignment {
     pub topic: String,
     pub index: i32,
-    /// The first is the preferred leader. `None` takes back the move that is under way.
+    /// The first is the preferred leader. `None` cancels the reassignment in progress.
     pub replicas: Option<Vec<i32>>,
 }
 
-/// Begins or takes back each move on its own. Without `may_change_factor` a partition keeps the number of its replicas.
+/// Starts or cancels each reassignment independently. Without `may_change_factor`, a change of the replication factor is refused.
 pub fn alter(
     ctx: &Context<'_>,
     reassignments: &[Reassignment],
     may_change_factor: bool,
 ) -> Decision<Vec<Result<(), Refusal>>> {
     let mut records = Vec::new();
-    let mut alter = |wanted: &Reassignment| {
-        let (topic, partition) = find(ctx, wanted)?;
-        let change = Change::of(ctx, topic, wanted.index, partition).unclean_if_configured();
-        let change = match &wanted.replicas {
-            Some(replicas) => begun(change, replicas, may_change_factor)?,
-            None => taken_back(change)?,
+    let mut alter = |reassignment: &Reassignment| {
+        let (topic, partition) = find(ctx, reassignment)?;
+        let change = Change::of(ctx, topic, reassignment.index, partition).unclean_if_configured();
+        let change = match &reassignment.replicas {
+            Some(replicas) => start(change, replicas, may_change_factor)?,
+            None => cancel(change)?,
         };
         records.extend(change.record().map(Into::into));
         Ok(())
@@ -40,12 +40,12 @@ pub fn alter(
 
 fn find<'a>(
     ctx: &Context<'a>,
-    wanted: &Reassignment,
+    reassignment: &Reassignment,
 ) -> Result<(&'a Topic, &'a PartitionInfo), Refusal> {
     let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
     let Reassignment {
         topic: name, index, ..
-    } = wanted;
+    } = reassignment;
     let topic = ctx
         .image
         .topic(name)
@@ -57,7 +57,7 @@ fn find<'a>(
     Ok((topic, partition))
 }
 
-fn begun<'a>(
+fn start<'a>(
     change: Change<'a>,
     target: &[i32],
     may_change_factor: bool,
@@ -79,8 +79,8 @@ fn begun<'a>(
     let mut removing = difference(&partition.replicas, target);
     adding.sort_unstable();
     removing.sort_unstable();
-    // A target that adds nothing goes on with what an earlier move adds, as far as it has these replicas too. Others would be
-    // added and removed without end.
+    // A target that adds no replica keeps those additions of an earlier reassignment that it contains. Any others would be both added and
+    // removed, and the reassignment would never complete.
     if adding.is_empty() {
         adding = change.adding;
         adding.retain(|id| target.contains(id));
@@ -93,7 +93,7 @@ fn begun<'a>(
     })
 }
 
-fn taken_back(change: Change<'_>) -> Result<Change<'_>, Refusal> {
+fn cancel(change: Change<'_>) -> Result<Change<'_>, Refusal> {
     let partition = change.partition;
     if !partition.is_reassigning() {
         return Err(Refusal::bare(Reason::NoReassignmentInProgress));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_moved_away_gives_the_lead_to_a_new_replica() {
+    fn a_new_replica_takes_over_from_a_leader_that_is_removed() {
         check(
             "broker 1
              broker 2
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn another_order_is_there_at_once_and_leads_with_the_next_election() {
+    fn a_reordering_completes_at_once_and_decides_the_next_preferred_election() {
         check(
             "broker 1
              broker 2
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_become_more_and_fewer() {
+    fn the_replication_factor_grows_and_shrinks() {
         check(
             "broker 1
              broker 2
@@ -194,9 +194,9 @@ mod tests {
         );
     }
 
-    /// Otherwise the replica of the first move would be added and removed without end.
+    /// Otherwise the new replica of the first reassignment would be both added and removed forever.
     #[test]
-    fn a_move_gives_way_to_another_one() {
+    fn a_reassignment_replaces_the_one_in_progress() {
         check(
             "broker 1
              broker 2
@@ -212,7 +212,7 @@ mod tests {
         );
     }
 
-    /// Apache Kafka waits for all that stay, also for those that have nothing to do with the move.
+    /// Apache Kafka waits for all remaining replicas, even those that the reassignment does not touch.
     #[test]
     fn fewer_replicas_must_all_be_in_sync() {
         check(
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_move_is_taken_back() {
+    fn a_reassignment_is_cancelled() {
         check(
             "broker 1
              broker 2
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn who_alone_is_in_sync_is_not_taken_back_unless_the_topic_says_so() {
+    fn a_cancellation_that_empties_the_isr_needs_unclean_elections() {
         check(
             "broker 1
              broker 2

@@ -1,17 +1,18 @@
-//! Unclean recovery (KIP-966): the election of a leader by the replicas' logs, when none is known to have every committed record (pure).
+//! Unclean recovery (KIP-966): elects a leader by comparing logs, when no replica is known to have every committed record (pure).
 //!
-//! A broker that did not stop cleanly claims in its registration which logs are [`Intact`]. Its disk may be a snapshot, which nothing on
-//! it shows, so a claim proves nothing. The last known ELR names the replicas that had every committed record before such a stop:
+//! After an unclean shutdown, a broker claims in its registration which logs are [`Intact`]. A claim proves nothing, because the disk may
+//! have been restored from a snapshot without a trace. The last known ELR lists the replicas that had every committed record before such a
+//! shutdown:
 //!
 //! | in the last known ELR, and | the replica |
 //! |---|---|
 //! | in neither the ISR nor the ELR | may have lost a tail |
-//! | in the ISR or the ELR | claims to have lost nothing. It does not lead before the logs are compared, and a leader takes it out of the ISR. |
+//! | in the ISR or the ELR | claims to have lost nothing. It leads only after the logs are compared. A leader removes it from the ISR. |
 //! | the leader | is **provisional**: it was elected on a claim, and a replica outside the ISR may have more |
 //!
-//! Brokers [report](reports) the logs of partitions without a leader or with a provisional one, and the controller
-//! [compares](comparison) them. This holds for partitions whose brokers all register [`FEATURE`]. The others wait for their last known
-//! leader, as in Apache Kafka.
+//! Brokers [report](reports) the logs of partitions without a leader or with a provisional one, and the controller [compares](comparison)
+//! them. This applies to partitions whose brokers all register [`FEATURE`]. Other partitions wait for their last known leader, as in Apache
+//! Kafka.
 
 mod comparison;
 pub mod description;
@@ -38,25 +39,25 @@ use super::{
     partition_change::{Change, Election, allows_unclean},
 };
 
-/// In a broker's registration: the broker reports its logs. No controller finalizes this feature.
+/// A broker that registers this feature reports its logs. No controller finalizes it.
 pub const FEATURE: &str = "sordini.unclean.recovery";
 
 /// The logs in which a broker claims to have every record that it has acknowledged, or reported to a leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Intact {
-    /// The claim is about this registration. If the broker has had a later one, its disk is an old copy.
+    /// The registration that the claim is about. If the broker has had a later one, its disk is an old copy.
     pub broker_epoch: i64,
-    /// The ids of their topics. `None` means all logs: only the process was killed, and the page cache has survived.
+    /// The topic ids of the intact logs. `None` means all logs: only the process was killed, and the page cache has survived.
     pub topics: Option<BTreeSet<Uuid>>,
 }
 
-/// What a replica may have lost while its broker was away.
+/// What a replica may have lost while its broker was down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
     None,
-    /// The records that were not synced, or all of them. The rest is a prefix of the log that it had.
+    /// The records that were not fsynced, or all records. What remains is a prefix of the earlier log.
     Tail,
-    /// Its log is another one: an old copy, which may end with records that it had truncated since, or a new one.
+    /// The log was replaced: by a new one, or by an old copy, which may end with records that the replica has since truncated.
     Disk,
 }
 
@@ -71,7 +72,7 @@ pub enum Outcome {
     Outranked(i32),
 }
 
-/// Acts on the logs wherever enough replicas have reported. Responds with the partitions that have changed.
+/// Compares the logs of each partition for which enough replicas have reported. Returns the partitions that have changed.
 pub fn elect(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<(String, Outcome)>> {
     let (mut records, mut response) = (Vec::new(), Vec::new());
     for (topic, index, logs) in reports.comparisons(ctx.image) {
@@ -83,7 +84,7 @@ pub fn elect(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<(String, Outc
                 is_provisional,
             } if logs.has_claim() => {
                 (change.chosen, change.isr) = (Some(leader), vec![leader]);
-                change.behind = logs.others_than(leader);
+                change.behind = logs.replicas_behind(leader);
                 change.is_provisional = is_provisional && !allows_unclean(ctx, topic);
                 Outcome::Claimed(leader)
             }
@@ -114,12 +115,12 @@ pub fn has_provisional_leader(partition: &PartitionInfo) -> bool {
             .contains(&partition.leader)
 }
 
-/// Do the partition's replicas report their logs?
+/// Whether the partition's replicas should report their logs.
 pub fn wants_reports(partition: &PartitionInfo) -> bool {
     1 < partition.replicas.len() && (!partition.has_leader() || has_provisional_leader(partition))
 }
 
-/// Is a leader of this partition chosen by the logs, when none is known to have every committed record? `registering` reports its logs from now on.
+/// Whether unclean recovery applies to this partition. The broker `registering` counts as having [`FEATURE`].
 pub(super) fn compares_logs(
     image: &ClusterImage,
     partition: &PartitionInfo,
@@ -188,7 +189,7 @@ impl Intact {
     }
 }
 
-/// How many of these records elect a leader that may lack committed records. One whose log was compared with an eligible one's does not.
+/// Counts the unclean elections in `records`. A leader whose log was compared with that of an eligible replica does not count.
 pub(crate) fn unclean_elections(before: &ClusterImage, records: &[MetadataRecord]) -> u64 {
     let is_unclean = |record: &MetadataRecord| {
         let MetadataRecord::PartitionChange(change) = record else {

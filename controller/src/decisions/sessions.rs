@@ -1,14 +1,14 @@
-//! Sessions of brokers: who was heard of lately, and what a heartbeat asks for (pure).
+//! Broker sessions: which brokers are alive, and the state change that a heartbeat causes (pure).
 //!
-//! - They are in memory. A controller that becomes active gives every registered broker a whole session, so that a broker
-//!   that died meanwhile is found, too.
-//! - Another process gets a broker's id when the session has expired, or on evidence that the broker's process is gone. A broken
-//!   connection or a new controller is no evidence: see [`Succession`].
-//! - Evidence is a refused connection, at an address where the process has accepted one or at the controller address of its node.
-//!   Without it, another process gets the id only after a clean stop, or if it has the broker's log directory and the broker does not
-//!   respond.
-//! - Times are milliseconds of a clock that is never set back.
-//! - The steps are those of Apache Kafka's `BrokerHeartbeatManager`.
+//! - Sessions are kept in memory. A controller that becomes active gives every registered broker a full session, so that it also detects a
+//!   broker that died during the failover.
+//! - A new process gets a broker's id when the session has expired, or on evidence that the registered process is gone. A broken connection
+//!   or a controller failover is not evidence: see [`Succession`].
+//! - Evidence is a refused connection, at an address where the process has accepted one before or at the controller address of its node.
+//!   Without evidence, a new process gets the id only after a clean shutdown, or if it has the broker's log directory and the broker does
+//!   not respond.
+//! - Times are milliseconds of a monotonic clock.
+//! - The state transitions are those of Apache Kafka's `BrokerHeartbeatManager`.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use super::brokers::Registration;
 pub struct Sessions {
     /// `broker.session.timeout.ms`
     timeout_ms: i64,
-    /// In which this controller is active.
+    /// The leader epoch in which this controller is active.
     epoch: i32,
     brokers: BTreeMap<i32, Session>,
 }
@@ -28,26 +28,26 @@ pub struct Sessions {
 #[derive(Debug)]
 struct Session {
     epoch: i64,
-    heard_at: i64,
+    last_contact_at: i64,
     process: Process,
-    /// The broker has asked to stop. An earlier heartbeat that arrives late does not take this back.
+    /// The broker has requested a shutdown. A delayed earlier heartbeat does not reset this.
     wants_shutdown: bool,
-    /// The newest metadata that the broker has applied.
+    /// The highest metadata offset that the broker has applied.
     offset: i64,
-    /// The broker has caught up when it has applied this: its own registration, and what was before.
-    registered_at: i64,
-    /// Its partitions were given to others by this offset. The broker may stop when they know.
-    left_at: Option<i64>,
+    /// The broker has caught up once it has applied this offset, which covers its own registration.
+    registration_offset: i64,
+    /// In a controlled shutdown, the offset at which the broker's leaderships have moved. It may stop once the others have applied it.
+    shutdown_offset: Option<i64>,
 }
 
 /// What this controller knows of a broker's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Process {
-    /// It has registered or sent a heartbeat, and that connection is open.
+    /// The process has registered or sent a heartbeat, and that connection is open.
     Connected,
-    /// It has not contacted this controller yet, or its connection has ended.
-    Unheard,
-    /// It is gone, or has been told that it may stop.
+    /// The process has not contacted this controller yet, or its connection has closed.
+    Disconnected,
+    /// The process is gone, or has been told that it may shut down.
     Ended,
 }
 
@@ -63,25 +63,25 @@ pub enum Succession {
     UnlessResponding,
 }
 
-/// What a broker says of itself, all the time.
+/// A broker's periodic heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
     pub broker_id: i32,
-    /// The newest metadata that it has applied.
+    /// The highest metadata offset that the broker has applied.
     pub offset: i64,
     pub wants_fence: bool,
     pub wants_shutdown: bool,
 }
 
-/// What to do about a heartbeat.
+/// The state change that a heartbeat causes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
     Stay,
     Fence,
     Unfence,
-    /// Others take over what the broker leads.
+    /// Start a controlled shutdown, which moves the broker's leaderships.
     BeginShutdown,
-    /// Nothing needs the broker any more.
+    /// The broker may shut down now.
     Stop,
 }
 
@@ -94,8 +94,8 @@ impl Sessions {
         }
     }
 
-    /// This controller is active in `epoch`, and what was heard in an earlier one is out of date. Each of `brokers` that has no
-    /// session gets a whole one.
+    /// Notes that this controller is active in `epoch`, and drops the sessions of any other epoch. Each of `brokers` that has no session
+    /// gets a full one.
     pub fn take_over<'a>(
         &mut self,
         epoch: i32,
@@ -115,53 +115,53 @@ impl Sessions {
         }
     }
 
-    /// This controller is not active in `epoch` any more. It may become so again when a majority is back, and has refused all
-    /// heartbeats until then.
+    /// Drops the sessions of `epoch`. This controller may become active in the same epoch again when a majority returns. It refuses all
+    /// heartbeats until then, so the old sessions would have expired.
     pub fn step_down(&mut self, epoch: i32) {
         if self.epoch == epoch {
             *self = Sessions::new(self.timeout_ms);
         }
     }
 
-    /// A broker has registered.
-    pub fn begin(&mut self, broker: &Broker, registered_at: i64, now: i64) {
+    /// Starts the session of a broker that has registered.
+    pub fn begin(&mut self, broker: &Broker, registration_offset: i64, now: i64) {
         let session = Session {
             epoch: broker.epoch,
-            heard_at: now,
+            last_contact_at: now,
             process: Process::Connected,
             wants_shutdown: false,
             offset: -1,
-            registered_at,
-            left_at: None,
+            registration_offset,
+            shutdown_offset: None,
         };
         self.brokers.insert(broker.id, session);
     }
 
-    /// Is a broker's session alive that has registered in this epoch?
+    /// Whether the broker with this broker epoch has a live session.
     pub fn is_alive(&self, id: i32, epoch: i64, now: i64) -> bool {
         self.process(id, epoch, now)
             .is_some_and(|it| it != Process::Ended)
     }
 
-    /// Is the session alive, although the broker has no connection to this controller?
+    /// Whether the session is alive although the broker has no connection to this controller.
     pub fn is_disconnected(&self, id: i32, epoch: i64, now: i64) -> bool {
-        self.process(id, epoch, now) == Some(Process::Unheard)
+        self.process(id, epoch, now) == Some(Process::Disconnected)
     }
 
-    /// May `next` take the place of `known`? A broker without a session, such as the controller's own, keeps its id.
+    /// Decides whether `next` may replace `known`. A broker without a session, such as the controller's own, keeps its id.
     pub fn succession(&self, known: &Broker, next: &Registration, now: i64) -> Succession {
         let Some(process) = self.process(known.id, known.epoch, now) else {
             return Succession::Refused;
         };
-        // A process writes its epoch into its directories as the last step of a clean stop.
+        // A process writes its epoch into its directories as the last step of a clean shutdown.
         if next.incarnation_id == known.incarnation_id || next.previous_epoch == known.epoch {
             return Succession::Allowed;
         }
-        let has_its_directory = next.log_dirs.iter().any(|it| known.log_dirs.contains(it));
+        let shares_directory = next.log_dirs.iter().any(|it| known.log_dirs.contains(it));
         match process {
             Process::Connected => Succession::Refused,
-            Process::Unheard if has_its_directory => Succession::UnlessResponding,
-            Process::Unheard => Succession::IfEnded,
+            Process::Disconnected if shares_directory => Succession::UnlessResponding,
+            Process::Disconnected => Succession::IfEnded,
             Process::Ended => Succession::Allowed,
         }
     }
@@ -169,7 +169,7 @@ impl Sessions {
     /// A process whose session has expired counts as ended.
     fn process(&self, id: i32, epoch: i64, now: i64) -> Option<Process> {
         let session = self.session(id, epoch)?;
-        let has_expired = self.timeout_ms <= now - session.heard_at;
+        let has_expired = self.timeout_ms <= now - session.last_contact_at;
         Some(if has_expired {
             Process::Ended
         } else {
@@ -184,24 +184,23 @@ impl Sessions {
     /// Notes a heartbeat. The caller has checked its broker epoch.
     pub fn note_heartbeat(&mut self, heartbeat: &Heartbeat, now: i64) {
         if let Some(session) = self.brokers.get_mut(&heartbeat.broker_id) {
-            session.heard_at = now;
+            session.last_contact_at = now;
             session.process = Process::Connected;
             session.wants_shutdown |= heartbeat.wants_shutdown;
             session.offset = session.offset.max(heartbeat.offset);
         }
     }
 
-    /// The connection of the broker's heartbeats has ended. The session goes on.
+    /// Notes that the broker's heartbeat connection has closed. The session continues.
     pub fn disconnect(&mut self, id: i32, epoch: i64) {
         if let Some(session) = self.brokers.get_mut(&id)
             && (session.epoch, session.process) == (epoch, Process::Connected)
         {
-            session.process = Process::Unheard;
+            session.process = Process::Disconnected;
         }
     }
 
-    /// The broker's process is gone or may stop, and another may take its place. If it sends a heartbeat all the same, its session
-    /// goes on.
+    /// Notes that the broker's process is gone or may shut down, so that a new one may replace it. A later heartbeat resumes the session.
     pub fn end(&mut self, id: i32, epoch: i64) {
         if let Some(session) = self.brokers.get_mut(&id)
             && session.epoch == epoch
@@ -212,22 +211,22 @@ impl Sessions {
 
     pub fn has_caught_up(&self, id: i32) -> bool {
         let session = self.brokers.get(&id);
-        session.is_some_and(|it| it.registered_at <= it.offset)
+        session.is_some_and(|it| it.registration_offset <= it.offset)
     }
 
-    /// `broker` is what the metadata says of the sender.
+    /// The state change for `heartbeat`. `broker` is the sender's registration.
     pub fn step(&self, image: &ClusterImage, broker: &Broker, heartbeat: &Heartbeat) -> Step {
         let leads = || {
             let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
             partitions.any(|partition| partition.leader == broker.id)
         };
         let session = self.brokers.get(&broker.id);
-        let has_asked_to_stop = session.is_some_and(|it| it.wants_shutdown);
+        let has_requested_shutdown = session.is_some_and(|it| it.wants_shutdown);
         match (broker.fenced, broker.in_controlled_shutdown) {
-            (true, _) if heartbeat.wants_shutdown || has_asked_to_stop => Step::Stop,
+            (true, _) if heartbeat.wants_shutdown || has_requested_shutdown => Step::Stop,
             (true, _) if !heartbeat.wants_fence && self.has_caught_up(broker.id) => Step::Unfence,
             (true, _) => Step::Stay,
-            (false, true) if leads() || !self.others_know(image, broker.id) => Step::Stay,
+            (false, true) if leads() || !self.others_applied(image, broker.id) => Step::Stay,
             (false, true) => Step::Stop,
             (false, false) if heartbeat.wants_fence && heartbeat.wants_shutdown => Step::Stop,
             (false, false) if heartbeat.wants_fence => Step::Fence,
@@ -237,21 +236,23 @@ impl Sessions {
         }
     }
 
-    /// The partitions of a broker that wants to stop were given to others by this offset.
+    /// Notes the offset at which the leaderships of a broker in controlled shutdown have moved.
     pub fn leave(&mut self, id: i32, offset: i64) {
         if let Some(session) = self.brokers.get_mut(&id) {
-            session.left_at = Some(offset);
+            session.shutdown_offset = Some(offset);
         }
     }
 
-    /// Has every active broker applied that `id` leads nothing any more?
-    fn others_know(&self, image: &ClusterImage, id: i32) -> bool {
-        let left_at = self.brokers.get(&id).and_then(|it| it.left_at);
+    /// Whether every other active broker has applied the records that moved the leaderships of `id`.
+    fn others_applied(&self, image: &ClusterImage, id: i32) -> bool {
+        let shutdown_offset = self.brokers.get(&id).and_then(|it| it.shutdown_offset);
         let mut others = self.brokers.iter().filter(|(other, _)| **other != id);
-        others.all(|(other, session)| !image.is_active(*other) || left_at <= Some(session.offset))
+        others.all(|(other, session)| {
+            !image.is_active(*other) || shutdown_offset <= Some(session.offset)
+        })
     }
 
-    /// Has every active broker that sends heartbeats applied the metadata up to `offset`?
+    /// Whether every active broker that is connected has applied the metadata up to `offset`.
     pub fn all_know(&self, image: &ClusterImage, offset: i64) -> bool {
         let mut sessions = self.brokers.iter();
         sessions.all(|(id, it)| {
@@ -259,12 +260,12 @@ impl Sessions {
         })
     }
 
-    /// A broker that was silent for too long, and is unfenced or keeps other replicas waiting. It is to be fenced, and then the next.
+    /// The id and epoch of the next broker to fence: its session has expired, and it is unfenced or keeps other replicas waiting.
     pub fn expired(&self, image: &ClusterImage, now: i64) -> Option<(i32, i64)> {
         let is_due = |id: i32, session: &Session| {
             let broker = image.brokers.get(&id);
             let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-            self.timeout_ms <= now - session.heard_at
+            self.timeout_ms <= now - session.last_contact_at
                 && broker.is_some_and(|it| !it.fenced || partitions.any(|it| waits_for(it, id)))
         };
         self.brokers
@@ -274,7 +275,7 @@ impl Sessions {
     }
 }
 
-/// Would the partition be better off if this broker left its ISR?
+/// Whether the partition is held up while broker `id` stays in its ISR.
 fn waits_for(partition: &PartitionInfo, id: i32) -> bool {
     let has_others = 1 < partition.isr.len() || !partition.eligible_leader_replicas.is_empty();
     partition.isr.contains(&id) && (has_others || partition.leader == id)
@@ -294,7 +295,7 @@ mod tests {
 
     const TIMEOUT: i64 = 9_000;
 
-    /// Brokers 1 and 2, of which `leader` leads a partition.
+    /// Brokers 1 and 2, and one partition that `leader` leads.
     fn cluster(leader: i32, change: impl Fn(&mut RegisterBrokerRecord)) -> ClusterImage {
         let mut image = ClusterImage::empty("cluster");
         let topic_id = Uuid::from_u128(1 << 70);
@@ -360,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_serves_when_it_has_seen_its_own_registration() {
+    fn a_broker_is_unfenced_once_it_has_applied_its_own_registration() {
         let image = cluster(2, |broker| broker.fenced = true);
         let mut sessions = sessions(&image);
         check(&image, &mut sessions, beat(9, false, false), Step::Stay);
@@ -370,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_wants_to_stop_hands_over_what_it_leads() {
+    fn a_controlled_shutdown_moves_the_leaderships_first() {
         let image = cluster(1, |_| ());
         let mut before = sessions(&image);
         check(&image, &mut before, beat(10, false, false), Step::Stay);
@@ -406,12 +407,12 @@ mod tests {
     }
 
     #[test]
-    fn a_late_heartbeat_does_not_bring_back_a_broker_that_has_asked_to_stop() {
+    fn a_late_heartbeat_does_not_unfence_a_broker_that_has_requested_shutdown() {
         let image = cluster(2, |broker| broker.fenced = true);
         let mut sessions = sessions(&image);
         check(&image, &mut sessions, beat(10, false, true), Step::Stop);
         check(&image, &mut sessions, beat(10, false, false), Step::Stop);
-        // Its next process is welcome.
+        // The broker's next process is unfenced as usual.
         sessions.begin(&image.brokers[&1], 10, 0);
         check(&image, &mut sessions, beat(10, false, false), Step::Unfence);
     }
@@ -438,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_that_becomes_active_has_heard_of_nobody() {
+    fn a_controller_that_becomes_active_starts_new_sessions() {
         let image = cluster(1, |_| ());
         let brokers = || image.brokers.values().map(|broker| &**broker);
         let mut sessions = Sessions::new(TIMEOUT);
@@ -457,7 +458,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_that_is_active_again_in_its_epoch_gives_whole_sessions() {
+    fn a_controller_that_is_active_again_in_its_epoch_gives_full_sessions() {
         let image = cluster(1, |_| ());
         let brokers = || image.brokers.values().map(|broker| &**broker);
         let mut sessions = Sessions::new(TIMEOUT);
@@ -468,11 +469,11 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_has_ended_may_be_replaced_until_it_speaks_again() {
+    fn a_broker_that_is_gone_may_be_replaced_until_its_next_heartbeat() {
         let image = cluster(1, |_| ());
         let mut sessions = sessions(&image);
         sessions.end(1, 4);
-        assert!(sessions.is_alive(1, 5, 0), "that was the process before");
+        assert!(sessions.is_alive(1, 5, 0), "that was the previous process");
         sessions.end(1, 5);
         assert!(!sessions.is_alive(1, 5, 0));
         sessions.note_heartbeat(&beat(10, false, false), 1);
@@ -495,7 +496,7 @@ mod tests {
             previous_epoch,
             ready: false,
         };
-        // With an empty disk, after a kill, and after a clean stop.
+        // With an empty disk, after a kill, and after a clean shutdown.
         let next = [
             process(Uuid::max(), -1),
             process(directory, -1),

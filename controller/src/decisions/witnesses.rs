@@ -3,21 +3,22 @@
 //! Brokers that register [`FEATURE`] form a ring. Each one probes its two neighbours, and is their witness. While a probe is overdue,
 //! the witness sends a [`Report`] in frequent heartbeats. The active controller fences a broker if all of this holds:
 //!
-//! - Both witnesses have waited for [`SILENCE_MS`]. One is enough if the broker has no other, or if a third broker finds the other
-//!   silent too.
+//! - Both witnesses have waited for [`SILENCE_MS`]. One is enough if the broker has no second witness, or if a third broker finds the
+//!   second one silent too.
 //! - A witness runs on another node than the controller. One node cannot tell a silent broker from a bad link to it.
 //! - The controller has had no sign of life from the broker meanwhile. A live broker that is cut off from its witnesses reports them in
 //!   turn, so its heartbeats are frequent too.
 //!
-//! Even then the session decides where records are at stake: see [`fence_witnessed`](super::brokers::fence_witnessed).
+//! If fencing could lose records, the controller still waits for the session to expire: see
+//! [`fence_witnessed`](super::brokers::fence_witnessed).
 //!
-//! An observer that was paused has no evidence: the response may lie unread in its socket. A witness therefore measures by a
-//! [`Wait`], and the controller counts only reports that keep coming.
+//! A node that was paused has no evidence, because the response may be unread in its socket. A witness therefore measures with a [`Wait`],
+//! and the controller counts only reports that are repeated.
 //!
-//! A broker's cost does not grow with the cluster. The probes do not depend on the controller, so their evidence is ready when the
+//! The cost per broker does not grow with the cluster. The probes do not depend on the controller, so the evidence is ready when the
 //! successor of a silent controller is elected. Fencing by witnesses does not end the broker's session, so the broker keeps its id.
 //!
-//! Times are milliseconds of a clock that is never set back.
+//! Times are milliseconds of a monotonic clock.
 
 #[cfg(test)]
 mod tests;
@@ -29,30 +30,30 @@ use cluster::{Broker, ClusterImage};
 
 pub use crate::wait::{LOOK_INTERVAL_MS, Wait};
 
-/// In a broker's registration: the broker has witnesses, and is one. No controller finalizes this feature.
+/// A broker that registers this feature has witnesses, and is a witness. No controller finalizes it.
 pub const FEATURE: &str = "sordini.witness";
 
 /// The pause between a response and the next probe.
 pub const PROBE_INTERVAL_MS: u64 = 300;
 
-/// A witness reports a probe that has had no response for so long.
+/// A witness reports a probe that has had no response for this long.
 pub const OVERDUE_MS: i64 = 300;
 
-/// A broker is silent if a probe has had no response for so long. It outlasts a pause of half a second.
+/// A broker is silent if a probe has had no response for this long. A pause of half a second stays below it.
 pub const SILENCE_MS: i64 = 800;
 
-/// A report lapses unless it is repeated within this time.
+/// A report expires unless it is repeated within this time.
 const REPORT_GAP_MAX_MS: i64 = 400;
 
-/// A sign of life refutes the reports of this time after it.
-const REFUTED_MS: i64 = 500;
+/// Reports about a broker are ignored for this long after a sign of life from it.
+const IGNORE_REPORTS_MS: i64 = 500;
 
-/// How long the controller listens for a sign of life while reports keep coming.
-const LISTEN_MS: i64 = 400;
+/// How long reports must be repeated before the controller fences. It waits for a sign of life meanwhile.
+const CONFIRM_MS: i64 = 400;
 
-/// The same for a broker with two reports that this controller has never heard, usually the node of the controller before it. The
-/// election has taken most of the time that there is.
-const LISTEN_UNHEARD_MS: i64 = 40;
+/// Replaces [`CONFIRM_MS`] if both witnesses report a broker that has never contacted this controller. That is usually the node of the
+/// previous controller, and the election has already used most of the failover time.
+const CONFIRM_AFTER_FAILOVER_MS: i64 = 40;
 
 /// A witness's claim that a broker does not respond.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,28 +64,28 @@ pub struct Report {
     pub silent_ms: i64,
 }
 
-/// The reports and signs of life that a controller has had since it became active.
+/// The reports and signs of life that a controller has received since it became active.
 #[derive(Debug, Default)]
 pub struct Evidence {
-    heard_at: BTreeMap<i32, i64>,
-    /// By the ids of the suspect and of the witness. A witness has two at most.
-    testimonies: BTreeMap<(i32, i32), Testimony>,
+    last_contact_at: BTreeMap<i32, i64>,
+    /// Keyed by the ids of the suspect and of the witness. A witness has at most two entries.
+    by_pair: BTreeMap<(i32, i32), RepeatedReport>,
 }
 
 /// A report that has been repeated without a gap.
 #[derive(Debug, Clone, Copy)]
-struct Testimony {
+struct RepeatedReport {
     report: Report,
     first_at: i64,
     last_at: i64,
 }
 
-/// A broker is to be fenced.
+/// The decision to fence a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
     pub broker_id: i32,
     pub broker_epoch: i64,
-    /// Their ids, in ascending order.
+    /// The ids of the witnesses that find it silent, in ascending order.
     pub witnesses: Vec<i32>,
     /// The shortest wait among them.
     pub silent_ms: i64,
@@ -92,8 +93,8 @@ pub struct Verdict {
 
 /// The witnesses of broker `id`, which are also the brokers that it probes: two at most, and none if it is not in the ring.
 ///
-/// Racks take turns in the ring, so that the brokers of a failed rack have witnesses outside of it. Fenced brokers keep their turns:
-/// otherwise a fencing would move the rest of the rack to new witnesses, which cannot connect to them and so have no evidence.
+/// Racks alternate in the ring, so that the brokers of a failed rack have witnesses outside it. Fenced brokers still count for the order.
+/// Otherwise a fencing would move the rest of the rack to new witnesses, which cannot connect to them and so have no evidence.
 pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
     let brokers = image.brokers.values().map(|broker| &**broker);
     let members = brokers.filter(|it| it.features.contains_key(FEATURE));
@@ -129,7 +130,7 @@ impl Report {
         field.into()
     }
 
-    /// The first two reports, as far as they are whole. Further bytes are ignored.
+    /// Decodes at most two complete reports. Further bytes are ignored.
     pub fn decode(mut field: &[u8]) -> Vec<Report> {
         let next = || {
             Some(Report {
@@ -145,8 +146,8 @@ impl Report {
 impl Evidence {
     /// Notes a sign of life of a registered broker.
     pub fn note_heartbeat(&mut self, id: i32, now: i64) {
-        self.heard_at.insert(id, now);
-        self.testimonies.retain(|(suspect, _), _| *suspect != id);
+        self.last_contact_at.insert(id, now);
+        self.by_pair.retain(|(suspect, _), _| *suspect != id);
     }
 
     /// Notes a heartbeat of a registered broker. Its `reports` replace its earlier ones. Returns the brokers that it has begun to
@@ -159,64 +160,65 @@ impl Evidence {
         now: i64,
     ) -> Vec<&'a Broker> {
         self.note_heartbeat(witness, now);
-        self.testimonies.retain(|(suspect, by), it| {
+        self.by_pair.retain(|(suspect, by), it| {
             let is_withdrawn = *by == witness && reports.iter().all(|it| it.broker_id != *suspect);
             !is_withdrawn && it.is_current(now)
         });
         let mut suspects = Vec::new();
         for &report in reports {
             let id = report.broker_id;
-            let is_refuted = self.heard_at.get(&id);
-            let is_refuted = is_refuted.is_some_and(|at| now - at < REFUTED_MS);
+            let is_refuted = self.last_contact_at.get(&id);
+            let is_refuted = is_refuted.is_some_and(|at| now - at < IGNORE_REPORTS_MS);
             let mut neighbours = neighbours(image, witness).into_iter();
             let suspect = neighbours.find(|it| (it.id, it.epoch) == (id, report.broker_epoch));
             let Some(suspect) = suspect.filter(|_| !is_refuted) else {
                 continue;
             };
-            let earlier = self.testimonies.get(&(id, witness));
+            let earlier = self.by_pair.get(&(id, witness));
             let first_at = earlier.map(|it| it.first_at);
             suspects.extend(first_at.is_none().then_some(suspect));
-            let testimony = Testimony {
+            let repeated = RepeatedReport {
                 report,
                 first_at: first_at.unwrap_or(now),
                 last_at: now,
             };
-            self.testimonies.insert((id, witness), testimony);
+            self.by_pair.insert((id, witness), repeated);
         }
         suspects
     }
 
-    /// The brokers that the active controller, on node `controller_id`, is to fence now.
+    /// The brokers that the active controller, on node `controller_id`, should fence now.
     pub fn verdicts(&self, image: &ClusterImage, controller_id: i32, now: i64) -> Vec<Verdict> {
-        let mut suspects: Vec<i32> = self.testimonies.keys().map(|(id, _)| *id).collect();
+        let mut suspects: Vec<i32> = self.by_pair.keys().map(|(id, _)| *id).collect();
         suspects.dedup();
-        let judge = |id| self.judge(image, id, controller_id, now);
-        suspects.into_iter().filter_map(judge).collect()
+        let verdict_on = |id| self.verdict_on(image, id, controller_id, now);
+        suspects.into_iter().filter_map(verdict_on).collect()
     }
 
-    fn judge(
+    fn verdict_on(
         &self,
         image: &ClusterImage,
         id: i32,
         controller_id: i32,
         now: i64,
     ) -> Option<Verdict> {
-        let (found, others) = self.findings(image, id, now);
+        let (found, others) = self.split_witnesses(image, id, now);
         let is_witness = |id| found.contains_key(&id);
-        // A witness that hears neither of its neighbours is more likely at fault itself, so its word excuses nobody.
-        // An excuse takes as long as a verdict, so that two silent neighbours are fenced together. The one that was left would have a
-        // new witness, which cannot connect to it.
+        // A witness that does not report the broker is excused if a third broker finds that witness silent. A broker that reports both of
+        // its neighbours is more likely at fault itself, so its report excuses no witness. An excuse takes as long as a verdict, so that
+        // two silent neighbours are fenced together. Otherwise the second would get a new witness, which cannot connect to it.
         let is_excused = |other: &i32| {
-            let (found, _) = self.findings(image, *other, now);
-            (found.iter()).any(|(by, it)| !is_witness(*by) && *by != id && it.has_lasted(LISTEN_MS))
+            let (found, _) = self.split_witnesses(image, *other, now);
+            (found.iter())
+                .any(|(by, it)| !is_witness(*by) && *by != id && it.has_lasted(CONFIRM_MS))
         };
-        let listen_ms = match found.len() == 2 && !self.heard_at.contains_key(&id) {
-            true => LISTEN_UNHEARD_MS,
-            false => LISTEN_MS,
+        let confirm_ms = match found.len() == 2 && !self.last_contact_at.contains_key(&id) {
+            true => CONFIRM_AFTER_FAILOVER_MS,
+            false => CONFIRM_MS,
         };
         let is_proven = found.keys().any(|by| *by != controller_id)
             && others.iter().all(is_excused)
-            && (found.values()).all(|it| it.has_lasted(listen_ms));
+            && (found.values()).all(|it| it.has_lasted(confirm_ms));
         let verdict = Verdict {
             broker_id: id,
             broker_epoch: image.brokers.get(&id)?.epoch,
@@ -227,23 +229,23 @@ impl Evidence {
     }
 
     /// The witnesses that find broker `id` silent, and its other witnesses.
-    fn findings(
+    fn split_witnesses(
         &self,
         image: &ClusterImage,
         id: i32,
         now: i64,
-    ) -> (BTreeMap<i32, Testimony>, Vec<i32>) {
+    ) -> (BTreeMap<i32, RepeatedReport>, Vec<i32>) {
         let epoch = image.brokers.get(&id).map(|it| it.epoch);
-        let finds_silent = |it: &&Testimony| {
+        let finds_silent = |it: &&RepeatedReport| {
             it.is_current(now)
                 && Some(it.report.broker_epoch) == epoch
                 && SILENCE_MS <= it.report.silent_ms
         };
         let (mut found, mut others) = (BTreeMap::new(), Vec::new());
         for witness in neighbours(image, id) {
-            match self.testimonies.get(&(id, witness.id)).filter(finds_silent) {
-                Some(testimony) => {
-                    found.insert(witness.id, *testimony);
+            match self.by_pair.get(&(id, witness.id)).filter(finds_silent) {
+                Some(repeated) => {
+                    found.insert(witness.id, *repeated);
                 }
                 None => others.push(witness.id),
             }
@@ -252,7 +254,7 @@ impl Evidence {
     }
 }
 
-impl Testimony {
+impl RepeatedReport {
     fn is_current(&self, now: i64) -> bool {
         now - self.last_at <= REPORT_GAP_MAX_MS
     }

@@ -1,8 +1,9 @@
-//! Which replica leads by the reported logs of one partition, or what the partition waits for (pure).
+//! Compares the reported logs of one partition, to find its leader or what it waits for (pure).
 //!
-//! - The controller waits for every replica that can have more than the others. One that was out of the ISR may have a record that the
-//!   others have lost, unless they have synced their logs since it was fenced.
-//! - A claim limits that wait to [`CLAIM_DELAY_MS`] and to the brokers that are starting. It never outranks a longer log.
+//! - The controller waits for every replica that may have more records than the others. A replica outside the ISR may have a record that
+//!   the others have lost, unless they have fsynced their logs since it was fenced.
+//! - A [claim](super::Intact) to have lost nothing limits that wait to [`CLAIM_DELAY_MS`], except for brokers that are starting. A claim
+//!   never outranks a longer log.
 //! - Without a claim, the operator decides if another log may have committed records that the best one lacks.
 
 use std::fmt;
@@ -21,11 +22,11 @@ pub(crate) struct Comparison<'a> {
     pub(super) logs: Vec<(i32, &'a LogEnd)>,
     /// The replicas that have reported that they have no log.
     pub(super) lost: Vec<i32>,
-    /// The replicas that have not reported, and can have more than the others.
+    /// The replicas that have not reported, and may have more records than the others.
     pub(super) missing: Vec<i32>,
     /// The replicas whose brokers are opening their logs.
     pub(super) starting: Vec<i32>,
-    /// How long ago a member of the ISR or the ELR has first reported.
+    /// The time since the first report from a member of the ISR or the ELR.
     pub(super) claimed_for_ms: i64,
 }
 
@@ -71,12 +72,12 @@ impl<'a> Comparison<'a> {
 
     pub(super) fn verdict(&self) -> Verdict {
         if self.partition.has_leader() {
-            return self.of_leader();
+            return self.verdict_on_leader();
         }
         if !compares_logs(self.image, self.partition, None) {
-            return Verdict::Wait(self.for_known());
+            return Verdict::Wait(self.wait_for_complete_replica());
         }
-        if let Some(wait) = self.for_reports() {
+        if let Some(wait) = self.wait_for_reports() {
             return Verdict::Wait(wait);
         }
         let Some((leader, best)) = self.best(|_| true) else {
@@ -102,16 +103,16 @@ impl<'a> Comparison<'a> {
         best_of(self.candidates(&logs))
     }
 
-    /// Does the provisional leader lack records of an earlier epoch that another replica has?
+    /// Whether the provisional leader lacks records of an earlier epoch that another replica has.
     pub(crate) fn is_disputed(&self) -> bool {
         has_provisional_leader(self.partition)
             && self
-                .given_up_by(self.partition.leader)
+                .offsets_missing_from(self.partition.leader)
                 .is_some_and(|it| 0 < it)
     }
 
-    /// How many offsets of the reported logs this replica lacks. Those of the current leader epoch are still being replicated.
-    pub(super) fn given_up_by(&self, id: i32) -> Option<i64> {
+    /// How many offsets of the reported logs this replica lacks. For the leader, those of the current leader epoch do not count.
+    pub(super) fn offsets_missing_from(&self, id: i32) -> Option<i64> {
         let others = self.logs.iter().map(|(_, log)| *log);
         let is_leader = id == self.partition.leader;
         Some(self.log_of(id)?.lacks(
@@ -131,8 +132,8 @@ impl<'a> Comparison<'a> {
             .map(|(_, log)| *log)
     }
 
-    /// The replicas that have reported another log than `leader`.
-    pub(super) fn others_than(&self, leader: i32) -> Vec<i32> {
+    /// The replicas that lack records of `leader`, or have reported that they have no log.
+    pub(super) fn replicas_behind(&self, leader: i32) -> Vec<i32> {
         let best = self.log_of(leader);
         let others = self
             .logs
@@ -144,25 +145,25 @@ impl<'a> Comparison<'a> {
             .collect()
     }
 
-    /// Is the replica in the ISR or the ELR?
-    pub(super) fn is_trusted(&self, id: i32) -> bool {
+    /// Whether the replica is in the ISR or the ELR.
+    pub(super) fn is_in_isr_or_elr(&self, id: i32) -> bool {
         self.partition.isr.contains(&id) || self.partition.eligible_leader_replicas.contains(&id)
     }
 
     pub(super) fn has_claim(&self) -> bool {
-        self.logs.iter().any(|(id, _)| self.is_trusted(*id))
+        self.logs.iter().any(|(id, _)| self.is_in_isr_or_elr(*id))
     }
 
-    /// Has the replica had every committed record?
-    fn is_known(&self, id: i32) -> bool {
-        self.is_trusted(id)
+    /// Whether the replica is in the ISR, the ELR or the last known ELR, and so once had every committed record.
+    fn was_complete(&self, id: i32) -> bool {
+        self.is_in_isr_or_elr(id)
             || self
                 .partition
                 .last_known_eligible_leader_replicas
                 .contains(&id)
     }
 
-    fn of_leader(&self) -> Verdict {
+    fn verdict_on_leader(&self) -> Verdict {
         let partition = self.partition;
         let Some(own) = self.log_of(partition.leader).filter(|_| self.is_disputed()) else {
             return Verdict::Stay;
@@ -182,40 +183,40 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// What the comparison still needs.
-    fn for_reports(&self) -> Option<Wait> {
+    /// The wait for reports or logs that the comparison still needs.
+    fn wait_for_reports(&self) -> Option<Wait> {
         let mut awaited = self.missing.clone();
         if self.has_claim() {
             awaited.retain(|id| self.claimed_for_ms < CLAIM_DELAY_MS || self.starting.contains(id));
-        } else if awaited.iter().any(|id| self.is_trusted(*id)) {
-            return Some(self.for_known());
+        } else if awaited.iter().any(|id| self.is_in_isr_or_elr(*id)) {
+            return Some(self.wait_for_complete_replica());
         }
         if !awaited.is_empty() {
             return Some(Wait::AllOf(awaited));
         }
-        // A log that is gone may be on a disk that is only not mounted.
-        let known = self.replicas(|id| self.is_known(id));
+        // A missing log may be on a disk that is merely unmounted.
+        let known = self.replicas(|id| self.was_complete(id));
         let are_gone = !known.is_empty() && known.iter().all(|id| self.log_of(*id).is_none());
         are_gone.then_some(Wait::LostLog(known))
     }
 
     /// The wait for one of the replicas that may lead without the others.
-    fn for_known(&self) -> Wait {
+    fn wait_for_complete_replica(&self) -> Wait {
         let ranks = [
-            self.replicas(|id| self.is_trusted(id)),
-            self.replicas(|id| self.is_known(id)),
+            self.replicas(|id| self.is_in_isr_or_elr(id)),
+            self.replicas(|id| self.was_complete(id)),
         ];
         let awaited = ranks
             .into_iter()
             .find(|it| !it.is_empty())
             .unwrap_or_else(|| self.partition.replicas.clone());
         let may_have_log = |id: &i32| {
-            let noted = self
+            let directory = self
                 .image
                 .brokers
                 .get(id)
                 .zip(self.partition.directory_of(*id));
-            noted.is_none_or(|(broker, noted)| may_be_online(noted, &broker.log_dirs))
+            directory.is_none_or(|(broker, directory)| may_be_online(directory, &broker.log_dirs))
         };
         match awaited.into_iter().partition::<Vec<_>, _>(may_have_log) {
             (with, without) if with.is_empty() => Wait::LostLog(without),
@@ -232,16 +233,19 @@ impl<'a> Comparison<'a> {
             .collect()
     }
 
-    /// The logs that continue the best of those that have had every committed record. A later epoch alone may be that of a leader that
-    /// has committed nothing.
+    /// The logs that extend the best log among the replicas that once had every committed record. A later epoch alone proves nothing: its
+    /// leader may have committed nothing.
     fn candidates(&self, logs: &[(i32, &'a LogEnd)]) -> Vec<(i32, &'a LogEnd)> {
-        let known = logs.iter().copied().filter(|(id, _)| self.is_known(*id));
+        let known = logs
+            .iter()
+            .copied()
+            .filter(|(id, _)| self.was_complete(*id));
         let claimed = logs
             .iter()
-            .filter(|(id, _)| self.is_trusted(*id))
+            .filter(|(id, _)| self.is_in_isr_or_elr(*id))
             .map(|(_, log)| log.offset);
         let anchor = match claimed.min() {
-            // If a claim is true, these are all complete. If it is a snapshot's, the later epoch tells.
+            // If a claim is true, all these logs are complete. If it comes from a disk snapshot, the later epoch decides.
             Some(end) => best_of(known.filter(|(_, log)| end <= log.offset)),
             None => known.max_by_key(|(_, log)| log.offset),
         };
@@ -252,10 +256,10 @@ impl<'a> Comparison<'a> {
             .collect()
     }
 
-    /// Between candidates that diverge, the later epoch is certain only if it is the last leader's: a leader after it may have had the
-    /// other log, and committed it without appending a record.
+    /// Whether `best` is safe to elect. If candidates diverge, the later epoch wins only if it is the last leader's. Otherwise a later
+    /// leader may have had the other log, and committed it without appending a record.
     fn is_certain(&self, best: &LogEnd) -> bool {
-        // The loss of the leader has begun a new epoch.
+        // The loss of the leader has bumped the leader epoch.
         best.last_epoch() == Some(self.partition.leader_epoch - 1)
             || self
                 .candidates(&self.logs)

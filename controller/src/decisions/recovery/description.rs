@@ -1,7 +1,7 @@
-//! What a partition waits for, as an operator is shown it (pure).
+//! Describes to an operator what a partition in unclean recovery waits for (pure).
 //!
-//! ElectLeaders carries it with election types of sordini's own. Any other controller refuses those, where it would ignore a tagged
-//! field and elect.
+//! ElectLeaders carries the description, with election types that only sordini has. Other controllers refuse an unknown election type,
+//! whereas they would ignore a tagged field and run the election.
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster::{ClusterImage, Topic};
@@ -16,12 +16,12 @@ use super::{
 /// The election type that elects nothing, and responds with a [`Description`] of each partition that waits.
 pub const DRY_RUN: i8 = 100;
 
-/// The election type of an unclean election of the replica whose broker id is in the request's field `tag::UNCLEAN_ELECTION`, big-endian.
+/// The election type for an unclean election of one replica. The request's `tag::UNCLEAN_ELECTION` holds its broker id, big-endian.
 pub const OF_REPLICA: i8 = 101;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
-    /// For whom the partition waits, and why: the object of "waits for".
+    /// What the partition waits for, and why: the object of "waits for".
     pub waits_for: String,
     pub replicas: Vec<Replica>,
 }
@@ -31,7 +31,7 @@ pub struct Replica {
     pub broker_id: i32,
     /// A few words, such as `in the ISR, away`.
     pub state: String,
-    /// `None` if it has reported no log.
+    /// `None` if the replica has reported no log.
     pub log: Option<Log>,
 }
 
@@ -40,7 +40,7 @@ pub struct Log {
     pub end_offset: i64,
     /// The leader epoch of its last record, or -1.
     pub last_epoch: i32,
-    /// How many offsets of the other reported logs its election would give up.
+    /// How many offsets of the other reported logs are lost if this replica is elected.
     pub given_up: i64,
 }
 
@@ -69,8 +69,8 @@ impl Description {
         })
     }
 
-    /// The value of `tag::UNCLEAN_ELECTION` in a response: the text, and for each replica its id, its state, and its end offset (-1 without a log), last
-    /// epoch and offsets given up. Numbers are big-endian, and texts end with a zero byte.
+    /// The value of `tag::UNCLEAN_ELECTION` in a response: `waits_for`, then for each replica its id, state, end offset (-1 without a log),
+    /// last epoch and `given_up`. Numbers are big-endian, and strings end with a zero byte.
     pub fn encode(&self) -> Bytes {
         let mut field = [self.waits_for.as_bytes(), &[0]].concat();
         for replica in &self.replicas {
@@ -129,7 +129,7 @@ impl Replica {
             () if partition.adding_replicas.contains(&id) => "unfinished copy",
             () => "out of sync",
         };
-        let trouble = match () {
+        let condition = match () {
             () if !image.brokers.contains_key(&id) => ", unregistered",
             () if logs.lost.contains(&id) => ", log missing",
             () if logs.starting.contains(&id) => ", starting",
@@ -138,7 +138,7 @@ impl Replica {
         };
         let log = logs
             .log_of(id)
-            .zip(logs.given_up_by(id))
+            .zip(logs.offsets_missing_from(id))
             .map(|(log, given_up)| Log {
                 end_offset: log.offset,
                 last_epoch: log.last_epoch().unwrap_or(-1),
@@ -146,13 +146,13 @@ impl Replica {
             });
         Self {
             broker_id: id,
-            state: format!("{role}{trouble}"),
+            state: format!("{role}{condition}"),
             log,
         }
     }
 }
 
-/// A sentence on the partitions without a leader, and on what the first of them wait for. `None` if there are none.
+/// A log message that counts the leaderless partitions, and says what the first few wait for. `None` if there are none.
 pub fn summary(image: &ClusterImage, reports: &Reports) -> Option<String> {
     const NAMED_MAX: usize = 5;
     let partitions = image

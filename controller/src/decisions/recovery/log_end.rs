@@ -1,10 +1,10 @@
-//! The end of a replica's log, by its leader epochs (pure).
+//! The end offset and the latest leader epochs of a replica's log (pure).
 
 use std::{collections::BTreeMap, ops::Range};
 
 use bytes::{Buf, BufMut};
 
-/// A report has so many of a log's last epochs. Logs that differ further back are compared by their last epochs alone.
+/// A report holds at most this many leader epochs. Logs that diverge further back are compared by their last epochs alone.
 const EPOCHS_MAX: usize = 32;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub struct LogEnd {
 }
 
 impl LogEnd {
-    /// `epochs` are those of the log with their first offsets, in ascending order.
+    /// `epochs` are the log's leader epochs with their start offsets, in ascending order.
     pub fn new(offset: i64, mut epochs: Vec<(i32, i64)>) -> LogEnd {
         epochs.retain(|(_, first)| *first < offset);
         epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX));
@@ -53,7 +53,7 @@ impl LogEnd {
             let known = all.entry(epoch).or_insert(range.clone());
             *known = known.start.min(range.start)..known.end.max(range.end);
         }
-        // What lies before the first epoch was deleted by retention, or is too old to be reported.
+        // Records before the first epoch were deleted by retention, or are too old to be reported.
         let (first_epoch, start) = self
             .epochs
             .first()

@@ -1,4 +1,4 @@
-//! What brokers report of their logs (pure). The controller has it in memory only, and each heartbeat repeats it.
+//! The log ends that brokers report (pure). The controller keeps them in memory only, and every heartbeat repeats them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use super::{
     wants_reports,
 };
 
-/// A broker counts as starting for so long after a heartbeat that says so (ms).
+/// A broker counts as starting for this long after a heartbeat that says so.
 const STARTING_MS: i64 = 10_000;
 
 /// The end of a replica's log. It cannot change while the partition has no leader.
@@ -21,7 +21,7 @@ const STARTING_MS: i64 = 10_000;
 pub struct Report {
     pub topic_id: Uuid,
     pub index: i32,
-    /// The partition's, as the broker has applied it.
+    /// The partition's leader epoch in the broker's metadata.
     pub leader_epoch: i32,
     /// `None` if the log is gone, and no failed directory may have it.
     pub log: Option<LogEnd>,
@@ -31,7 +31,7 @@ pub struct Report {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokerReport {
     pub logs: Vec<Report>,
-    /// The ids and epochs of fenced brokers, after whose fencing the previous process has synced its logs.
+    /// The ids and epochs of the brokers that were already fenced when the previous process fsynced its logs.
     pub synced_after: BTreeSet<(i32, i64)>,
     /// The broker is still opening its logs.
     pub is_starting: bool,
@@ -54,8 +54,8 @@ struct Reported {
 }
 
 impl Reports {
-    /// Replaces the report of a broker. What `image` has no use for is dropped, which bounds the memory. `now` is in ms, by a clock that
-    /// is never set back.
+    /// Replaces the report of a broker. Entries that `image` does not need are dropped, which bounds the memory. `now` is in milliseconds
+    /// of a monotonic clock.
     pub fn note(
         &mut self,
         image: &ClusterImage,
@@ -95,7 +95,7 @@ impl Reports {
         self.brokers.insert(id, reported);
     }
 
-    /// Could [`elect`](super::elect) change a partition now?
+    /// Whether [`elect`](super::elect) could change a partition now.
     pub fn are_decisive(&self, image: &ClusterImage) -> bool {
         self.comparisons(image).any(|(.., it)| {
             matches!(
@@ -115,7 +115,7 @@ impl Reports {
             .collect()
     }
 
-    /// The partitions of which a log has been reported.
+    /// A comparison for each partition that has a reported log.
     pub(super) fn comparisons<'a>(
         &'a self,
         image: &'a ClusterImage,
@@ -152,7 +152,7 @@ impl Reports {
             match report.filter(|(it, _)| it.leader_epoch == partition.leader_epoch) {
                 Some((Report { log: Some(log), .. }, since)) => {
                     comparison.logs.push((broker.id, log));
-                    if comparison.is_trusted(broker.id) {
+                    if comparison.is_in_isr_or_elr(broker.id) {
                         comparison.claimed_for_ms = comparison.claimed_for_ms.max(self.now - since);
                     }
                     if partition
@@ -205,7 +205,7 @@ impl BrokerReport {
         ]
     }
 
-    /// Reads the entries that are whole. `None` if the broker does not report.
+    /// Decodes the complete entries. `None` if the broker does not report its logs.
     pub fn decode(fields: &BTreeMap<i32, Bytes>, is_starting: bool) -> Option<Self> {
         let mut logs = &fields.get(&tag::LOG_REPORTS)?[..];
         let mut brokers = fields.get(&tag::SYNCED_AFTER).map_or(&[][..], |it| it);

@@ -64,7 +64,7 @@ fn a_claim_waits_for_a_broker_that_is_starting() {
     ));
 }
 
-/// Broker 2 leads provisionally, from a snapshot, when broker 1 returns.
+/// Broker 2 leads provisionally, from a disk snapshot, when broker 1 returns.
 const LATECOMER: &str = "report 2 orders-0 60 0:0
         report 3 orders-0 50 0:0
         later
@@ -281,7 +281,7 @@ fn logs_that_diverge_before_the_last_leaders_epoch_wait_for_the_operator() {
 }
 
 #[test]
-fn an_election_that_an_operator_forces_takes_the_best_log_there_is() {
+fn a_forced_election_takes_the_best_reported_log() {
     check(&format!(
         "{CLUSTER}
              fence 3
@@ -354,7 +354,7 @@ fn a_later_epoch_does_not_beat_a_replica_that_had_every_committed_record() {
 }
 
 #[test]
-fn fields_are_read_as_they_were_written_and_any_part_of_one_is_harmless() {
+fn fields_round_trip_and_a_truncated_one_is_harmless() {
     let report = |log| Report {
         topic_id: Uuid::from_u128(7),
         index: 1,

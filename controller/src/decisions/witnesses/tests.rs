@@ -8,16 +8,16 @@ use super::*;
 
 const EPOCH: i64 = 5;
 
-/// The node of a controller that is no broker.
+/// The node id of a dedicated controller, which is not a broker.
 const APART: i32 = 100;
 
-/// When faults begin. Each scenario is also played with later beginnings, up to a whole heartbeat interval.
+/// When faults start. Each scenario also runs with later starts, up to one heartbeat interval later.
 const FAULT_AT: i64 = 4_000;
 const HEARTBEAT_INTERVAL_MS: i64 = 2_000;
 const STEP_MS: usize = 10;
-const EVER: i64 = 8_000;
+const DURATION_MS: i64 = 8_000;
 
-/// What is left of 1.5 s when the controller's decision has reached the brokers.
+/// The failover target of 1.5 s, less the time that the controller's decision takes to reach the brokers.
 const DETECTION_MAX_MS: i64 = 1_300;
 
 /// Times count from the beginning of the fault.
@@ -30,7 +30,7 @@ enum Fault {
 }
 
 fn frozen(id: i32) -> Fault {
-    Fault::Pause(id, 0..EVER)
+    Fault::Pause(id, 0..DURATION_MS)
 }
 
 fn cut(one: i32, other: i32) -> [Fault; 2] {
@@ -38,19 +38,19 @@ fn cut(one: i32, other: i32) -> [Fault; 2] {
 }
 
 #[test]
-fn a_frozen_broker_is_fenced_on_the_word_of_its_neighbours() {
+fn a_frozen_broker_is_fenced_on_the_reports_of_its_neighbours() {
     check(3, 1, &[frozen(2)], &[(2, &[1, 3])]);
     check(3, APART, &[frozen(2)], &[(2, &[1, 3])]);
     check(12, 5, &[frozen(12)], &[(12, &[1, 11])]);
 }
 
 #[test]
-fn a_broker_that_is_cut_off_is_fenced_and_its_own_reports_are_not() {
+fn a_broker_that_is_cut_off_is_fenced_and_its_neighbours_are_not() {
     check(3, 1, &[cut(2, 1), cut(2, 3)].concat(), &[(2, &[1, 3])]);
 }
 
 #[test]
-fn a_pause_of_half_a_second_fences_nobody() {
+fn a_pause_of_half_a_second_fences_no_broker() {
     // A busy machine takes a while to run the node again.
     let pause = |id| Fault::Pause(id, 0..500 + 280);
     for controller in [1, APART] {
@@ -62,7 +62,7 @@ fn a_pause_of_half_a_second_fences_nobody() {
     }
 }
 
-/// As when the host of virtual machines stalls. Broker 2 has a probe to respond to, and is the last to run again.
+/// Models a stall of the host of all virtual machines. Broker 2 has a probe pending, and is the last to resume.
 #[test]
 fn witnesses_that_were_paused_have_no_evidence() {
     let pause = |id| Fault::Pause(id, if id == 2 { 0..3_600 } else { 600..3_000 });
@@ -70,7 +70,7 @@ fn witnesses_that_were_paused_have_no_evidence() {
 }
 
 #[test]
-fn a_bad_link_to_the_controller_fences_nobody() {
+fn a_bad_link_to_the_controller_fences_no_broker() {
     check(3, 1, &cut(1, 2), &[]);
     check(3, APART, &cut(APART, 2), &[]);
     check(2, APART, &cut(APART, 2), &[]);
@@ -78,14 +78,14 @@ fn a_bad_link_to_the_controller_fences_nobody() {
 }
 
 #[test]
-fn brokers_that_reach_the_controller_and_not_each_other_stay() {
+fn brokers_that_reach_the_controller_and_not_each_other_stay_unfenced() {
     check(3, APART, &[cut(1, 2), cut(2, 3), cut(1, 3)].concat(), &[]);
     let firewall = Fault::Block(APART, 2);
     check(2, APART, &[&cut(1, 2)[..], &[firewall]].concat(), &[]);
 }
 
 #[test]
-fn a_witness_that_hears_nobody_fences_nobody() {
+fn a_witness_that_reaches_neither_neighbour_fences_no_broker() {
     let deaf = [(1, 2), (1, 3), (APART, 2), (APART, 3)];
     check(
         3,
@@ -127,7 +127,7 @@ fn all_brokers_of_a_failed_rack_are_fenced_in_any_order() {
     let image = cluster(6, |it| it.rack = Some(rack(it.broker_id).to_string()));
     let expected = [(1, &[3, 6][..]), (2, &[4, 5])];
     for (first, second) in [(1, 2), (2, 1)] {
-        let faults = [frozen(first), Fault::Pause(second, 100..EVER)];
+        let faults = [frozen(first), Fault::Pause(second, 100..DURATION_MS)];
         check_on(&image, APART, &faults, &expected);
     }
     let cut_off = [3, 4, 5, 6].map(|id| [cut(1, id), cut(2, id)].concat());
@@ -154,7 +154,7 @@ fn a_controller_that_was_paused_has_no_evidence() {
         }
     }
     assert_eq!(evidence.verdicts(&image, APART, 600), []);
-    // These have waited in its sockets, and so may a heartbeat of broker 2.
+    // These reports have waited in the controller's sockets. A heartbeat of broker 2 may be waiting there too.
     for witness in [1, 3] {
         evidence.take(&image, witness, &[report(2)], 600);
     }
@@ -206,7 +206,7 @@ fn witnesses_are_in_other_racks() {
 }
 
 #[test]
-fn reports_are_read_as_far_as_they_are_whole() {
+fn only_complete_reports_are_decoded() {
     let reports = [1, 2, 3].map(report);
     let field = Report::encode(reports);
     for size in 0..=field.len() {
@@ -247,7 +247,7 @@ fn cluster(count: i32, change: impl Fn(&mut RegisterBrokerRecord)) -> ClusterIma
     image
 }
 
-/// `expected` are the brokers that are fenced, in time, with their witnesses.
+/// `expected` lists the brokers that must be fenced within [`DETECTION_MAX_MS`], each with its witnesses.
 #[track_caller]
 fn check(count: i32, controller: i32, faults: &[Fault], expected: &[(i32, &[i32])]) {
     check_on(&cluster(count, |_| ()), controller, faults, expected);
@@ -256,7 +256,7 @@ fn check(count: i32, controller: i32, faults: &[Fault], expected: &[(i32, &[i32]
 #[track_caller]
 fn check_on(image: &ClusterImage, controller: i32, faults: &[Fault], expected: &[(i32, &[i32])]) {
     for fault_at in (FAULT_AT..FAULT_AT + HEARTBEAT_INTERVAL_MS).step_by(70) {
-        let fenced = play(image.clone(), controller, faults, fault_at);
+        let fenced = simulate(image.clone(), controller, faults, fault_at);
         let found = fenced.iter().map(|(id, (_, by))| (*id, &by[..]));
         assert_eq!(found.collect::<Vec<_>>(), expected, "from {fault_at}");
         let is_in_time = |(after, _): &(i64, _)| *after <= DETECTION_MAX_MS;
@@ -265,7 +265,7 @@ fn check_on(image: &ClusterImage, controller: i32, faults: &[Fault], expected: &
 }
 
 /// Runs the brokers' probes and heartbeats, and applies the verdicts. Returns when each broker was fenced, and its witnesses.
-fn play(
+fn simulate(
     mut image: ClusterImage,
     controller: i32,
     faults: &[Fault],
@@ -282,7 +282,7 @@ fn play(
     let brokers = brokers.map(|id| (*id, BTreeMap::<i32, Probe>::new(), None, 0));
     let mut brokers: Vec<_> = brokers.collect();
     let (mut evidence, mut fenced) = (Evidence::default(), BTreeMap::new());
-    for now in (0..fault_at + EVER).step_by(STEP_MS) {
+    for now in (0..fault_at + DURATION_MS).step_by(STEP_MS) {
         let after = now - fault_at;
         let reaches = |from: i32, to: i32| {
             faults.iter().all(|fault| match fault {
