@@ -18,6 +18,6 @@ pub use active::{ActiveController, Location};
 pub use controllers::Address;
 pub(crate) use controllers::{host_and_port, split_address};
 pub use follower::{Followed, Setup, Task, cluster_at, cluster_id, follow};
-pub(crate) use follower::{Following, Observed};
+pub(crate) use follower::{MetadataFetcher, ObservedLeader};
 pub use images::Images;
 pub use status::{Monitor, Role, Status};

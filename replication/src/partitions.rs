@@ -27,7 +27,7 @@ use std::{
 use arc_swap::ArcSwap;
 use cluster::ClusterImage;
 pub use cluster::is_tiered;
-use controller::decisions::directories::{Assignment, knows_directories};
+use controller::decisions::directories::{Assignment, has_directory_ids};
 use network::mutex::lock;
 use storage::{
     checkpoint::Offsets,
@@ -272,7 +272,7 @@ impl Partitions {
     /// Replicas here of which the image says that they are somewhere else, or does not know yet. Each is returned
     /// until an image agrees.
     pub fn misplaced(&self, image: &ClusterImage) -> Vec<Assignment> {
-        if !knows_directories(image) {
+        if !has_directory_ids(image) {
             return Vec::new();
         }
         let mut unplaced = lock(&self.unplaced);

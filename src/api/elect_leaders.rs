@@ -96,7 +96,7 @@ async fn elect(
     let (election, replica) = match req.election_type {
         0 => (Election::Preferred, None),
         1 => (Election::Unclean, None),
-        description::OF_REPLICA if named.is_some() => (Election::Unclean, named),
+        description::NAMED_REPLICA if named.is_some() => (Election::Unclean, named),
         other => {
             let why = format!("Unknown election type {other}");
             return Err(Refusal::invalid_request(why).into());

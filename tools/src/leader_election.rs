@@ -56,7 +56,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             return refuse("--dry-run and --replica are for unclean elections");
         }
         Some("preferred") => 0,
-        Some("unclean") if options.replica.is_some() => description::OF_REPLICA,
+        Some("unclean") if options.replica.is_some() => description::NAMED_REPLICA,
         Some("unclean") => 1,
         Some(other) => {
             return Err(Failure::Refused(format!(

@@ -14,7 +14,7 @@ use super::{ControllerConfig, proposer::Draft};
 use crate::{
     active::voter_records,
     decisions::{
-        configs::{cluster_min_isr, tracks_eligible_leaders, unify_min_isr},
+        configs::{cluster_min_isr, is_elr_enabled, unify_min_isr},
         features::ELIGIBLE_LEADER_REPLICAS,
     },
     error::Error,
@@ -48,7 +48,7 @@ pub(super) fn decide(
     }
     // An earlier release may have enabled ELR without a cluster-wide `min.insync.replicas`. If this node's value is 1, it is not written:
     // 1 is safe for ELR whatever the brokers' config files say, and must not override a higher value in them.
-    if tracks_eligible_leaders(&draft.image) && 1 < cluster_min_isr(&draft.image, &*config.rules) {
+    if is_elr_enabled(&draft.image) && 1 < cluster_min_isr(&draft.image, &*config.rules) {
         draft.add_records(&unify_min_isr(&draft.image, &*config.rules))?;
     }
     if let Some(voters) = voter_records::batch(config, &draft.image, kraft_version, &[], draft.now)?

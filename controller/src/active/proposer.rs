@@ -30,7 +30,7 @@ use crate::{
     error::Error,
     metadata::{
         Images,
-        batches::{fold, record_batch},
+        batches::{record_batch, replay},
         log::MetadataLog,
     },
     quorum::{
@@ -468,7 +468,7 @@ impl Draft {
 
     pub(super) fn add(&mut self, batch: &Batch) -> Result<(), Error> {
         let mut image = self.image.clone();
-        fold(&mut image, batch, self.image.offset + 1, self.epoch)?;
+        replay(&mut image, batch, self.image.offset + 1, self.epoch)?;
         self.image = image;
         let header = batch.stamped(batch.header().base_offset, self.epoch);
         self.bytes.extend_from_slice(&header);

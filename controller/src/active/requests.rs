@@ -74,12 +74,12 @@ impl Controller {
         epoch: i64,
         report: disks::Report,
     ) -> Result<Result<usize, Refusal>, Error> {
-        let (worst, needs_relief) = (report.worst(), report.needs_relief());
+        let (worst, has_unhealthy) = (report.worst(), report.has_unhealthy());
         let reports = {
             let (mut reports, image) = (lock(&self.shared.disks), self.image());
             reports.retain(|known, _| *known != id && image.brokers.contains_key(known));
             reports.extend((worst != disks::State::Healthy).then_some((id, report)));
-            if !needs_relief {
+            if !has_unhealthy {
                 return Ok(Ok(0));
             }
             reports.clone()
@@ -175,7 +175,7 @@ impl Controller {
     ) -> Result<(), Error> {
         let (image, reports) = (self.image(), Arc::clone(&self.shared.reports));
         lock(&reports).note(&image, id, epoch, report, clock::steady_now());
-        if !lock(&reports).are_decisive(&image) {
+        if !lock(&reports).allow_election(&image) {
             return Ok(());
         }
         let elected = self.propose(move |ctx| recovery::elect(ctx, &lock(&reports)));
@@ -194,7 +194,7 @@ impl Controller {
                     "no replica was known to have all committed records: the one with the best log leads. Records that no replica had \
                      synced may be lost"
                 ),
-                Outcome::Outranked(replica) => tracing::warn!(
+                Outcome::SteppedDown(replica) => tracing::warn!(
                     target: LOG,
                     partition,
                     replica,
@@ -424,7 +424,8 @@ impl Controller {
 
     /// Removes expired delegation tokens, as many as fit in one decision.
     pub async fn remove_expired_tokens(&self, now: i64) -> Result<usize, Error> {
-        self.propose(move |ctx| tokens::sweep(ctx.image, now)).await
+        self.propose(move |ctx| tokens::remove_expired(ctx.image, now))
+            .await
     }
 
     /// Elects leaders. An unclean election takes the `replica` that the operator has named, if there is one.

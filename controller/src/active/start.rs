@@ -21,7 +21,7 @@ use crate::{
     metadata::{Images, log::MetadataLog},
     quorum::{
         handle::{self, RaftHandle},
-        opening::{self, Entrance},
+        opening::{self, StartMode},
         raft::{self, Failed},
     },
 };
@@ -62,7 +62,7 @@ impl Controller {
         voters
             .node
             .identify(&config.cluster_id, config.directory.id())?;
-        let (log, entrance) = opening::open(&setup, directories).await?;
+        let (log, mode) = opening::open(&setup, directories).await?;
         let (proposals, queue) = mpsc::channel(QUEUE_CAPACITY);
         let pending = Pending {
             images: Arc::new(Images::new(Arc::new(ClusterImage::empty(
@@ -76,14 +76,9 @@ impl Controller {
         };
         let controller = pending.handle(proposals);
         let background_work = pending.background_work(&controller);
-        if matches!(entrance, Entrance::Journal(_)) {
-            let handle = handle::take(
-                &setup,
-                entrance,
-                pending.log.clone(),
-                pending.images.clone(),
-            )
-            .await?;
+        if matches!(mode, StartMode::Journal(_)) {
+            let handle =
+                handle::start(&setup, mode, pending.log.clone(), pending.images.clone()).await?;
             let failure = handle.failure.clone();
             let mut proposer = pending.into_proposer(handle);
             if !voters.are_several() {
@@ -98,7 +93,7 @@ impl Controller {
         }
         let (joined_sender, joined) = oneshot::channel();
         task::spawn(background_work);
-        task::spawn(pending.run(entrance, joined_sender));
+        task::spawn(pending.run(mode, joined_sender));
         let mut observed = voters.observer.watch_leader();
         let failed = tokio::select! {
             _ = observed.wait_for(Option::is_some) => None,
@@ -160,8 +155,8 @@ impl Pending {
     }
 
     /// Refuses proposals until this node has a Raft log, and runs the proposer from then on.
-    async fn run(mut self, entrance: Entrance, joined_sender: oneshot::Sender<()>) {
-        let stopped = match self.join_raft(entrance).await {
+    async fn run(mut self, mode: StartMode, joined_sender: oneshot::Sender<()>) {
+        let stopped = match self.join_raft(mode).await {
             Ok(handle) => {
                 let _ = joined_sender.send(());
                 return self.into_proposer(handle).run().await;
@@ -182,10 +177,10 @@ impl Pending {
     /// An error means that the controller must stop. It holds the channel of the caller that waits for the stop, if any.
     async fn join_raft(
         &mut self,
-        entrance: Entrance,
+        mode: StartMode,
     ) -> Result<RaftHandle, Option<oneshot::Sender<()>>> {
         let setup = self.config.setup();
-        let joining = handle::take(&setup, entrance, self.log.clone(), self.images.clone());
+        let joining = handle::start(&setup, mode, self.log.clone(), self.images.clone());
         let refusing = async {
             loop {
                 match self.queue.recv().await? {

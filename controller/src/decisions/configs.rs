@@ -117,7 +117,7 @@ pub fn replace(
 }
 
 /// The config records for a resource that the same decision creates.
-pub(super) fn alter_new(
+pub(super) fn records_for_new(
     image: &ClusterImage,
     rules: &dyn ConfigRules,
     resource: &Resource,
@@ -153,8 +153,8 @@ pub(crate) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Ve
         }
     }
     // Replicas may have joined the ELR under another value, or before the feature was last disabled.
-    if !records.is_empty() || !tracks_eligible_leaders(image) {
-        records.extend(clear_all_eligible(image));
+    if !records.is_empty() || !is_elr_enabled(image) {
+        records.extend(clear_all_elr(image));
     }
     records
 }
@@ -164,7 +164,7 @@ pub(crate) fn unify_min_isr(image: &ClusterImage, rules: &dyn ConfigRules) -> Ve
 /// The ELR was computed with the old value. With a new one, its members may lack committed records.
 fn with_elr_clearing(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<MetadataRecord> {
     let mut cleared = Vec::new();
-    if tracks_eligible_leaders(image) {
+    if is_elr_enabled(image) {
         for record in configs.iter().filter(|r| r.name == MIN_INSYNC_REPLICAS) {
             let topic = match ResourceKind::from_id(record.resource_type) {
                 Some(ResourceKind::Topic) => &*record.resource_name,
@@ -178,7 +178,7 @@ fn with_elr_clearing(image: &ClusterImage, configs: Vec<ConfigRecord>) -> Vec<Me
 }
 
 /// Clears the ELR of all topics. Returns no records if every ELR is empty: the metadata version may then lack `ClearElrRecord`.
-pub(super) fn clear_all_eligible(image: &ClusterImage) -> Vec<MetadataRecord> {
+pub(super) fn clear_all_elr(image: &ClusterImage) -> Vec<MetadataRecord> {
     let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
     match partitions.any(|it| !it.eligible_leader_replicas.is_empty()) {
         true => clear_eligible(image, ""),
@@ -215,7 +215,7 @@ fn restore_offline_elr(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
     })
 }
 
-pub(crate) fn tracks_eligible_leaders(image: &ClusterImage) -> bool {
+pub(crate) fn is_elr_enabled(image: &ClusterImage) -> bool {
     0 < image.feature(ELIGIBLE_LEADER_REPLICAS)
 }
 
@@ -346,7 +346,7 @@ fn check_record(
     let invalid = |message: &str| Err(Refusal::new(Reason::InvalidConfig, message));
     if resource.kind == ResourceKind::Broker
         && record.name == MIN_INSYNC_REPLICAS
-        && tracks_eligible_leaders(image)
+        && is_elr_enabled(image)
     {
         if !resource.name.is_empty() {
             return invalid(

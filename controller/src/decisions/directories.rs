@@ -49,7 +49,7 @@ pub fn assign(
         let of_topic = by_topic.entry(assignment.topic_id).or_default();
         of_topic.insert(assignment.index, assignment.directory);
     }
-    let records = match knows_directories(ctx.image) {
+    let records = match has_directory_ids(ctx.image) {
         true => leaders::after_assignment(ctx, broker, &by_topic),
         false => Vec::new(),
     };
@@ -68,7 +68,7 @@ pub fn fail(
     }
     let known = ctx.image.brokers.get(&broker);
     let has_changed = known.is_some_and(|known| known.log_dirs != online);
-    if !has_changed || !knows_directories(ctx.image) {
+    if !has_changed || !has_directory_ids(ctx.image) {
         return Decision::accepted(Vec::new(), ());
     }
     let mut records = leaders::after_directory_failure(ctx, broker, online);
@@ -109,7 +109,7 @@ pub fn cordon(
     Decision::accepted(records, ())
 }
 
-pub fn knows_directories(image: &ClusterImage) -> bool {
+pub fn has_directory_ids(image: &ClusterImage) -> bool {
     METADATA_VERSION_FOR_DIRECTORIES <= image.feature(METADATA_VERSION)
 }
 

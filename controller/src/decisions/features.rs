@@ -52,7 +52,7 @@ pub fn finalize(
     if let Some(update) = eligible.filter(|_| !decision.records.is_empty()) {
         let before = match update.level {
             // With the feature disabled, an eligible replica could miss committed records unnoticed.
-            0 => configs::clear_all_eligible(ctx.image),
+            0 => configs::clear_all_elr(ctx.image),
             _ => configs::unify_min_isr(ctx.image, ctx.rules),
         };
         decision.records.splice(..0, before);

@@ -136,7 +136,7 @@ impl<'a> Change<'a> {
                 .collect();
         }
         // An ISR that was empty when the ELR feature was disabled is refilled only from the ELR.
-        let is_enabled = configs::tracks_eligible_leaders(self.ctx.image);
+        let is_enabled = configs::is_elr_enabled(self.ctx.image);
         let needs_recovery = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
         let tracks_eligible = is_enabled || partition.isr.is_empty() || needs_recovery;
         self.eligible = match tracks_eligible {

@@ -75,7 +75,7 @@ fn start<'a>(
         ));
     }
     let mut adding = difference(target, &partition.replicas);
-    topics::check_staying(change.ctx.image, &adding)?;
+    topics::check_not_decommissioned(change.ctx.image, &adding)?;
     let mut removing = difference(&partition.replicas, target);
     adding.sort_unstable();
     removing.sort_unstable();

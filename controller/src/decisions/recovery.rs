@@ -69,7 +69,7 @@ pub enum Outcome {
     /// This leader has the best log, and no replica claims to have lost nothing.
     Best(i32),
     /// A provisional leader has stepped down, because this replica has more records.
-    Outranked(i32),
+    SteppedDown(i32),
 }
 
 /// Compares the logs of each partition for which enough replicas have reported. Returns the partitions that have changed.
@@ -98,7 +98,7 @@ pub fn elect(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<(String, Outc
                 change
                     .last_known
                     .extend(logs.partition.isr.iter().chain(&change.eligible));
-                Outcome::Outranked(better)
+                Outcome::SteppedDown(better)
             }
             Verdict::Wait(_) | Verdict::Stay => continue,
         };

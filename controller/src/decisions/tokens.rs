@@ -89,7 +89,7 @@ pub(crate) fn expire(
 }
 
 /// Removes expired tokens. The response is their count.
-pub(crate) fn sweep(image: &ClusterImage, now: i64) -> Decision<usize> {
+pub(crate) fn remove_expired(image: &ClusterImage, now: i64) -> Decision<usize> {
     let expired = image
         .tokens()
         .values()
@@ -197,8 +197,8 @@ mod tests {
         assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 120));
         let renewed = renew(&image, "t", "User:alice", 0, LIFETIMES, NOW + 90);
         assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 150));
-        assert_eq!(sweep(&image, NOW + 150).response(), &0);
-        let swept = sweep(&image, NOW + 151);
+        assert_eq!(remove_expired(&image, NOW + 150).response(), &0);
+        let swept = remove_expired(&image, NOW + 151);
         assert_eq!(apply(&mut image, swept), 1);
         assert!(image.delegation_tokens.is_empty());
     }

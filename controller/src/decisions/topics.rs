@@ -168,7 +168,7 @@ fn creation_configs(ctx: &Context<'_>, topic: &NewTopic) -> Result<Vec<MetadataR
     if operations.is_empty() {
         return Ok(Vec::new());
     }
-    configs::alter_new(
+    configs::records_for_new(
         ctx.image,
         ctx.rules,
         &Resource::topic(&topic.name),
@@ -304,7 +304,10 @@ pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(
 }
 
 /// Refuses new replicas on a decommissioned broker, whose operator may be about to wipe its disks.
-pub(super) fn check_staying(image: &ClusterImage, new_replicas: &[i32]) -> Result<(), Refusal> {
+pub(super) fn check_not_decommissioned(
+    image: &ClusterImage,
+    new_replicas: &[i32],
+) -> Result<(), Refusal> {
     match new_replicas
         .iter()
         .find(|id| balancer::tasks::is_decommissioned(image, **id))
@@ -326,7 +329,7 @@ fn assign(
     factor: Option<usize>,
 ) -> Result<Placement, Refusal> {
     check_replicas(image, replicas)?;
-    check_staying(image, replicas)?;
+    check_not_decommissioned(image, replicas)?;
     let invalid = |message: String| Refusal::new(Reason::InvalidReplicaAssignment, message);
     if let Some(factor) = factor
         && replicas.len() != factor
@@ -533,7 +536,7 @@ impl<'a> Names<'a> {
             ));
         }
         let earlier = self.taken.iter().map(String::as_str);
-        if let Some(why) = why_shares_folders(self.image, earlier, name) {
+        if let Some(why) = why_directories_collide(self.image, earlier, name) {
             return Err(invalid(why));
         }
         match self.image.colliding_topic(name) {
@@ -546,7 +549,7 @@ impl<'a> Names<'a> {
 }
 
 /// Why this topic's directories would collide with those of an existing topic, or of one of `others`, on a broker that ignores case.
-pub(super) fn why_shares_folders<'a>(
+pub(super) fn why_directories_collide<'a>(
     image: &'a ClusterImage,
     others: impl IntoIterator<Item = &'a str>,
     name: &str,

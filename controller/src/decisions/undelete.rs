@@ -48,7 +48,7 @@ pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
         );
         return Err(Refusal::new(Reason::TopicAlreadyExists, why));
     }
-    if let Some(why) = topics::why_shares_folders(image, [], name) {
+    if let Some(why) = topics::why_directories_collide(image, [], name) {
         return Err(Refusal::new(Reason::TopicAlreadyExists, why));
     }
     if image.colliding_topic(name).is_some() {
@@ -175,7 +175,7 @@ fn partition(
             "No broker of partition {index} is running. Start one of {replicas:?}, or unregister them if they are gone for good."
         ))
     })?;
-    let directory = |id: &i32| match holder(*id).filter(|_| directories::knows_directories(image)) {
+    let directory = |id: &i32| match holder(*id).filter(|_| directories::has_directory_ids(image)) {
         Some(holder) => holder.directory,
         None => directories::default_directory(image, *id),
     };

@@ -18,7 +18,7 @@ const BATCH_SIZE_MAX: usize = 8 << 20;
 pub const LATEST_METADATA_VERSION: i16 = 33;
 
 /// Replays the batch at `base_offset` into `image`.
-pub(crate) fn fold(
+pub(crate) fn replay(
     image: &mut ClusterImage,
     batch: &Batch,
     base_offset: i64,
@@ -45,7 +45,7 @@ pub(crate) fn fold(
             image.replay_control(&control);
         } else {
             let metadata = MetadataRecord::decode(value).map_err(|err| {
-                let newer = check_age(image, LATEST_METADATA_VERSION);
+                let newer = check_version(image, LATEST_METADATA_VERSION);
                 newer.err().unwrap_or_else(|| corrupt(offset, &err))
             })?;
             image.replay(offset, &metadata)?;
@@ -118,7 +118,7 @@ pub(crate) fn record_batch(
 }
 
 /// Fails if the image's metadata.version is above `newest`: this release could not read all of its records.
-pub(crate) fn check_age(image: &ClusterImage, newest: i16) -> Result<(), Error> {
+pub(crate) fn check_version(image: &ClusterImage, newest: i16) -> Result<(), Error> {
     let level = image.feature(METADATA_VERSION);
     if level <= newest {
         return Ok(());

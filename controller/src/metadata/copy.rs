@@ -10,7 +10,7 @@ use kafka_protocol::messages::{fetch_request::FetchPartition, fetch_response::Pa
 use protocol::batch::Batch;
 use uuid::Uuid;
 
-use super::{batches::fold, images::gone_backwards, snapshot::SnapshotId};
+use super::{batches::replay, images::gone_backwards, snapshot::SnapshotId};
 use crate::error::Error;
 
 pub(super) struct LogCopy {
@@ -141,7 +141,7 @@ impl LogCopy {
             // A response may begin with batches that the image already has.
             if self.image.offset < header.last_offset() {
                 let image = Arc::make_mut(&mut self.image);
-                fold(image, &batch, header.base_offset, header.leader_epoch)?;
+                replay(image, &batch, header.base_offset, header.leader_epoch)?;
             }
         }
         Ok(())

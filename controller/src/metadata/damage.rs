@@ -47,7 +47,7 @@ impl Damage {
 }
 
 /// Truncates the log at its first damaged batch at or after `from`, the offset at which the Raft log begins.
-pub(crate) fn cut_damage(log: &Log, dir: &Path, from: i64) -> Result<(), Error> {
+pub(crate) fn truncate_at_damage(log: &Log, dir: &Path, from: i64) -> Result<(), Error> {
     let end = log.end_offset();
     let mut valid_end = from;
     while valid_end < end {

@@ -200,7 +200,7 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
         &setup.cluster_id,
     ))));
     let monitor = Monitor::default();
-    let mut following = Following::new(setup, images.clone(), monitor.clone());
+    let mut following = MetadataFetcher::new(setup, images.clone(), monitor.clone());
     let is_active = following.active.subscribe();
     while !following.copy.is_current() {
         following.step().await?;
@@ -252,7 +252,7 @@ impl Task {
 
 /// The active controller, as seen by a node that follows by Fetch and has caught up.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Observed {
+pub(crate) struct ObservedLeader {
     pub(crate) id: i32,
     pub(crate) epoch: i32,
     /// `host:port`
@@ -260,7 +260,7 @@ pub(crate) struct Observed {
     pub(crate) is_kafka: bool,
 }
 
-pub(crate) struct Following {
+pub(crate) struct MetadataFetcher {
     /// Set on a controller. Apache Kafka takes a Fetch with a voter's id as an acknowledgment that the records are on that voter's disk.
     hides_id_from_kafka: bool,
     setup: Setup,
@@ -300,10 +300,10 @@ impl LeaderSearch {
     }
 }
 
-impl Following {
+impl MetadataFetcher {
     /// Continues after the newest image in `images`, and publishes new images there.
-    fn new(setup: Setup, images: Arc<Images>, monitor: Monitor) -> Following {
-        Following {
+    fn new(setup: Setup, images: Arc<Images>, monitor: Monitor) -> MetadataFetcher {
+        MetadataFetcher {
             hides_id_from_kafka: false,
             controllers: Controllers::new(setup.controllers.clone(), setup.listener.clone()),
             copy: LogCopy::after(images.current(), setup.directory),
@@ -317,19 +317,23 @@ impl Following {
     }
 
     /// Like `new`, for a node that is a controller itself.
-    pub(crate) fn of_controller(setup: Setup, images: Arc<Images>, monitor: Monitor) -> Following {
-        Following {
+    pub(crate) fn of_controller(
+        setup: Setup,
+        images: Arc<Images>,
+        monitor: Monitor,
+    ) -> MetadataFetcher {
+        MetadataFetcher {
             hides_id_from_kafka: true,
-            ..Following::new(setup, images, monitor)
+            ..MetadataFetcher::new(setup, images, monitor)
         }
     }
 
     /// The controller that has served the last Fetch, if this node has caught up with it.
-    pub(crate) fn observed(&self) -> Option<Observed> {
+    pub(crate) fn observed(&self) -> Option<ObservedLeader> {
         let peer = self.connection.as_ref()?;
         let is_active = *self.active.borrow() == Some(Location::To(peer.address().to_owned()));
         let leader = self.copy.leader();
-        (is_active && self.copy.is_current()).then(|| Observed {
+        (is_active && self.copy.is_current()).then(|| ObservedLeader {
             id: leader.id,
             epoch: leader.epoch,
             address: peer.address().to_owned(),

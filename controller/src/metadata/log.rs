@@ -17,7 +17,7 @@ use protocol::batch::Batch;
 use storage::{config::Config, disk::Disk, log::Log};
 
 use super::{
-    batches::fold,
+    batches::replay,
     damage::{self, Damage, READ_SIZE},
     snapshot::{SnapshotFile, SnapshotId},
 };
@@ -161,7 +161,7 @@ impl MetadataLog {
     }
 
     /// Continues the log after snapshot `id`. If the log ends before the snapshot does, it is emptied and restarts at the snapshot's end.
-    pub(crate) fn go_on_behind(&self, id: SnapshotId) -> Result<(), Error> {
+    pub(crate) fn continue_after(&self, id: SnapshotId) -> Result<(), Error> {
         if self.end_offset() < id.end_offset {
             self.log.truncate_fully(id.end_offset, 0)?;
             self.begin_snapshot();
@@ -171,7 +171,7 @@ impl MetadataLog {
 
     /// If a snapshot is newer than the log, it replaces the log and all other snapshots, as in Apache Kafka. The discarded records may
     /// never have been committed.
-    pub(crate) fn yield_to_newest_checkpoint(&self) -> Result<(), Error> {
+    pub(crate) fn reset_to_newer_snapshot(&self) -> Result<(), Error> {
         let snapshots = SnapshotFile::list(self.disk(), &self.dir)?;
         let position = |it: &&SnapshotFile| (it.epoch, it.end_offset);
         let Some(newest) = snapshots.iter().max_by_key(position) else {
@@ -188,7 +188,7 @@ impl MetadataLog {
         let is_newer = (epoch, end) < position(&newest);
         if is_newer
             && self.log.start_offset().max(1) <= newest.end_offset
-            && newest.is_whole(self.disk())?
+            && newest.is_intact(self.disk())?
         {
             self.begin_at(Some(newest))?;
         }
@@ -230,8 +230,8 @@ impl MetadataLog {
     }
 
     /// Truncates the log at its first damaged batch at or after `from`.
-    pub(crate) fn cut_damage(&self, from: i64) -> Result<(), Error> {
-        damage::cut_damage(&self.log, &self.dir, from)
+    pub(crate) fn truncate_at_damage(&self, from: i64) -> Result<(), Error> {
+        damage::truncate_at_damage(&self.log, &self.dir, from)
     }
 
     pub(crate) fn flush(&self) -> Result<(), Error> {
@@ -278,7 +278,7 @@ impl MetadataLog {
             for batch in Batch::split(bytes).map_err(|err| Error::Corrupt(err.to_string()))? {
                 let header = *batch.header();
                 if image.offset < header.last_offset() {
-                    fold(image, &batch, header.base_offset, header.leader_epoch)?;
+                    replay(image, &batch, header.base_offset, header.leader_epoch)?;
                 }
             }
         }

@@ -27,7 +27,7 @@ use protocol::{
 };
 use storage::disk::{Disk, File, Mode};
 
-use super::batches::{control_batch, fold};
+use super::batches::{control_batch, replay};
 use crate::error::Error;
 
 const LOG: &str = "sordini_replication::controller::checkpoint";
@@ -87,8 +87,8 @@ impl SnapshotFile {
         }))
     }
 
-    /// A snapshot that another voter is sending. It has a temporary name until [`Self::settle`].
-    pub(crate) fn arriving(dir: &Path, id: SnapshotId) -> SnapshotFile {
+    /// A snapshot that another voter is sending. It has a temporary name until [`Self::finalize`].
+    pub(crate) fn incoming(dir: &Path, id: SnapshotId) -> SnapshotFile {
         let SnapshotId { end_offset, epoch } = id;
         SnapshotFile {
             end_offset,
@@ -104,7 +104,7 @@ impl SnapshotFile {
     }
 
     /// Renames a complete, fsynced snapshot to its final name.
-    pub(crate) fn settle(&self, disk: &dyn Disk, dir: &Path) -> Result<SnapshotFile, Error> {
+    pub(crate) fn finalize(&self, disk: &dyn Disk, dir: &Path) -> Result<SnapshotFile, Error> {
         let path = dir.join(self.name());
         let renamed = disk.rename(&self.path, &path);
         renamed
@@ -148,8 +148,8 @@ impl SnapshotFile {
         })
     }
 
-    /// Writes `image` under a temporary name. A restart before [`Self::settle`] removes the file.
-    pub(crate) fn write_unsettled(
+    /// Writes `image` under a temporary name. A restart before [`Self::finalize`] removes the file.
+    pub(crate) fn write_temporary(
         disk: &dyn Disk,
         dir: &Path,
         image: &ClusterImage,
@@ -158,7 +158,7 @@ impl SnapshotFile {
             end_offset: image.offset + 1,
             epoch: image.epoch,
         };
-        let snapshot = SnapshotFile::arriving(dir, id);
+        let snapshot = SnapshotFile::incoming(dir, id);
         let written = storage::checkpoint::replace(disk, &snapshot.path, &encode(image)?);
         written.map_err(|err| snapshot.failed("write", err))?;
         Ok(snapshot)
@@ -194,11 +194,11 @@ impl SnapshotFile {
     }
 
     /// Whether the file decodes to an image.
-    pub(crate) fn is_whole(&self, disk: &dyn Disk) -> Result<bool, Error> {
+    pub(crate) fn is_intact(&self, disk: &dyn Disk) -> Result<bool, Error> {
         Ok(self.read(disk, "")?.is_some())
     }
 
-    /// Checks that a broker can load this file. Cheaper than [`SnapshotFile::is_whole`], because no metadata record is decoded.
+    /// Checks that a broker can load this file. Cheaper than [`SnapshotFile::is_intact`], because no metadata record is decoded.
     pub(crate) fn check(&self, disk: &dyn Disk) -> Result<(), Error> {
         match snapshot_damage(&self.bytes(disk)?) {
             None => Ok(()),
@@ -212,7 +212,7 @@ impl SnapshotFile {
         let mut image = ClusterImage::empty("");
         let batches = Batch::split(self.bytes(disk)?).map_err(|_| damaged())?;
         for batch in batches.iter().filter(|it| it.header().is_control()) {
-            fold(&mut image, batch, 0, 0)?;
+            replay(&mut image, batch, 0, 0)?;
         }
         let voters = image.quorum.iter().flat_map(|it| &it.voters.voters);
         Ok(voters.cloned().collect())
@@ -417,7 +417,7 @@ fn decode(bytes: &Bytes, cluster_id: &str) -> Option<ClusterImage> {
     let mut image = ClusterImage::empty(cluster_id);
     // Apache Kafka writes the voters into the header's batch.
     for batch in &batches {
-        fold(&mut image, batch, batch.header().base_offset, 0).ok()?;
+        replay(&mut image, batch, batch.header().base_offset, 0).ok()?;
     }
     image.timestamp = header.last_contained_log_timestamp;
     Some(image)

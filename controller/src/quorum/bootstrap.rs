@@ -140,10 +140,10 @@ impl Bootstrap {
         let membership = membership_of(self.membership.voter_set().ids());
         let Some(lost_end) = lost_end else {
             info!(target: LOG, "no voter has any metadata: a new cluster begins");
-            return Ok(Some((vote, Start::First(membership))));
+            return Ok(Some((vote, Start::NewCluster(membership))));
         };
         info!(target: LOG, epoch = term, "other voters have metadata: this one gets it from their leader");
-        Ok(Some((vote, Start::Return(lost_end, membership))))
+        Ok(Some((vote, Start::Rejoin(lost_end, membership))))
     }
 
     /// Chooses a new identity, and returns the reports of a round in which all voters knew it. Before that, an earlier Raft log of this

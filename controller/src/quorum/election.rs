@@ -2,7 +2,7 @@
 //!
 //! It adds three extensions from the Raft thesis:
 //!
-//! - **PreVote.** A term begins only if a majority has lost the leader too. A node that returns from a partition disrupts nobody.
+//! - **PreVote.** A term begins only if a majority has lost the leader too. A node that returns from a partition disrupts no leader.
 //! - **CheckQuorum.** A leader that no majority acknowledges, or whose disk stalls, stops its heartbeats, so that the others elect a
 //!   new one.
 //! - **Resignation.** A leader that steps down tells the others, which start an election at once.
@@ -276,7 +276,7 @@ impl Election {
 
     fn is_disk_stalled(&self, member: &Member) -> bool {
         self.node.is_disk_hung()
-            || self.node.timeouts().fetch * DISK_STALL_FACTOR <= member.log.waited()
+            || self.node.timeouts().fetch * DISK_STALL_FACTOR <= member.log.sync_wait()
     }
 
     fn state(&self) -> MutexGuard<'_, ElectionState> {

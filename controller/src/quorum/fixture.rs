@@ -63,7 +63,7 @@ impl Fixture {
         let log = setup.directory.open_log(LOG, setup.log.clone(), now());
         let path = dir.path().join(LOG);
         let log = MetadataLog::new(log.unwrap(), disk.clone(), &path, setup.history).unwrap();
-        let first = Start::First(membership_of([1, 2]));
+        let first = Start::NewCluster(membership_of([1, 2]));
         let (raft_log, closed) = RaftLog::join(disk, &path, "node 1", None, first).unwrap();
         let log = Arc::new(log);
         let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(CLUSTER))));

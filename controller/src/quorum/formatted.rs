@@ -69,7 +69,7 @@ pub fn initial_controllers(disk: &dyn Disk, log_dir: &Path) -> Result<Vec<VoterN
 }
 
 /// Records that the node of `log_dir` is no longer the only voter, whatever it was formatted for.
-pub(crate) fn note_other_voters(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
+pub(crate) fn mark_several_voters(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
     let path = log_dir.join(SEVERAL);
     storage::checkpoint::replace(disk, &path, &[]).map_err(|err| Error::io("write", &path, err))
 }

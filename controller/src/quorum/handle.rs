@@ -6,7 +6,7 @@ use super::{
     log::{Closed, Failure, Opened, RaftLog, Start, owner},
     membership::voter_set::VoterSet,
     migration::{quorum_state, takeover},
-    opening::{Entrance, Setup},
+    opening::{Setup, StartMode},
     raft,
     state_machine::State,
     types::{Raft, Vote},
@@ -14,7 +14,7 @@ use super::{
 use crate::{
     blocking::blocking,
     error::Error,
-    metadata::{Images, batches::check_age, log::MetadataLog},
+    metadata::{Images, batches::check_version, log::MetadataLog},
 };
 
 /// A running Raft.
@@ -25,14 +25,14 @@ pub(crate) struct RaftHandle {
 }
 
 /// Starts Raft, which publishes to `images`. A node without a Raft log first waits for a takeover, or until the leader adds it.
-pub(crate) async fn take(
+pub(crate) async fn start(
     setup: &Setup,
-    entrance: Entrance,
+    mode: StartMode,
     log: Arc<MetadataLog>,
     images: Arc<Images>,
 ) -> Result<RaftHandle, Error> {
     let voters = &setup.voters;
-    let (journal, journal_closed) = wait_for_raft_log(setup, entrance, &log, &images).await?;
+    let (journal, journal_closed) = wait_for_raft_log(setup, mode, &log, &images).await?;
     let failure = journal.failure();
     let state = blocking({
         let (images, log, journal, are_several) = (
@@ -51,7 +51,7 @@ pub(crate) async fn take(
     })
     .await?;
     if let Some((_, newest)) = setup.metadata_versions {
-        check_age(state.image(), newest)?;
+        check_version(state.image(), newest)?;
     }
     check_addresses(setup, &journal, &state)?;
     let raft = raft::start(voters, journal.clone(), state).await;
@@ -71,17 +71,17 @@ pub(crate) fn cause(failure: &Failure, err: Error) -> Error {
 
 async fn wait_for_raft_log(
     setup: &Setup,
-    entrance: Entrance,
+    mode: StartMode,
     log: &Arc<MetadataLog>,
     images: &Arc<Images>,
 ) -> Result<Opened, Error> {
-    match entrance {
-        Entrance::Journal(opened) => Ok(opened),
-        Entrance::Waiting(inherited, directories) => {
+    match mode {
+        StartMode::Journal(opened) => Ok(opened),
+        StartMode::Waiting(inherited, directories) => {
             inherited.committed().follow(images.clone());
             takeover::run(&setup.voters, inherited, directories).await
         }
-        Entrance::Observer(inherited) => {
+        StartMode::Observer(inherited) => {
             let (term, committed) = setup.voters.observer.added_as_learner().await;
             setup.voters.identities.renew_as_learner(term).await?;
             let (log, node_id) = (log.clone(), setup.node_id);

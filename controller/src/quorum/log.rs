@@ -76,9 +76,9 @@ pub(crate) struct Base {
 /// The initial content of the Raft log of one of several voters.
 pub(crate) enum Start {
     /// The cluster is new. Every voter writes the same first entry itself.
-    First(Membership),
+    NewCluster(Membership),
     /// The cluster exists, and this node has lost its Raft log or never had one. That log had no committed entry after this one.
-    Return(LogId, Membership),
+    Rejoin(LogId, Membership),
     /// The leader is adding this node, and has committed this entry. Before it, the log may name an earlier voter with the same id.
     Learner(LogId),
 }
@@ -167,12 +167,12 @@ impl RaftLog {
         let mut records = vec![Record::Owner(owner.to_owned())];
         records.extend(vote.map(Record::Vote));
         match start {
-            Start::First(membership) => records.push(Record::Entry(Entry {
+            Start::NewCluster(membership) => records.push(Record::Entry(Entry {
                 log_id: LogId::default(),
                 payload: EntryPayload::Membership(membership),
             })),
             Start::Learner(committed) => records.push(Record::LostEnd(committed)),
-            Start::Return(lost, membership) => records.extend([
+            Start::Rejoin(lost, membership) => records.extend([
                 Record::LostEnd(lost),
                 // openraft takes part in elections only if its membership lists this node as a voter.
                 Record::Base(Base {
@@ -283,7 +283,7 @@ impl RaftLog {
     }
 
     /// Whether this log has different records under the log id of one of `entries`. Blocks.
-    pub(crate) fn has_other_records(&self, entries: &[Entry]) -> Result<bool, Error> {
+    pub(crate) fn has_conflicting_records(&self, entries: &[Entry]) -> Result<bool, Error> {
         let state = self.state();
         for entry in entries {
             if let Some(own) = state
@@ -439,7 +439,7 @@ impl RaftLog {
     }
 
     /// How long the oldest fsync in progress has taken so far. Zero if there is none.
-    pub(crate) fn waited(&self) -> Duration {
+    pub(crate) fn sync_wait(&self) -> Duration {
         lock(&self.shared.syncing)
             .first()
             .map_or(Duration::ZERO, Instant::elapsed)
@@ -451,7 +451,7 @@ impl RaftLog {
             self.fail(format!(
                 "the controller's journal {} has failed: {}",
                 self.shared.path.display(),
-                chain(err)
+                error_chain(err)
             ));
         }
         result
@@ -620,7 +620,7 @@ pub(crate) fn owner(node_id: NodeId, cluster_id: &str) -> String {
 }
 
 /// Formats an error with its chain of causes.
-pub(crate) fn chain(err: &Error) -> String {
+pub(crate) fn error_chain(err: &Error) -> String {
     let causes = std::iter::successors(std::error::Error::source(err), |err| err.source());
     causes.fold(err.to_string(), |text, cause| format!("{text}: {cause}"))
 }

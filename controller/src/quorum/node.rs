@@ -207,7 +207,7 @@ impl LocalNode {
         self.leader.send_modify(|_| ());
     }
 
-    /// From now on this node serves no request and leads nobody.
+    /// From now on this node serves no request, and does not lead.
     pub(crate) fn stop(&self) {
         self.set_state(NodeState::Stopped);
         self.leader.send_modify(|leader| leader.id = None);

@@ -11,7 +11,7 @@ use tracing::warn;
 use super::{election::Election, membership::MembershipState, node::LocalNode, types::LogId};
 use crate::{
     error::Error,
-    metadata::{Address, Following, Images, Observed, Setup},
+    metadata::{Address, Images, MetadataFetcher, ObservedLeader, Setup},
 };
 
 const LOG: &str = "sordini_replication::quorum::voters::kafka";
@@ -22,7 +22,7 @@ pub(crate) struct Observer {
     election: Arc<Election>,
     is_enabled: watch::Sender<bool>,
     /// The controller from which the metadata is fetched.
-    leader: watch::Sender<Option<Observed>>,
+    leader: watch::Sender<Option<ObservedLeader>>,
     /// The term of a leader that replicates to this observer, and an entry that it has committed.
     added_as_learner: watch::Sender<Option<(u64, LogId)>>,
 }
@@ -49,17 +49,17 @@ impl Observer {
         loop {
             // The sender is in `self`.
             let _ = is_enabled.wait_for(|it| *it).await;
-            let mut following = Following::of_controller(
+            let mut fetcher = MetadataFetcher::of_controller(
                 self.setup(images),
                 images.clone(),
                 self.node.monitor.clone(),
             );
             let follow = async {
                 loop {
-                    if let Err(err) = following.step().await {
+                    if let Err(err) = fetcher.step().await {
                         return err;
                     }
-                    self.set_leader(following.observed());
+                    self.set_leader(fetcher.observed());
                 }
             };
             tokio::select! {
@@ -76,11 +76,11 @@ impl Observer {
     }
 
     /// The active controller, while this observer has all that it has committed.
-    pub(crate) fn leader(&self) -> Option<Observed> {
+    pub(crate) fn leader(&self) -> Option<ObservedLeader> {
         self.leader.borrow().clone()
     }
 
-    pub(crate) fn watch_leader(&self) -> watch::Receiver<Option<Observed>> {
+    pub(crate) fn watch_leader(&self) -> watch::Receiver<Option<ObservedLeader>> {
         self.leader.subscribe()
     }
 
@@ -96,7 +96,7 @@ impl Observer {
         added.and_then(|it| *it).unwrap_or_default()
     }
 
-    fn set_leader(&self, leader: Option<Observed>) {
+    fn set_leader(&self, leader: Option<ObservedLeader>) {
         if let Some(leader) = leader.as_ref().filter(|it| it.is_kafka) {
             self.check_superseded_by(leader);
         }
@@ -104,7 +104,7 @@ impl Observer {
             .send_if_modified(|known| replace(known, leader) != *known);
     }
 
-    fn check_superseded_by(&self, kafka: &Observed) {
+    fn check_superseded_by(&self, kafka: &ObservedLeader) {
         // The leader from before a takeover serves fetches for a few more seconds.
         let last = self.node.member().and_then(|member| member.log.last());
         let is_later =

@@ -132,7 +132,7 @@ pub(crate) struct Setup {
 }
 
 /// How a node enters the quorum.
-pub(crate) enum Entrance {
+pub(crate) enum StartMode {
     /// It has a Raft log, so Raft can start at once.
     Journal(Opened),
     /// It is a voter with Apache Kafka's log, and waits for the takeover. The map has the voters' directory ids, if the log records them.
@@ -145,7 +145,7 @@ pub(crate) enum Entrance {
 pub(crate) async fn open(
     setup: &Setup,
     directories: &[Arc<Directory>],
-) -> Result<(Arc<MetadataLog>, Entrance), Error> {
+) -> Result<(Arc<MetadataLog>, StartMode), Error> {
     let (log_dir, voters) = (setup.directory.path(), &setup.voters);
     let dir = log_dir.join(LOG_NAME);
     check_not_recovering(&*setup.disk, log_dir)?;
@@ -193,22 +193,22 @@ pub(crate) async fn open(
             None => {
                 voters.become_observer();
                 info!(target: LOG, "this controller has no metadata and no vote: it follows the active controller as an observer");
-                return Ok((log, Entrance::Observer(None)));
+                return Ok((log, StartMode::Observer(None)));
             }
             created => created,
         },
         journal => journal,
     };
     let is_inherited = journal.is_none();
-    let entrance = blocking({
+    let mode = blocking({
         let (setup, log) = (setup.clone(), log.clone());
         move || match journal {
             Some(journal) => resume_or_inherit(&setup, &log, journal),
             None => inherit(&setup, &log),
         }
     });
-    let entrance = entrance.await?;
-    if let Entrance::Journal((journal, _)) = &entrance {
+    let mode = mode.await?;
+    if let StartMode::Journal((journal, _)) = &mode {
         // Former voters may remember an earlier identity of this node.
         match journal.vote().filter(|_| is_inherited) {
             Some(vote) => voters.identities.renew_after(vote.leader_id.term).await?,
@@ -216,7 +216,7 @@ pub(crate) async fn open(
         }
         init_membership(setup, &log, journal).await?;
     }
-    Ok((log, entrance))
+    Ok((log, mode))
 }
 
 pub(super) fn check_not_recovering(disk: &dyn Disk, log_dir: &Path) -> Result<(), Error> {
@@ -334,7 +334,7 @@ async fn init_membership(
 /// Expands a quorum of one to `membership`. The new voters have no log, and get the metadata as a snapshot.
 fn expand(log: &MetadataLog, journal: &RaftLog, membership: Membership) -> Result<(), Error> {
     let base = journal.base();
-    log.cut_damage(base.end_offset)?;
+    log.truncate_at_damage(base.end_offset)?;
     let end = journal.end(&base, log.end_offset())?;
     log.truncate(end.end_offset)?;
     log.flush()?;
@@ -349,11 +349,11 @@ fn resume_or_inherit(
     setup: &Setup,
     log: &Arc<MetadataLog>,
     opened: Opened,
-) -> Result<Entrance, Error> {
+) -> Result<StartMode, Error> {
     let journal = &opened.0;
     check_owner(journal, log, &setup.owner())?;
     if !is_foreign(log, journal)? {
-        return Ok(Entrance::Journal(opened));
+        return Ok(StartMode::Journal(opened));
     }
     // Apache Kafka's records start where sordini's last epoch ends in the log.
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
@@ -371,8 +371,8 @@ fn resume_or_inherit(
         "Apache Kafka has changed the metadata since the last start of sordini: taking it over again. \
          Any records that an earlier power failure removed from the log are lost"
     );
-    let entrance = inherit(setup, log)?;
-    if !matches!(entrance, Entrance::Journal(_)) {
+    let mode = inherit(setup, log)?;
+    if !matches!(mode, StartMode::Journal(_)) {
         quorum_state::unseal(log.disk(), log.dir())?;
         opened.0.remove()?;
         setup
@@ -380,7 +380,7 @@ fn resume_or_inherit(
             .identities
             .open(setup.disk.clone(), log.dir().to_owned(), false)?;
     }
-    Ok(entrance)
+    Ok(mode)
 }
 
 pub(super) fn check_owner(journal: &RaftLog, log: &MetadataLog, owner: &str) -> Result<(), Error> {
@@ -424,9 +424,9 @@ pub(super) fn is_foreign(log: &MetadataLog, journal: &RaftLog) -> Result<bool, E
 }
 
 /// Decides how the node enters the quorum with a log that Apache Kafka has written.
-fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
+fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
     let (voters, node_id) = (&setup.voters, setup.node_id);
-    log.yield_to_newest_checkpoint()?;
+    log.reset_to_newer_snapshot()?;
     let image = log.load(&setup.cluster_id)?;
     check_metadata_version(setup, log, &image)?;
     let state = QuorumState::read(log.disk(), log.dir())?;
@@ -434,7 +434,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
     let term = state.map(|it| it.epoch);
     if membership.voter_ids().eq([node_id]) {
         info!(target: LOG, dir = %setup.directory.path().display(), "{}", Opening::Kafkas);
-        return take_over_alone(setup, log, &image, membership, term).map(Entrance::Journal);
+        return take_over_alone(setup, log, &image, membership, term).map(StartMode::Journal);
     }
     // Apache Kafka writes `quorum-state` before any record of an epoch.
     let Some(term) = term.filter(|term| u64::try_from(image.epoch).unwrap_or(0) <= *term) else {
@@ -471,7 +471,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
     if !is_voter {
         info!(target: LOG, "found the metadata of an observer of Apache Kafka: this controller follows the active one, and has no vote");
         voters.become_observer();
-        return Ok(Entrance::Observer(Some(inherited)));
+        return Ok(StartMode::Observer(Some(inherited)));
     }
     info!(
         target: LOG,
@@ -483,7 +483,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<Entrance, Error> {
     );
     voters.membership.init(&membership);
     voters.become_waiting(inherited.clone(), log.clone());
-    Ok(Entrance::Waiting(inherited, directories))
+    Ok(StartMode::Waiting(inherited, directories))
 }
 
 /// The voters of Apache Kafka's quorum: those recorded in the log, or the configured ones at `kraft.version` 0.

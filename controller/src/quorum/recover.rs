@@ -25,7 +25,7 @@ use storage::{
 
 pub use self::source::Source;
 use super::{
-    formatted::note_other_voters,
+    formatted::mark_several_voters,
     identity::{self, Identities, TABLE_MAX},
     log::{Base, RaftLog, owner},
     migration::{
@@ -201,7 +201,7 @@ impl Plan {
         directory.forget(&[LOG_NAME.to_owned()])?;
         if 1 < self.membership.voter_ids().count() {
             seal(&**disk, &dir)?;
-            note_other_voters(&**disk, log_dir)?;
+            mark_several_voters(&**disk, log_dir)?;
         }
         let log = open_log(
             directory,
@@ -210,7 +210,7 @@ impl Plan {
             HISTORY,
         )?;
         let snapshot = SnapshotFile::write(&**disk, &dir, &self.image)?;
-        log.go_on_behind(snapshot.id())?;
+        log.continue_after(snapshot.id())?;
         log.flush()?;
         let term = u64::from(self.image.epoch.unsigned_abs());
         // Above every index of an earlier Raft log, as in a takeover.

@@ -113,7 +113,7 @@ impl SnapshotTransfer {
             let mut incoming = match continued {
                 Some(incoming) => incoming,
                 None if chunk.position == 0 => {
-                    let snapshot_file = SnapshotFile::arriving(metadata.dir(), id);
+                    let snapshot_file = SnapshotFile::incoming(metadata.dir(), id);
                     let file = snapshot_file.create(disk)?;
                     IncomingSnapshot {
                         snapshot_file,
@@ -129,7 +129,7 @@ impl SnapshotTransfer {
             }
             incoming.file.sync().map_err(|err| incoming.failed(err))?;
             // Raft cannot recover from an installation that fails.
-            if !incoming.snapshot_file.is_whole(disk)? {
+            if !incoming.snapshot_file.is_intact(disk)? {
                 let _ = incoming.snapshot_file.remove(disk);
                 return Err(Error::Corrupt("it is damaged".to_owned()));
             }
@@ -141,7 +141,7 @@ impl SnapshotTransfer {
     /// Runs after a peer has refused this node's snapshot. If the file is damaged, a new one is written from the image in memory.
     pub(super) async fn replace_if_damaged(&self, raft: &Raft, snapshot: &Snapshot<TypeConfig>) {
         let (metadata, snapshot_file) = (self.metadata.clone(), snapshot.snapshot.clone());
-        if let Ok(false) = blocking(move || snapshot_file.is_whole(metadata.disk())).await {
+        if let Ok(false) = blocking(move || snapshot_file.is_intact(metadata.disk())).await {
             error!(
                 target: LOG,
                 "this node's snapshot, which another controller needs, is damaged: writing a new one"

@@ -17,12 +17,12 @@ use openraft::{
 };
 
 use super::{
-    log::{Base, RaftLog, chain},
+    log::{Base, RaftLog, error_chain},
     types::{Applied, Batches, Entry, LogId, NodeId, StoredMembership, TypeConfig},
 };
 use crate::{
     error::Error,
-    metadata::{Images, batches::fold, log::MetadataLog, snapshot::SnapshotFile},
+    metadata::{Images, batches::replay, log::MetadataLog, snapshot::SnapshotFile},
 };
 
 const LOG: &str = "sordini_replication::controller::raft_state";
@@ -52,9 +52,9 @@ impl State {
             .find(|it| 0 < base.end_offset && it.end_offset == base.end_offset);
         if let Some(snapshot_file) = newest.as_ref().filter(|_| are_several) {
             // The node may have crashed while it was installing this snapshot from the leader.
-            log.go_on_behind(snapshot_file.id())?;
+            log.continue_after(snapshot_file.id())?;
         }
-        log.cut_damage(base.end_offset)?;
+        log.truncate_at_damage(base.end_offset)?;
         if log.end_offset() < base.end_offset {
             return Err(Error::Corrupt(format!(
                 "the metadata log ends at {}, but was on disk up to {}: part of it is lost",
@@ -132,7 +132,7 @@ impl State {
         may_block(|| {
             for batch in &batches {
                 let base_offset = self.log.append(batch, epoch)?;
-                fold(image, batch, base_offset, epoch)?;
+                replay(image, batch, base_offset, epoch)?;
             }
             Ok(Applied::Done)
         })
@@ -209,17 +209,17 @@ impl RaftStateMachine<TypeConfig> for State {
         let installed = crate::blocking::blocking(move || {
             let image = snapshot_file.read(log.disk(), &cluster_id)?;
             let image = image.ok_or_else(|| Error::Corrupt("a damaged snapshot".to_owned()))?;
-            let snapshot_file = snapshot_file.settle(log.disk(), log.dir())?;
+            let snapshot_file = snapshot_file.finalize(log.disk(), log.dir())?;
             // From here on a restart resumes from this snapshot, even if the metadata log has not reached it.
             raft_log.set_base(&base)?;
-            log.go_on_behind(snapshot_file.id())?;
+            log.continue_after(snapshot_file.id())?;
             Ok((image, snapshot_file))
         });
         let (image, snapshot_file) = installed.await.map_err(|err| {
             // openraft is waiting in `purge`, and would not see this error until that returns. The failure ends the wait.
             self.raft_log.fail(format!(
                 "cannot install the leader's snapshot: {}",
-                chain(&err)
+                error_chain(&err)
             ));
             snapshot_failed(&err)
         })?;
@@ -298,7 +298,7 @@ fn keep_newest(known: &Mutex<Option<Snapshot<TypeConfig>>>, snapshot: &Snapshot<
 }
 
 fn snapshot_failed<E: std::error::Error + 'static>(err: &E) -> StorageError<NodeId> {
-    tracing::error!(target: LOG, error = %err, "cannot write a snapshot of the metadata");
+    tracing::error!(target: LOG, error = %err, "cannot write or install a snapshot of the metadata");
     StorageIOError::write_snapshot(None, AnyError::new(err)).into()
 }
 
@@ -322,7 +322,7 @@ mod tests {
             end_offset: 70,
             epoch: 3,
         };
-        let empty = SnapshotFile::arriving(log.dir(), id);
+        let empty = SnapshotFile::incoming(log.dir(), id);
         empty.create(log.disk()).unwrap();
         let meta = SnapshotMeta {
             last_log_id: Some(last),

@@ -163,7 +163,7 @@ impl Cluster {
             .await
             .is_err()
         {}
-        self.agree_on("start", &start).await;
+        self.commit("start", &start).await;
     }
 
     pub(crate) async fn start(&mut self, id: i32) {
@@ -486,7 +486,7 @@ impl Cluster {
     }
 
     /// Waits until every node that runs has it so.
-    pub(crate) async fn agree_on(&self, name: &str, value: &str) {
+    pub(crate) async fn commit(&self, name: &str, value: &str) {
         for (id, node) in &self.nodes {
             let mut images = node.controller.watch();
             let known = images.wait_for(|image| find(image, name).as_deref() == Some(value));

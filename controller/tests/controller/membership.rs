@@ -28,7 +28,7 @@ async fn a_single_voter_grows_to_three_and_hands_over_until_another_is_alone() {
         cluster.decide(leader, "last", &leader.to_string()).await;
         remove(&cluster, leader).await.unwrap();
         cluster.kill(leader).await;
-        cluster.agree_on("last", &leader.to_string()).await;
+        cluster.commit("last", &leader.to_string()).await;
     }
     let last = cluster.active().await;
     assert_eq!(recorded(&cluster, last), [last]);
@@ -127,7 +127,7 @@ async fn a_replaced_disk_has_no_vote(initial: Vec<i32>) {
     };
     replace(&mut cluster).await;
     settle(&cluster, &mut Vec::new(), "replaced".to_owned()).await;
-    cluster.agree_on("replaced", "1").await;
+    cluster.commit("replaced", "1").await;
     cluster.kill(2).await;
     settle(&cluster, &mut Vec::new(), "without 2".to_owned()).await;
     cluster.kill_all(&[1, 3]).await;
@@ -155,7 +155,7 @@ async fn a_replaced_disk_has_no_vote(initial: Vec<i32>) {
     cluster.kill(3).await;
     std::fs::remove_dir_all(cluster.dir(3).join("__cluster_metadata-0")).unwrap();
     replace(&mut cluster).await;
-    cluster.agree_on("without 2", "1").await;
+    cluster.commit("without 2", "1").await;
     cluster.kill(1).await;
     settle(&cluster, &mut Vec::new(), "without 1".to_owned()).await;
     cluster.stop().await;

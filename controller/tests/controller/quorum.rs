@@ -13,7 +13,7 @@ async fn voters_that_start_at_once_elect_one_and_agree() {
         cluster.start_all().await;
         let leader = cluster.active().await;
         cluster.decide(leader, "orders", "1").await;
-        cluster.agree_on("orders", "1").await;
+        cluster.commit("orders", "1").await;
         // The others say who decides, and do not decide themselves.
         for id in cluster.ids().filter(|id| *id != leader) {
             assert_eq!(cluster.refusal(id).await, Some(leader), "node {id}");
@@ -22,7 +22,7 @@ async fn voters_that_start_at_once_elect_one_and_agree() {
     }
 }
 
-/// What was agreed on is there, and what another quorum would make of it is refused.
+/// What was committed is there, and what another quorum would make of it is refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quorum_that_was_stopped_goes_on() {
     let mut cluster = Cluster::new(3);
@@ -38,9 +38,9 @@ async fn a_quorum_that_was_stopped_goes_on() {
         epoch < cluster.image(leader).epoch,
         "an epoch has one leader"
     );
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("orders", "1").await;
     cluster.decide(leader, "more", "1").await;
-    cluster.agree_on("more", "1").await;
+    cluster.commit("more", "1").await;
     cluster.stop().await;
 
     for voters in [&[1][..], &[1, 2], &[1, 2, 3, 4], &[1, 2, 4]] {
@@ -68,9 +68,9 @@ async fn the_end_of_the_leaders_process_is_noticed_at_once() {
         let next = cluster.active().await;
         times.push(killed.elapsed());
         assert_ne!(leader, next);
-        cluster.agree_on("round", &value).await;
+        cluster.commit("round", &value).await;
         cluster.start(leader).await;
-        cluster.agree_on("round", &value).await;
+        cluster.commit("round", &value).await;
     }
     eprintln!("a leader was replaced after {times:?}");
     cluster.stop().await;
@@ -106,11 +106,11 @@ async fn five_voters_go_on_when_two_end() {
             "two of five ended, at once: {at_once}, and the next decision came after {time:?}"
         );
         assert!(time < SOON, "no node waits for a timeout");
-        cluster.agree_on("before", &first.to_string()).await;
+        cluster.commit("before", &first.to_string()).await;
         for id in [first, second] {
             cluster.start(id).await;
         }
-        cluster.agree_on("after", &third.to_string()).await;
+        cluster.commit("after", &third.to_string()).await;
     }
     cluster.stop().await;
 }
@@ -131,7 +131,7 @@ async fn a_leader_that_is_cut_off_decides_nothing_and_follows_when_it_is_back() 
     let epoch = cluster.image(new).epoch;
 
     cluster.connect(old);
-    cluster.agree_on("more", "1").await;
+    cluster.commit("more", "1").await;
     assert_eq!(cluster.decided(old, "lost"), None);
     assert_eq!(cluster.image(old).epoch, epoch, "it has forced no election");
     assert_eq!(cluster.active().await, new);
@@ -145,7 +145,7 @@ async fn two_of_five_that_were_cut_off_together_force_no_election() {
     cluster.start_all().await;
     let leader = cluster.active().await;
     cluster.decide(leader, "orders", "1").await;
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("orders", "1").await;
     let epoch = cluster.image(leader).epoch;
     let pair: Vec<i32> = cluster.ids().filter(|id| *id != leader).take(2).collect();
     for other in cluster.ids().filter(|id| !pair.contains(id)) {
@@ -164,7 +164,7 @@ async fn two_of_five_that_were_cut_off_together_force_no_election() {
         cluster.wait_for_leader(*id, Some(leader)).await;
     }
     cluster.decide(leader, "more", "1").await;
-    cluster.agree_on("more", "1").await;
+    cluster.commit("more", "1").await;
     assert_eq!(cluster.image(leader).epoch, epoch);
     cluster.stop().await;
 }
@@ -180,7 +180,7 @@ async fn a_leader_whose_disk_hangs_is_replaced() {
     let new = cluster.active_but(old).await;
     cluster.decide(new, "more", "1").await;
     drop(stall);
-    cluster.agree_on("more", "1").await;
+    cluster.commit("more", "1").await;
     cluster.stop().await;
 }
 
@@ -215,7 +215,7 @@ async fn a_leader_writes_a_damaged_checkpoint_anew_for_a_voter_that_needs_it() {
     cluster.lose_disk(empty);
     assert!(0 < cluster.damage_checkpoints(leader));
     cluster.start(empty).await;
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("orders", "1").await;
     cluster.stop().await;
 }
 
@@ -230,7 +230,7 @@ async fn a_decision_may_take_longer_than_a_silent_leader_has() {
     let epoch = cluster.image(leader).epoch;
     cluster.slow_down();
     cluster.decide_much(leader, "1").await;
-    cluster.agree_on("much", "1").await;
+    cluster.commit("much", "1").await;
     assert_eq!(cluster.image(leader).epoch, epoch, "there was no election");
     cluster.stop().await;
 }
@@ -254,11 +254,11 @@ async fn a_minority_elects_no_leader() {
     cluster.start(first).await;
     let fourth = cluster.active().await;
     cluster.decide(fourth, "more", "1").await;
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("orders", "1").await;
     cluster.stop().await;
 }
 
-/// Its disk was replaced. It may have voted in any term, and what it had may count as agreed on.
+/// Its disk was replaced. It may have voted in any term, and what it had may count as committed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_voter_that_comes_back_empty_is_caught_up_before_it_votes() {
     let mut cluster = Cluster::new(3);
@@ -282,7 +282,7 @@ async fn a_voter_that_comes_back_empty_is_caught_up_before_it_votes() {
     assert!(!starting.is_finished());
     cluster.start(leader).await;
     cluster.started(empty, starting).await;
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("orders", "1").await;
     // Now it counts again.
     let leader = cluster.active().await;
     let other = cluster.ids().find(|id| ![leader, empty].contains(id));
@@ -291,7 +291,7 @@ async fn a_voter_that_comes_back_empty_is_caught_up_before_it_votes() {
     cluster.kill(leader).await;
     cluster.start(other.expect("the third")).await;
     assert_eq!(cluster.active().await, empty);
-    cluster.agree_on("more", "1").await;
+    cluster.commit("more", "1").await;
     cluster.stop().await;
 }
 
@@ -302,7 +302,7 @@ async fn a_voter_that_has_nothing_yet_helps_to_replace_the_leader() {
     cluster.start_all().await;
     let leader = cluster.active().await;
     cluster.decide(leader, "orders", "1").await;
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("orders", "1").await;
     let [empty, other] = cluster.others(leader);
     cluster.kill(empty).await;
     cluster.lose_disk(empty);
@@ -313,12 +313,12 @@ async fn a_voter_that_has_nothing_yet_helps_to_replace_the_leader() {
     cluster.feed_all();
     assert_eq!(cluster.active().await, other);
     cluster.decide(other, "more", "1").await;
-    cluster.agree_on("more", "1").await;
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("more", "1").await;
+    cluster.commit("orders", "1").await;
     cluster.stop().await;
 }
 
-/// The other one lacks what the leader and the lost disk had agreed on. Everything goes on when the leader is back.
+/// The other one lacks what the leader and the lost disk had committed. Everything goes on when the leader is back.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_voter_does_not_vote_for_a_candidate_that_lacks_committed_entries() {
     let mut cluster = Cluster::new(3);
@@ -337,7 +337,7 @@ async fn an_empty_voter_does_not_vote_for_a_candidate_that_lacks_committed_entri
         cluster.wait_for_leader(id, None).await;
     }
     cluster.start(leader).await;
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("orders", "1").await;
     cluster.stop().await;
 }
 
@@ -355,15 +355,15 @@ async fn others_join_a_controller_that_was_alone() {
     }
     assert_eq!(cluster.active().await, 1, "the others have nothing yet");
     cluster.decide(1, "more", "1").await;
-    cluster.agree_on("more", "1").await;
-    cluster.agree_on("orders", "1").await;
+    cluster.commit("more", "1").await;
+    cluster.commit("orders", "1").await;
     cluster.assert_same().await;
 
     cluster.kill(1).await;
     let next = cluster.active().await;
     cluster.decide(next, "last", "1").await;
     cluster.start(1).await;
-    cluster.agree_on("last", "1").await;
+    cluster.commit("last", "1").await;
     cluster.stop().await;
     let why = cluster.refused_with(1, &[1]).await;
     assert!(why.contains("belongs to a quorum of [1, 2, 3]"), "{why}");
@@ -397,7 +397,7 @@ async fn a_voter_that_lags_behind_the_log_gets_a_checkpoint() {
     let leader = cluster.active().await;
     cluster.decide(leader, "first", "1").await;
     let late = cluster.ids().find(|id| *id != leader).expect("another");
-    cluster.agree_on("first", "1").await;
+    cluster.commit("first", "1").await;
     for lose_disk in [false, true] {
         cluster.kill(late).await;
         if lose_disk {
@@ -410,7 +410,7 @@ async fn a_voter_that_lags_behind_the_log_gets_a_checkpoint() {
         }
         cluster.start(late).await;
         let last = format!("{lose_disk} 1399");
-        cluster.agree_on("last", &last).await;
+        cluster.commit("last", &last).await;
         assert!(
             0 < cluster.log_start(late),
             "its log begins behind a checkpoint"
@@ -419,7 +419,7 @@ async fn a_voter_that_lags_behind_the_log_gets_a_checkpoint() {
         // As it does after a restart.
         cluster.kill(late).await;
         cluster.start(late).await;
-        cluster.agree_on("last", &last).await;
+        cluster.commit("last", &last).await;
         cluster.assert_same().await;
     }
     cluster.stop().await;

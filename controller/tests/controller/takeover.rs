@@ -40,11 +40,11 @@ async fn the_newest_log_of_a_majority_is_taken_over_and_a_later_node_gives_up_it
     let leader = cluster.active().await;
     assert!(1009 < cluster.image(leader).epoch);
     assert_eq!(cluster.image(leader).kraft_version(), 0);
-    cluster.agree_on("last", "committed").await;
+    cluster.commit("last", "committed").await;
 
     cluster.start(3).await;
     cluster.decide(leader, "more", "1").await;
-    cluster.agree_on("more", "1").await;
+    cluster.commit("more", "1").await;
     cluster.assert_same().await;
     assert_eq!(cluster.decided(3, "last").as_deref(), Some("committed"));
     assert!(
@@ -75,7 +75,7 @@ async fn a_minority_waits_and_changes_nothing() {
         cluster.started(id, starting).await;
     }
     cluster.decide(cluster.active().await, "more", "1").await;
-    cluster.agree_on("last", "committed").await;
+    cluster.commit("last", "committed").await;
     cluster.stop().await;
 }
 
@@ -90,8 +90,8 @@ async fn an_open_metadata_transaction_is_aborted() {
     append(cluster.dir(2), 2, 3, &[begin, config("unfinished")]);
     start(&mut cluster, &[1, 2]).await;
     cluster.decide(cluster.active().await, "more", "1").await;
-    cluster.agree_on("more", "1").await;
-    cluster.agree_on("last", "committed").await;
+    cluster.commit("more", "1").await;
+    cluster.commit("last", "committed").await;
     cluster.stop().await;
 }
 
@@ -110,7 +110,7 @@ async fn a_take_over_that_broke_off_is_repeated_by_another_majority() {
     start(&mut cluster, &[2, 3]).await;
     cluster.decide(cluster.active().await, "more", "1").await;
     cluster.start(1).await;
-    cluster.agree_on("more", "1").await;
+    cluster.commit("more", "1").await;
     cluster.assert_same().await;
     assert_eq!(cluster.decided(1, "last").as_deref(), Some("committed"));
     cluster.stop().await;
@@ -160,10 +160,10 @@ async fn the_way_back_keeps_what_only_the_journal_had() {
 
     // A take-over reads what Apache Kafka would.
     start(&mut cluster, &[follower, behind]).await;
-    cluster.agree_on("last", "committed").await;
+    cluster.commit("last", "committed").await;
     cluster.decide(cluster.active().await, "more", "1").await;
     cluster.start(leader).await;
-    cluster.agree_on("more", "1").await;
+    cluster.commit("more", "1").await;
     cluster.assert_same().await;
     cluster.stop().await;
 }
@@ -194,13 +194,13 @@ async fn the_journals_of_a_take_over_are_newer_than_all_before() {
     cluster.start_all().await;
     for id in [2, 3] {
         cluster.decide(cluster.active().await, "last", "1").await;
-        cluster.agree_on("last", "1").await;
+        cluster.commit("last", "1").await;
         cluster.kill(id).await;
         back(&cluster, id, 33).unwrap();
         cluster.start(id).await;
         let name = format!("with-{id}");
         cluster.decide(cluster.active().await, &name, "1").await;
-        cluster.agree_on(&name, "1").await;
+        cluster.commit(&name, "1").await;
     }
     cluster.kill_all(&[1, 2, 3]).await;
     for id in [2, 3] {
@@ -209,9 +209,9 @@ async fn the_journals_of_a_take_over_are_newer_than_all_before() {
     start(&mut cluster, &[2, 3]).await;
     cluster.decide(cluster.active().await, "last", "2").await;
     cluster.start(1).await;
-    cluster.agree_on("last", "2").await;
+    cluster.commit("last", "2").await;
     cluster.decide(cluster.active().await, "last", "3").await;
-    cluster.agree_on("last", "3").await;
+    cluster.commit("last", "3").await;
     cluster.stop().await;
 }
 
@@ -306,7 +306,7 @@ async fn no_take_over_goes_below_what_a_node_has_seen_committed() {
     for (id, starting) in starting {
         cluster.started(id, starting).await;
     }
-    cluster.agree_on("last", "committed").await;
+    cluster.commit("last", "committed").await;
     cluster.stop().await;
 }
 
@@ -320,7 +320,7 @@ async fn apache_kafka_can_read_the_quorum_state_of_one_of_several_voters_only_af
     assert!(state(&cluster, 1).is_err());
     cluster.start_all().await;
     cluster.decide(cluster.active().await, "last", "1").await;
-    cluster.agree_on("last", "1").await;
+    cluster.commit("last", "1").await;
     cluster.kill_all(&[1, 2, 3]).await;
     for id in cluster.ids() {
         let sealed = state(&cluster, id).unwrap();

@@ -279,7 +279,7 @@ impl Controller {
         let image = Arc::clone(self.image());
         self.reports
             .note(&image, id, epoch, attached.logs, witness_time(now));
-        if self.reports.are_decisive(&image) {
+        if self.reports.allow_election(&image) {
             let reports = self.reports.clone();
             self.decide(|ctx| recovery::elect(ctx, &reports));
         }

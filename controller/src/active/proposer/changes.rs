@@ -15,7 +15,7 @@ use crate::{
     blocking::blocking,
     error::Error,
     quorum::{
-        formatted::note_other_voters,
+        formatted::mark_several_voters,
         membership::voter_set::address_of,
         migration::quorum_state::seal,
         types::{NodeId, nodes_at},
@@ -48,7 +48,7 @@ impl Proposer {
                 let (disk, dir) = (self.config.disk.clone(), self.config.directory.clone());
                 blocking(move || {
                     seal(&*disk, &dir.path().join(crate::metadata::log::LOG_NAME))?;
-                    note_other_voters(&*disk, dir.path())
+                    mark_several_voters(&*disk, dir.path())
                 })
                 .await?;
                 voters.become_several();

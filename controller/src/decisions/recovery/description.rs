@@ -17,7 +17,7 @@ use super::{
 pub const DRY_RUN: i8 = 100;
 
 /// The election type for an unclean election of one replica. The request's `tag::UNCLEAN_ELECTION` holds its broker id, big-endian.
-pub const OF_REPLICA: i8 = 101;
+pub const NAMED_REPLICA: i8 = 101;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {

@@ -96,7 +96,7 @@ impl Reports {
     }
 
     /// Whether [`elect`](super::elect) could change a partition now.
-    pub fn are_decisive(&self, image: &ClusterImage) -> bool {
+    pub fn allow_election(&self, image: &ClusterImage) -> bool {
         self.comparisons(image).any(|(.., it)| {
             matches!(
                 it.verdict(),

@@ -61,7 +61,7 @@ impl Heartbeats {
             if is_stalled && !was_stalled {
                 error!(
                     target: LOG,
-                    waited_ms = self.member.log.waited().as_millis(),
+                    waited_ms = self.member.log.sync_wait().as_millis(),
                     "the disk of the metadata log does not respond: this controller stops its heartbeats, so that another one is elected"
                 );
             }

@@ -24,7 +24,7 @@ use crate::{
     blocking::blocking,
     error::Error,
     quorum::{
-        log::chain, membership::MembershipState, network::peers::Peers, node::LocalNode,
+        log::error_chain, membership::MembershipState, network::peers::Peers, node::LocalNode,
         types::NodeId,
     },
 };
@@ -177,7 +177,7 @@ impl IdentityStore {
         {
             let merged = self
                 .update(move |store, known| known.merge(id, (sender, &theirs), store.is_needed()));
-            merged.await.map_err(|err| chain(&err))?;
+            merged.await.map_err(|err| error_chain(&err))?;
         }
         let known = self.current();
         // A node that is still bootstrapping chooses another identity instead.
@@ -247,7 +247,7 @@ impl IdentityStore {
         written.await.inspect_err(|err| {
             self.node.fail(format!(
                 "the voters' identities cannot be written: {}",
-                chain(err)
+                error_chain(err)
             ));
         })
     }

@@ -187,7 +187,7 @@ impl State {
         let journal = journal.map_err(|err| match err {
             DiskError::Corrupt { .. } => Error::Corrupt(format!(
                 "{err}. If this node is the only controller, move the file away and start again: the \
-                 controller makes a new one from the metadata log beside it. If it is one of several, keep all its \
+                 controller makes a new one from the metadata log beside it, which may lack the last changes after a power cut. If it is one of several, keep all its \
                  files, and see \"Damaged metadata\" in docs/storage.md"
             )),
             err => err.into(),

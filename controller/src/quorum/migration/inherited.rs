@@ -16,7 +16,7 @@ use super::{
 use crate::{
     error::Error,
     metadata::{
-        batches::{abort_transaction, fold, leader_change},
+        batches::{abort_transaction, leader_change, replay},
         log::MetadataLog,
         snapshot::SnapshotFile,
     },
@@ -119,14 +119,14 @@ impl Inherited {
             .iter()
             .chain(&abort)
         {
-            fold(&mut image, batch, self.log.append(batch, epoch)?, epoch)?;
+            replay(&mut image, batch, self.log.append(batch, epoch)?, epoch)?;
         }
         self.log.flush()?;
         own.position = position(epoch, image.offset + 1);
         // Above every index of an earlier Raft log, which a voter may still have. openraft would take a lower one for a known entry.
         let applied = Some(log_id(term, (term << 32) + image.offset.unsigned_abs()));
         Ok(Some(Offer {
-            snapshot_file: SnapshotFile::write_unsettled(self.log.disk(), self.log.dir(), &image)?,
+            snapshot_file: SnapshotFile::write_temporary(self.log.disk(), self.log.dir(), &image)?,
             base: Base {
                 applied,
                 membership: StoredMembership::new(applied, self.membership.clone()),
@@ -159,8 +159,8 @@ impl Inherited {
         };
         self.persist_vote(own, term, leader)?;
         self.keep_copy()?;
-        snapshot_file.settle(self.log.disk(), self.log.dir())?;
-        self.log.yield_to_newest_checkpoint()?;
+        snapshot_file.finalize(self.log.disk(), self.log.dir())?;
+        self.log.reset_to_newer_snapshot()?;
         own.position = offered;
         info!(
             target: LOG,
@@ -181,7 +181,7 @@ impl Inherited {
             return Ok(None);
         };
         if let Some(snapshot_file) = snapshot_file {
-            snapshot_file.settle(self.log.disk(), self.log.dir())?;
+            snapshot_file.finalize(self.log.disk(), self.log.dir())?;
         }
         self.log.flush()?;
         let vote = Vote::new(own.term, self.node_id);
@@ -200,7 +200,7 @@ impl Inherited {
     pub(crate) fn replace(&self, last: LogId, position: Position) -> Result<Option<Opened>, Error> {
         let mut vote_state = lock(&self.vote_state);
         let own = vote_state.take_if(|it| it.position <= position);
-        let start = Start::Return(last, self.membership.clone());
+        let start = Start::Rejoin(last, self.membership.clone());
         own.map(|own| self.discard_log(own, start)).transpose()
     }
 

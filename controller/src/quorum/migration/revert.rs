@@ -17,7 +17,7 @@ use crate::{
     error::Error,
     metadata::{
         Images,
-        batches::{fold, leader_change},
+        batches::{leader_change, replay},
         log::{History, LOG_NAME, MetadataLog},
     },
     quorum::{
@@ -174,7 +174,7 @@ fn missing_batches(
     }
     for (batch, epoch) in &batches {
         let base_offset = image.offset + 1;
-        fold(&mut image, batch, base_offset, *epoch)?;
+        replay(&mut image, batch, base_offset, *epoch)?;
     }
     Ok((image, batches))
 }

@@ -331,7 +331,7 @@ impl Server {
         // Raft's Log Matching property fails if voters that were restored from backups have elected a second leader in a term.
         if (request.entries.first()).is_some_and(|it| Some(it.log_id) <= member.log.last()) {
             let (log, entries) = (member.log.clone(), request.entries.clone());
-            if let Ok(true) = blocking(move || log.has_other_records(&entries)).await {
+            if let Ok(true) = blocking(move || log.has_conflicting_records(&entries)).await {
                 return Err(fail_as_diverged(member, sender));
             }
         }

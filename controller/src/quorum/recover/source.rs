@@ -18,7 +18,7 @@ use storage::{
 use crate::{
     error::Error,
     metadata::{
-        batches::{LATEST_METADATA_VERSION, check_age, fold},
+        batches::{LATEST_METADATA_VERSION, check_version, replay},
         log::LOG_NAME,
         snapshot::{SnapshotFile, snapshot_image},
     },
@@ -88,7 +88,7 @@ impl Source {
                 Ok(()) => (),
             }
         }
-        check_age(&source.image, LATEST_METADATA_VERSION)?;
+        check_version(&source.image, LATEST_METADATA_VERSION)?;
         let is_empty = source.image.feature(METADATA_VERSION) == 0;
         if is_empty && !source.damage.is_empty() {
             return Err(Error::Corrupt(source.damage.join("; ")));
@@ -217,7 +217,7 @@ impl Source {
             )));
         }
         let mut image = self.image.clone();
-        fold(&mut image, batch, offset, epoch)?;
+        replay(&mut image, batch, offset, epoch)?;
         self.image = image;
         Ok(())
     }
