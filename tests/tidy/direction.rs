@@ -21,6 +21,10 @@ const TESTS_ONLY: (&str, &str) = ("coordinator", "replication");
 /// The arrows between the modules of `src/`. Modules between the same two arrows do not use each other.
 const MODULE_ARROWS: &str = "node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process";
 
+/// The arrows between the modules of `controller/`.
+const CONTROLLER_ARROWS: &str =
+    "active -> quorum -> decisions -> metadata -> blocking, wait -> error";
+
 /// The files that import upward, and what they import.
 const EXCEPTIONS: [(&str, &str); 2] = [
     // Binds a listener that a dynamic configuration adds.
@@ -93,24 +97,14 @@ fn crates_use_only_the_crates_below_them() {
 
 #[test]
 fn the_modules_of_the_node_use_only_the_modules_below_them() {
-    let mut upward = Vec::new();
-    for path in sources("src") {
-        let name = name(&path);
-        let module = path.with_extension("");
-        let module = module.strip_prefix(root().join("src")).expect("under src");
-        let user = top_of(module);
-        if ["lib", "main"].contains(&user) {
-            continue;
-        }
-        for used in imports(&code(&path), module.iter().count()) {
-            if used != user && !leads_to(&[MODULE_ARROWS], user, &used) {
-                upward.push((name.clone(), used));
-            }
-        }
-    }
-    upward.dedup();
+    let upward = upward_imports("src", MODULE_ARROWS);
     let upward: Vec<(&str, &str)> = upward.iter().map(|(a, b)| (&**a, &**b)).collect();
     assert_eq!(upward, EXCEPTIONS);
+}
+
+#[test]
+fn the_modules_of_the_controller_use_only_the_modules_below_them() {
+    assert_eq!(upward_imports("controller/src", CONTROLLER_ARROWS), []);
 }
 
 #[test]
@@ -146,7 +140,10 @@ fn internal_topics_are_named_only_by_their_table_and_their_services() {
 #[test]
 fn the_architecture_page_shows_these_arrows() {
     let page = read(&root().join("ARCHITECTURE.md"));
-    for arrows in CRATE_ARROWS.iter().chain(&[MODULE_ARROWS]) {
+    for arrows in CRATE_ARROWS
+        .iter()
+        .chain(&[MODULE_ARROWS, CONTROLLER_ARROWS])
+    {
         assert!(page.contains(arrows), "{arrows}");
     }
 }
@@ -162,6 +159,26 @@ fn f() { $crate::d::g(); super::super::e::g(); other_crate::h(); }
 pub(crate) struct S;
 ";
     assert_eq!(imports(text, 2), ["a", "b", "c", "d", "e"]);
+}
+
+/// The files of `dir` that import a module against the `arrows`, with that module.
+fn upward_imports(dir: &str, arrows: &str) -> Vec<(String, String)> {
+    let mut upward = Vec::new();
+    for path in sources(dir) {
+        let module = path.with_extension("");
+        let module = module.strip_prefix(root().join(dir)).expect("under it");
+        let user = top_of(module);
+        if ["lib", "main", "released"].contains(&user) {
+            continue;
+        }
+        for used in imports(&code(&path), module.iter().count()) {
+            if used != user && !leads_to(&[arrows], user, &used) {
+                upward.push((name(&path), used));
+            }
+        }
+    }
+    upward.dedup();
+    upward
 }
 
 fn top_of(module: &Path) -> &str {

@@ -1,6 +1,64 @@
 //! Names and words that the product's code does not use.
 
-use super::{all_sources, code, is_in_word, name};
+use super::{all_sources, code, files_under, is_in_word, name, read};
+
+/// Home-made words in all their forms, and the field's words for them.
+const HOME_MADE: [(&str, &str); 15] = [
+    ("answer answers answered answering unanswered", "response"),
+    ("ask asks asked asking", "request"),
+    ("patience patiently", "timeout, deadline"),
+    ("in-sync-set in-sync-sets", "ISR"),
+    ("login logins door", "authentication, TLS handshake"),
+    ("rights", "ACLs, permissions"),
+    ("figures", "metrics"),
+    ("bill receipt", "quota usage, throttle time"),
+    ("wish wishes wished", "proposal"),
+    ("lane lanes", "connection, fetcher"),
+    ("complaint complaints", "throttled log message"),
+    ("watchman upkeep", "watchdog, background task"),
+    ("elsewhere", "remote"),
+    (
+        "processor-time process-ends process-has-ended",
+        "CPU time; exits, crashes, is killed",
+    ),
+    (
+        "whoever whom nobody somebody everybody anybody",
+        "the client, the follower, the caller",
+    ),
+];
+
+/// A line that has to name a released field or logger ends so.
+const RELEASED: &str = "// A released name.";
+
+#[test]
+fn the_controller_is_written_in_the_words_of_kafka_and_raft() {
+    let mut found = Vec::new();
+    for path in files_under("controller") {
+        if path.ends_with("src/released.rs") {
+            continue;
+        }
+        for (line, text) in (1..).zip(read(&path).lines()) {
+            if !text.ends_with(RELEASED) {
+                let better = home_made_word_in(text);
+                found.extend(better.map(|it| format!("{}:{line}: write {it}", name(&path))));
+            }
+        }
+    }
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
+#[test]
+fn home_made_words_are_found_in_names_and_in_prose() {
+    for text in [
+        "fn ask_all()",
+        "struct IsrWish",
+        "// The in-sync set",
+        "const LANE_MAX",
+    ] {
+        assert!(home_made_word_in(text).is_some(), "{text}");
+    }
+    assert_eq!(home_made_word_in("task::spawn(plane) // set in sync"), None);
+}
 
 /// The compiler warns of a deprecated function, but not of an old name for a type.
 #[test]
@@ -46,6 +104,25 @@ fn only_released_rs_has_old_names() {
             );
         }
     }
+}
+
+/// Returns the field's word for it.
+fn home_made_word_in(text: &str) -> Option<&'static str> {
+    // `IsrWish`, `isr_wish` and "ISR wish" all become `-isr-wish-`.
+    let (mut joined, mut before) = (String::new(), ' ');
+    for c in format!(" {text} ").chars() {
+        if !c.is_alphanumeric() || before.is_lowercase() && c.is_uppercase() {
+            joined.push('-');
+        }
+        joined.extend(c.to_lowercase().filter(|c| c.is_alphanumeric()));
+        before = c;
+    }
+    let is_used = |forms: &str| {
+        forms
+            .split(' ')
+            .any(|it| joined.contains(&format!("-{it}-")))
+    };
+    HOME_MADE.iter().find(|it| is_used(it.0)).map(|it| it.1)
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
