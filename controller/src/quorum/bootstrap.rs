@@ -43,11 +43,11 @@ const OPENING_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 pub(super) struct Bootstrap {
-    node: Arc<LocalNode>,
-    peers: Arc<Peers>,
-    membership: Arc<MembershipState>,
-    identities: Arc<IdentityStore>,
-    client: Arc<Client>,
+    pub(super) node: Arc<LocalNode>,
+    pub(super) peers: Arc<Peers>,
+    pub(super) membership: Arc<MembershipState>,
+    pub(super) identities: Arc<IdentityStore>,
+    pub(super) client: Arc<Client>,
 }
 
 /// The response of another voter.
@@ -66,22 +66,6 @@ struct VotersChanged {
 }
 
 impl Bootstrap {
-    pub(super) fn new(
-        node: &Arc<LocalNode>,
-        peers: &Arc<Peers>,
-        membership: &Arc<MembershipState>,
-        identities: &Arc<IdentityStore>,
-        client: &Arc<Client>,
-    ) -> Self {
-        Self {
-            node: node.clone(),
-            peers: peers.clone(),
-            membership: membership.clone(),
-            identities: identities.clone(),
-            client: client.clone(),
-        }
-    }
-
     /// Returns the voters' cluster id. If none of them has one, the voter with the lowest node id chooses its `new`.
     pub(super) async fn agree_on_cluster_id(&self, new: &str) -> Result<String, Error> {
         let is_first = self.membership.voter_set().ids().first() == Some(&self.node.id);

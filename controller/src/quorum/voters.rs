@@ -75,22 +75,24 @@ impl Voters {
             &client,
         ));
         let observer = Arc::new(Observer::new(&node, &membership, &election));
+        let bootstrap = Bootstrap {
+            node: node.clone(),
+            peers: peers.clone(),
+            membership: membership.clone(),
+            identities: identities.clone(),
+            client: client.clone(),
+        };
+        let server = Server {
+            node: node.clone(),
+            peers: peers.clone(),
+            membership: membership.clone(),
+            identities: identities.clone(),
+            election: election.clone(),
+            observer: observer.clone(),
+        };
         Ok(Self {
-            bootstrap: Arc::new(Bootstrap::new(
-                &node,
-                &peers,
-                &membership,
-                &identities,
-                &client,
-            )),
-            server: Arc::new(Server::new(
-                &node,
-                &peers,
-                &membership,
-                &identities,
-                &election,
-                &observer,
-            )),
+            bootstrap: Arc::new(bootstrap),
+            server: Arc::new(server),
             node,
             peers,
             membership,

@@ -83,19 +83,13 @@ impl Campaign {
     /// Runs for as long as Raft does.
     pub(crate) async fn run(mut self) {
         let election = self.election.clone();
-        let Election {
-            node,
-            peers,
-            membership,
-            identities,
-            ..
-        } = &*election;
+        let (node, peers, membership) = (&election.node, &election.peers, &election.membership);
         let mut changes = self.member.raft.server_metrics();
         let (mut leaders, mut voter_sets) = (node.watch_leader(), membership.watch());
         while node.member().is_some() {
             changes.borrow_and_update();
             voter_sets.mark_unchanged();
-            let is_voter = identities.has_vote();
+            let is_voter = election.identities.has_vote();
             let (term, leader) = (self.member.term(), election.leader(&self.member));
             if node.set_leader(leader, term)
                 && let Some(id) = leader
@@ -169,13 +163,8 @@ impl Campaign {
     /// Returns when the leader is overdue and has not responded to a probe in time. Any response will do: a leader that has a longer
     /// heartbeat interval, or that waits for its disk, gets the whole fetch timeout.
     async fn failed_probe(&self, leader: NodeId) {
-        let Election {
-            node,
-            client,
-            are_probes_enabled,
-            ..
-        } = &*self.election;
-        if !are_probes_enabled.load(Relaxed) {
+        let (node, client) = (&self.election.node, &self.election.client);
+        if !self.election.are_probes_enabled.load(Relaxed) {
             return std::future::pending().await;
         }
         loop {
@@ -229,9 +218,7 @@ impl Campaign {
     /// One attempt to be elected: a delay, the pre-vote, and the vote.
     async fn campaign(&self) -> Outcome {
         let (election, member) = (&*self.election, &self.member);
-        let Election {
-            node, membership, ..
-        } = election;
+        let (node, membership) = (&election.node, &election.membership);
         let rank = membership.voter_set().ids().range(..node.id).count();
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         let delay = election
@@ -273,19 +260,13 @@ impl Campaign {
 
     /// If a majority grants the pre-vote, returns the highest term among them.
     async fn pre_vote(&self) -> Option<u64> {
-        let Election {
-            node,
-            peers,
-            membership,
-            client,
-            ..
-        } = &*self.election;
+        let (node, membership) = (&self.election.node, &self.election.membership);
         let request = PreVoteRequest {
             last_log_id: self.member.log.last(),
         };
         let (lost_leader, mut responses) = (self.member.elected(), JoinSet::new());
         for id in membership.others() {
-            let (client, mut timeout) = (client.clone(), node.timeouts().election);
+            let (client, mut timeout) = (self.election.client.clone(), node.timeouts().election);
             // The others may refuse because they notice the silence a moment later. The next attempt must not wait for the silent node.
             if lost_leader == Some(id) {
                 timeout = timeout
@@ -312,7 +293,7 @@ impl Campaign {
                 .ok()
                 .and_then(|it| it.body.into_status())
                 .unwrap_or_default();
-            if peers.is_kafka(id)
+            if self.election.peers.is_kafka(id)
                 || status.leader.is_some() && ATTEMPTS_UNTIL_OBSERVING <= self.attempts
             {
                 self.observer.set_enabled(true);

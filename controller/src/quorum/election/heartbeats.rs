@@ -110,13 +110,8 @@ impl Heartbeats {
         id: NodeId,
         vote: Vote,
     ) -> io::Result<PeerConnection> {
-        let Election {
-            node,
-            peers,
-            client,
-            ..
-        } = &*self.election;
-        let (peer, fetch_timeout) = (peers.get(id)?, node.timeouts().fetch);
+        let (peers, client) = (&self.election.peers, &self.election.client);
+        let (peer, fetch_timeout) = (peers.get(id)?, self.election.node.timeouts().fetch);
         let request = RequestBody::AppendEntries(AppendEntriesRequest {
             vote,
             prev_log_id: None,

@@ -125,12 +125,7 @@ impl RaftNetwork<TypeConfig> for Target {
         request: VoteRequest<NodeId>,
         option: RPCOption,
     ) -> Result<VoteResponse<NodeId>, RpcError> {
-        let Network {
-            peers,
-            client,
-            election,
-            ..
-        } = &self.network;
+        let (client, election) = (&self.network.client, &self.network.election);
         let (term, sent_at) = (request.vote.leader_id.term, Instant::now());
         if !election.is_candidate_in(term) {
             return Err(unreachable(io::Error::other(
@@ -142,7 +137,7 @@ impl RaftNetwork<TypeConfig> for Target {
             .await;
         if !matches!(&response, Ok(ResponseBody::Vote(it)) if it.vote_granted) {
             election.note_rejection(term, self.id);
-        } else if let Ok(peer) = peers.get(self.id) {
+        } else if let Ok(peer) = self.network.peers.get(self.id) {
             peer.note_acknowledgement(sent_at);
         }
         match response.map_err(unreachable)? {

@@ -8,8 +8,8 @@ use tracing::warn;
 
 use super::{
     message::{
-        self, Description, Malformed, MemberLog, ReportedState, Request, RequestBody,
-        RequestHeader, Response, ResponseBody, ResponseHeader, SnapshotChunk, VoterStatus,
+        self, Description, Malformed, MemberLog, ReportedState, Request, RequestBody, Response,
+        ResponseBody, ResponseHeader, SnapshotChunk, VoterStatus,
     },
     peers::Peers,
     validation,
@@ -30,36 +30,18 @@ use crate::{
 const LOG: &str = "sordini_replication::controller::voters::lanes"; // A released name.
 
 pub(crate) struct Server {
-    node: Arc<LocalNode>,
-    peers: Arc<Peers>,
-    membership: Arc<MembershipState>,
-    identities: Arc<IdentityStore>,
-    election: Arc<Election>,
-    observer: Arc<Observer>,
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) membership: Arc<MembershipState>,
+    pub(crate) identities: Arc<IdentityStore>,
+    pub(crate) election: Arc<Election>,
+    pub(crate) observer: Arc<Observer>,
 }
 
 /// An error is the reason for a refusal. Its subject "it" is this node, because the sender logs it.
 type Handled = Result<ResponseBody, String>;
 
 impl Server {
-    pub(crate) fn new(
-        node: &Arc<LocalNode>,
-        peers: &Arc<Peers>,
-        membership: &Arc<MembershipState>,
-        identities: &Arc<IdentityStore>,
-        election: &Arc<Election>,
-        observer: &Arc<Observer>,
-    ) -> Self {
-        Self {
-            node: node.clone(),
-            peers: peers.clone(),
-            membership: membership.clone(),
-            identities: identities.clone(),
-            election: election.clone(),
-            observer: observer.clone(),
-        }
-    }
-
     /// Takes a request without its size, and returns the response with its size.
     pub(crate) async fn handle(&self, mut frame: Bytes) -> Result<Bytes, Malformed> {
         let (key, version) = (frame.try_get_i16()?, frame.try_get_i16()?);
@@ -138,15 +120,11 @@ impl Server {
 
     /// Fails if the request is meant for another node, cluster or quorum.
     pub(super) fn check_header(&self, request: &Request) -> Result<(), String> {
-        let RequestHeader {
-            sender,
-            recipient,
-            voters,
-            ..
-        } = &request.header;
-        let (ours, theirs) = (self.node.cluster_id(), &request.header.cluster_id);
+        let header = &request.header;
+        let (sender, recipient, voters) = (header.sender, header.recipient, &header.voters);
+        let (ours, theirs) = (self.node.cluster_id(), &header.cluster_id);
         let (id, voter_set) = (self.node.id, self.membership.voter_set());
-        let is_static = !request.header.is_dynamic && !voter_set.is_dynamic;
+        let is_static = !header.is_dynamic && !voter_set.is_dynamic;
         Err(if self.node.is_disk_hung() {
             format!("the metadata directory of node {id} hangs")
         } else if !ours.is_empty() && !theirs.is_empty() && ours != theirs {
@@ -157,12 +135,12 @@ impl Server {
                  everywhere",
                 voter_set.ids()
             )
-        } else if *recipient != id {
+        } else if recipient != id {
             format!(
                 "this is node {id}, and not node {recipient}: either its node.id is wrong, or the address of node {recipient} in \
                  controller.quorum.voters on node {sender}"
             )
-        } else if *sender == id || is_static && !voter_set.is_voter(*sender) {
+        } else if sender == id || is_static && !voter_set.is_voter(sender) {
             format!(
                 "node {id} has got a request from node {sender}, which is not one of the other voters: each node of \
                  controller.quorum.voters needs a node.id of its own"
