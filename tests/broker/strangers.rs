@@ -19,7 +19,7 @@ fn two_controllers_with_one_id_are_told_apart_before_a_cluster_begins() {
     nodes.until_told(&[1], "this is node 2, and not node 3");
     nodes.until_told(
         &[3],
-        "refused to talk to the controller 1: this is node 2, and not node 3: its node.id is wrong",
+        "refused a request of the controller 1: this is node 2, and not node 3: either its node.id is wrong",
     );
     nodes.kill(3);
     nodes.start(3);
@@ -60,7 +60,7 @@ fn new_clusters_with_a_controller_in_common_stay_apart() {
     }
     for id in [2, 3] {
         there.until_told(&[id], "the controller 1 at");
-        there.until_told(&[id], "answers this node and never asks it");
+        there.until_told(&[id], "responds to this node, but never sends it a request");
         here.start(id);
     }
     here.until("a cluster begins", 1, |client| brokers(client) == [1, 2, 3]);
@@ -91,11 +91,11 @@ fn a_node_of_another_cluster_stays_out_and_can_go_back() {
     there.start_but(3, &[&here.quorum(true)]);
     there.until_told(
         &[3],
-        "refuses to talk to this one: node 1 belongs to the cluster",
+        "refuses the requests of this one: node 1 belongs to the cluster",
     );
     here.until_told(
         &[1],
-        "refused to talk to the controller 3: node 1 belongs to the cluster",
+        "refused a request of the controller 3: node 1 belongs to the cluster",
     );
     here.create("t", 3);
 

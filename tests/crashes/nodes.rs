@@ -262,7 +262,7 @@ impl Nodes {
             .flat_map(|id| processes::complaints(&self.dir_of(*id).join("log")))
             .filter(|line| {
                 !line.contains(HANGS)
-                    && !line.contains("the disk of the metadata log does not answer")
+                    && !line.contains("the disk of the metadata log does not respond")
             })
             .collect()
     }

@@ -19,7 +19,7 @@ fn the_port_for_clients_refuses_until_the_node_serves() {
     let mut cluster = Nodes::new();
     let [clients, _] = cluster.addresses(1);
     cluster.start(1);
-    cluster.until_told(&[1], "the controller 2 does not answer");
+    cluster.until_told(&[1], "the controller 2 does not respond");
     let refused = TcpStream::connect(clients).expect_err("the port is closed");
     assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
     [2, 3].into_iter().for_each(|id| cluster.start(id));
