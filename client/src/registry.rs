@@ -85,11 +85,13 @@ pub struct Verdict {
     pub messages: Vec<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The registry refuses the request. `code` is Confluent's `error_code`.
+    #[error("{message} (error code {code})")]
     Refused { code: u32, message: String },
     /// No URL gave a response of a registry. The text has the reason for each.
+    #[error("the schema registry is not available at {0}")]
     Unavailable(String),
 }
 
@@ -266,19 +268,6 @@ impl Error {
         matches!(self, Self::Refused { code, .. } if [409, 40901, 42201].contains(code))
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused { code, message } => write!(f, "{message} (error code {code})"),
-            Self::Unavailable(reasons) => {
-                write!(f, "the schema registry is not available at {reasons}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Error {}
 
 /// The outcome of a request to one URL. After all but the first, the next URL is tried.
 #[derive(Debug, PartialEq, Eq)]

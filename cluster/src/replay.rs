@@ -1,6 +1,6 @@
 //! From records to an image and back. [`ClusterImage::replay`] must accept all records that [`ClusterImage::records`] returns.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use protocol::records::{
     control::ControlRecord,
@@ -17,23 +17,12 @@ use crate::{
 };
 
 /// A record does not fit the image, so the log differs from what the controller wrote.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("metadata record at offset {offset}: {reason}")]
 pub struct ReplayError {
     pub offset: i64,
     pub reason: String,
 }
-
-impl fmt::Display for ReplayError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "metadata record at offset {}: {}",
-            self.offset, self.reason
-        )
-    }
-}
-
-impl std::error::Error for ReplayError {}
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Transaction {

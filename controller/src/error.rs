@@ -11,22 +11,30 @@ use std::{
 use cluster::ReplayError;
 
 /// A failure of the controller. There is one variant for each way in which a caller can react.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// This node is not the active controller. Retry at `leader`, or later if none is known.
+    #[error(fmt = fmt_not_controller)]
     NotController { leader: Option<i32> },
     /// The controller is shutting down, or has stopped after a failure that was logged.
+    #[error("the controller has stopped")]
     Stopped,
     /// The request does not fit into a metadata record, or its records do not fit into a batch.
+    #[error("too large for the metadata log: {0}")]
     TooLarge(String),
     /// No controller responds. A retry may reach one.
+    #[error("{0}")]
     Silent(String),
     /// The controller cannot start with this configuration or this directory. The text says what to change.
+    #[error("{0}")]
     Setup(String),
     /// The metadata log does not hold what the controller wrote to it.
+    #[error("{0}")]
     Corrupt(String),
     /// Reading or writing the metadata log or the Raft log failed.
-    Storage(storage::error::Error),
+    #[error("cluster metadata: {0}")]
+    Storage(#[from] storage::error::Error),
+    #[error("{op} {path}: {source}")]
     Io {
         op: &'static str,
         path: PathBuf,
@@ -122,35 +130,10 @@ impl fmt::Display for Refusal {
     }
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Error::NotController { leader: Some(id) } => {
-                write!(f, "the active controller is node {id}")
-            }
-            Error::NotController { leader: None } => f.write_str("no active controller is known"),
-            Error::Stopped => f.write_str("the controller has stopped"),
-            Error::TooLarge(what) => write!(f, "too large for the metadata log: {what}"),
-            Error::Silent(text) | Error::Setup(text) | Error::Corrupt(text) => f.write_str(text),
-            Error::Storage(err) => write!(f, "cluster metadata: {err}"),
-            Error::Io { op, path, source } => write!(f, "{op} {}: {source}", path.display()),
-        }
-    }
-}
-
-impl std::error::Error for Error {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Error::Storage(err) => Some(err),
-            Error::Io { source, .. } => Some(source),
-            _ => None,
-        }
-    }
-}
-
-impl From<storage::error::Error> for Error {
-    fn from(err: storage::error::Error) -> Error {
-        Error::Storage(err)
+fn fmt_not_controller(leader: &Option<i32>, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match leader {
+        Some(id) => write!(f, "the active controller is node {id}"),
+        None => f.write_str("no active controller is known"),
     }
 }
 

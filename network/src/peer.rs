@@ -8,7 +8,7 @@ pub mod relay;
 pub mod wire;
 
 use std::{
-    fmt, io,
+    io,
     ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant},
@@ -58,25 +58,34 @@ enum Transport {
 }
 
 /// Why a request to a peer failed. Each variant names the step that failed and the address.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address is not `host:port`, or the host does not resolve.
+    #[error("{address} is not an address that can be connected to: {reason}")]
     Address { address: String, reason: String },
     /// Nothing accepted the connection.
+    #[error("cannot connect to {address}")]
     Connect { address: String, source: io::Error },
     /// No response arrived in time.
+    #[error("no answer from {address} within {} ms", .waited.as_millis())]
     Silent { address: String, waited: Duration },
     /// The connection closed while a response was awaited.
+    #[error("{address} closed the connection instead of answering {request:?}")]
     Closed { address: String, request: ApiKey },
     /// Reading or writing failed.
+    #[error("the connection to {address} broke")]
     Io { address: String, source: io::Error },
     /// The two sides do not agree on how to encrypt, or one does not trust the other.
+    #[error("no TLS connection to {address}: {reason}")]
     Handshake { address: String, reason: String },
     /// This side is not let in.
+    #[error("the login at {address} is refused: {reason}")]
     Login { address: String, reason: String },
     /// The bytes received are not the response: the listener is not a broker, or it expects TLS.
+    #[error("{address} does not answer in Kafka's protocol: {reason}")]
     NotKafka { address: String, reason: String },
     /// Both sides know the request, but no version of it in common; or this peer does not serve it at all.
+    #[error("the broker at {address} {}", support_for(.request, .served))]
     Unserved {
         address: String,
         request: ApiKey,
@@ -84,6 +93,7 @@ pub enum Error {
         served: Option<(i16, i16)>,
     },
     /// This side cannot put the request into that version.
+    #[error("cannot send {request:?}: {reason}")]
     Unsendable { request: ApiKey, reason: String },
 }
 
@@ -445,62 +455,11 @@ fn silent(address: &str, waited: Duration) -> Error {
     }
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Address { address, reason } => {
-                write!(
-                    f,
-                    "{address} is not an address that can be connected to: {reason}"
-                )
-            }
-            Self::Connect { address, .. } => write!(f, "cannot connect to {address}"),
-            Self::Silent { address, waited } => {
-                write!(
-                    f,
-                    "no answer from {address} within {} ms",
-                    waited.as_millis()
-                )
-            }
-            Self::Closed { address, request } => {
-                write!(
-                    f,
-                    "{address} closed the connection instead of answering {request:?}"
-                )
-            }
-            Self::Io { address, .. } => write!(f, "the connection to {address} broke"),
-            Self::Handshake { address, reason } => {
-                write!(f, "no TLS connection to {address}: {reason}")
-            }
-            Self::Login { address, reason } => {
-                write!(f, "the login at {address} is refused: {reason}")
-            }
-            Self::NotKafka { address, reason } => {
-                write!(f, "{address} does not answer in Kafka's protocol: {reason}")
-            }
-            Self::Unserved {
-                address,
-                request,
-                served: None,
-            } => write!(f, "the broker at {address} does not serve {request:?}"),
-            Self::Unserved {
-                address,
-                request,
-                served: Some((min, max)),
-            } => write!(
-                f,
-                "the broker at {address} serves {request:?} in versions {min} to {max}, none of which is known here"
-            ),
-            Self::Unsendable { request, reason } => write!(f, "cannot send {request:?}: {reason}"),
-        }
-    }
-}
-
-impl std::error::Error for Error {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Connect { source, .. } | Self::Io { source, .. } => Some(source),
-            _ => None,
+fn support_for(request: &ApiKey, served: &Option<(i16, i16)>) -> String {
+    match served {
+        None => format!("does not serve {request:?}"),
+        Some((min, max)) => {
+            format!("serves {request:?} in versions {min} to {max}, none of which is known here")
         }
     }
 }

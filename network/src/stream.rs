@@ -11,7 +11,7 @@ mod lookup;
 mod scheduling;
 
 use std::{
-    fmt, io,
+    io,
     os::fd::AsFd,
     pin::Pin,
     sync::Arc,
@@ -58,17 +58,22 @@ pub struct Caller {
 }
 
 /// Why there is no connection.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Failure {
     /// The address is not `host:port`, or the host does not resolve.
+    #[error("not an address that can be connected to: {0}")]
     Address(String),
     /// Nothing accepted the connection.
+    #[error("{0}")]
     Connect(io::Error),
     /// The connection broke before it was ready.
+    #[error("{0}")]
     Io(io::Error),
     /// The two sides do not agree on how to encrypt, or one does not trust the other.
+    #[error("no TLS connection: {0}")]
     Handshake(String),
     /// Authentication failed. The text has the other side's reason, and no password.
+    #[error("the login is refused: {0}")]
     Login(String),
 }
 
@@ -289,19 +294,6 @@ impl AsyncWrite for Stream {
         }
     }
 }
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Address(reason) => write!(f, "not an address that can be connected to: {reason}"),
-            Self::Connect(err) | Self::Io(err) => write!(f, "{err}"),
-            Self::Handshake(reason) => write!(f, "no TLS connection: {reason}"),
-            Self::Login(reason) => write!(f, "the login is refused: {reason}"),
-        }
-    }
-}
-
-impl std::error::Error for Failure {}
 
 impl From<Failure> for io::Error {
     fn from(failure: Failure) -> Self {

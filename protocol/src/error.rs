@@ -1,6 +1,6 @@
 //! Error codes as clients see them, and why a frame was not understood.
 
-use std::{borrow::Cow, fmt};
+use std::borrow::Cow;
 
 pub use kafka_protocol::ResponseError as ErrorCode;
 
@@ -11,7 +11,8 @@ pub const CONTROLLER_ID_NOT_REGISTERED: ErrorCode = ErrorCode::Unknown(136);
 ///
 /// A client that sends such bytes has lost its place in the stream or never spoke Kafka, so all
 /// one can do is close the connection; the text is for the one log line that says so.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct DecodeError {
     reason: Cow<'static, str>,
 }
@@ -23,14 +24,6 @@ impl DecodeError {
         }
     }
 }
-
-impl fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)
-    }
-}
-
-impl std::error::Error for DecodeError {}
 
 /// What a code means, in words: what a broker says with it if there is nothing better to say, and a tool where a broker has
 /// sent the code alone. Not every code has some: those that only programs meet are told by their names.

@@ -24,8 +24,6 @@
 //! - Decoding refuses arrays of more than a million elements and reserves memory for at most a
 //!   thousand before it has seen them.
 
-use std::fmt;
-
 use bytes::{Buf, BufMut, Bytes};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
@@ -39,7 +37,8 @@ const ELEMENTS_MAX: usize = 1_000_000;
 const RESERVED_MAX: usize = 1_000;
 
 /// Why a message cannot be written in a version. It is a fault of ours, never of a peer.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct EncodeError {
     reason: String,
 }
@@ -51,14 +50,6 @@ impl EncodeError {
         }
     }
 }
-
-impl fmt::Display for EncodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)
-    }
-}
-
-impl std::error::Error for EncodeError {}
 
 /// Which form of a message is meant.
 #[derive(Debug, Clone, Copy)]

@@ -46,22 +46,28 @@ pub struct Summary {
 }
 
 /// Why a client's batch is not appended.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The records do not decompress, do too much so, or are not records.
-    Malformed(BatchError),
+    #[error(transparent)]
+    Malformed(#[from] BatchError),
     /// Clients count from 0.
+    #[error("the base offset of the record batch should be 0, but it is {0}")]
     BaseOffset(i64),
     /// A client's batch has at least one record, and as many as it spans offsets.
+    #[error("inconsistent batch: {records} records, last offset delta {last_offset_delta}")]
     Count {
         records: i32,
         last_offset_delta: i32,
     },
     /// Only brokers write control batches.
+    #[error("Clients are not allowed to write control records")]
     Control,
     /// An idempotent producer without a sequence number.
+    #[error("Invalid sequence number {0} in record batch with a producer id")]
     Sequence(i32),
     /// Some records break the topic's rules.
+    #[error("{0}")]
     Records(RecordErrors),
 }
 
@@ -114,35 +120,6 @@ impl RecordReason {
     }
 }
 
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Refusal::Malformed(err) => err.fmt(f),
-            Refusal::BaseOffset(offset) => {
-                write!(
-                    f,
-                    "the base offset of the record batch should be 0, but it is {offset}"
-                )
-            }
-            Refusal::Count {
-                records,
-                last_offset_delta,
-            } => write!(
-                f,
-                "inconsistent batch: {records} records, last offset delta {last_offset_delta}"
-            ),
-            Refusal::Control => f.write_str("Clients are not allowed to write control records"),
-            Refusal::Sequence(sequence) => {
-                write!(
-                    f,
-                    "Invalid sequence number {sequence} in record batch with a producer id"
-                )
-            }
-            Refusal::Records(errors) => errors.fmt(f),
-        }
-    }
-}
-
 impl fmt::Display for RecordErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(RecordError { index, reason }) = self.first.first() {
@@ -167,14 +144,6 @@ impl fmt::Display for RecordReason {
             }
             RecordReason::OffsetDelta(delta) => write!(f, "has the offset delta {delta}"),
         }
-    }
-}
-
-impl std::error::Error for Refusal {}
-
-impl From<BatchError> for Refusal {
-    fn from(err: BatchError) -> Refusal {
-        Refusal::Malformed(err)
     }
 }
 

@@ -11,7 +11,8 @@ pub struct Source<'a> {
 }
 
 /// Why a schema, a comparison or a payload is refused: one sentence for the user, which may quote the input.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub struct Invalid(String);
 
 impl Invalid {
@@ -29,11 +30,3 @@ impl Invalid {
         Self(reason)
     }
 }
-
-impl fmt::Display for Invalid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Invalid {}

@@ -46,13 +46,16 @@ pub enum Effort {
 }
 
 /// Why a record does not pass.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The record is malformed, or its payload does not fit its schema.
+    #[error("Invalid {0}: {1}")]
     Invalid(Part, Invalid),
     /// The state does not have the record's schema under its subject. A newer state may.
+    #[error("Invalid {0}: {1}")]
     Unregistered(Part, Invalid),
     /// The check takes more than [`Effort::Quick`].
+    #[error("The record has not been checked")]
     Costly,
 }
 
@@ -237,19 +240,6 @@ impl<'a> PartValidator<'a> {
         Fault::Unregistered(self.part, Invalid::new(reason))
     }
 }
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Invalid(part, reason) | Self::Unregistered(part, reason) => {
-                write!(f, "Invalid {part}: {reason}")
-            }
-            Self::Costly => f.write_str("The record has not been checked"),
-        }
-    }
-}
-
-impl std::error::Error for Fault {}
 
 #[cfg(test)]
 mod tests;

@@ -3,8 +3,6 @@
 //! The rules are those of Kafka's `LogValidator`. A valid batch is stored unchanged. It is rewritten only for LogAppendTime, a wrong max
 //! timestamp, or a `compression.type` that differs from the client's.
 
-use std::fmt;
-
 use bytes::Bytes;
 use protocol::{
     batch::{Batch, BatchError, TimestampType},
@@ -36,41 +34,27 @@ pub struct Rules {
 }
 
 /// Why a batch is rejected. No part of it is stored.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The bytes are not exactly one batch.
+    #[error(transparent)]
     Malformed(BatchError),
     /// The records break the rules of the format or of the topic.
+    #[error(transparent)]
     Records(validate::Refusal),
     /// A record's timestamp is outside the topic's window, or the client has set LogAppendTime. `range` is the window, in ms.
+    #[error(
+        "{errors}; allowed are times from {from} to {to} ms \
+         (message.timestamp.before.max.ms, message.timestamp.after.max.ms)",
+        from = .range.0,
+        to = .range.1
+    )]
     Timestamp {
         errors: validate::RecordErrors,
         range: (i64, i64),
     },
-    TooLarge {
-        size: usize,
-        max: usize,
-    },
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed(err) => err.fmt(f),
-            Self::Records(refusal) => refusal.fmt(f),
-            Self::Timestamp {
-                errors,
-                range: (from, to),
-            } => write!(
-                f,
-                "{errors}; allowed are times from {from} to {to} ms \
-                 (message.timestamp.before.max.ms, message.timestamp.after.max.ms)"
-            ),
-            Self::TooLarge { size, max } => {
-                write!(f, "it takes {size} bytes, and max.message.bytes is {max}")
-            }
-        }
-    }
+    #[error("it takes {size} bytes, and max.message.bytes is {max}")]
+    TooLarge { size: usize, max: usize },
 }
 
 /// A batch that may be appended.

@@ -84,7 +84,8 @@ impl fmt::Debug for Secret {
 }
 
 /// Why a login was refused.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{reason}")]
 pub struct Refused {
     /// What the client is told, if not that its credentials are invalid. It must not learn which half of them was wrong.
     pub told: Option<String>,
@@ -116,14 +117,6 @@ impl Refused {
         })
     }
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)
-    }
-}
-
-impl std::error::Error for Refused {}
 
 /// A user's name for logs: a client can send any text, of any length.
 pub fn shown(name: &str) -> String {

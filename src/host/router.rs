@@ -11,7 +11,6 @@ mod requests;
 
 use std::{
     collections::HashMap,
-    fmt,
     sync::{Arc, Mutex},
     time::{Duration, Instant},
 };
@@ -62,20 +61,25 @@ pub(crate) enum Route<'a> {
 }
 
 /// Why a call has no response.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
 pub(crate) struct Error {
     /// Whether the node may have received the request. Only a request that is safe to repeat may then be sent again.
     pub(crate) was_sent: bool,
     cause: Cause,
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 enum Cause {
+    #[error("it is not a registered broker")]
     NoAddress,
+    #[error("it was fenced or replaced")]
     RouteLost,
     /// The request is sordini's own, and the node runs Apache Kafka.
+    #[error("it runs Apache Kafka")]
     Kafka,
-    Peer(peer::Error),
+    #[error(transparent)]
+    Peer(#[from] peer::Error),
 }
 
 /// The idle connections of one listener, by address.
@@ -305,27 +309,8 @@ impl Error {
     }
 }
 
-impl From<peer::Error> for Cause {
-    fn from(err: peer::Error) -> Self {
-        Self::Peer(err)
-    }
-}
-
 impl From<Error> for ErrorCode {
     fn from(_: Error) -> Self {
         Self::NetworkException
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.cause {
-            Cause::NoAddress => f.write_str("it is not a registered broker"),
-            Cause::RouteLost => f.write_str("it was fenced or replaced"),
-            Cause::Kafka => f.write_str("it runs Apache Kafka"),
-            Cause::Peer(err) => err.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for Error {}

@@ -1,27 +1,19 @@
 //! The stop signal of a broker, and its fatal failure.
 
-use std::fmt;
-
 use network::task;
 use tokio::task::JoinHandle;
 
 use super::Host;
 
 /// Why a broker cannot go on.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
     /// A directory has failed that the broker cannot run without. A restart needs it too.
+    #[error("{0}")]
     Directory(String),
     /// A restart may succeed.
+    #[error("{0}")]
     Process(String),
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Directory(why) | Self::Process(why) => f.write_str(why),
-        }
-    }
 }
 
 impl Host {

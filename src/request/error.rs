@@ -23,92 +23,130 @@ const RECORD_ERRORS_SHOWN: usize = 3;
 const NO_ROOM: &str =
     "The broker's disk for this partition is full. Writes resume when space is freed.";
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// `acks` is neither 0, 1 nor -1.
+    #[error("acks must be 0, 1 or -1, not {0}")]
     InvalidRequiredAcks(i16),
+    #[error("no topic has this id")]
     UnknownTopicId,
+    #[error("there is no such topic or partition")]
     UnknownTopicOrPartition,
     /// The topic that had this name was deleted, and another one was created.
+    #[error("the topic of this name has another id")]
     InconsistentTopicId,
     /// There are no access control lists without an authorizer.
+    #[error("there is no authorizer")]
     NoAuthorizer,
     /// The client is not authorized for the operation.
+    #[error("the client has no right to it: {:?}", .0.0)]
     Forbidden(Forbidden),
     /// Records of a transaction in a request without a transactional id, or with one that the client may not use.
+    #[error("a transaction without a transactional id that the client may use")]
     NoTransactionalId,
     /// No transaction coordinator has given out this producer id.
+    #[error("no coordinator knows the transaction's producer")]
     UnknownTransactionalProducer,
     /// The request contradicts itself in a way that a real broker trips over.
+    #[error("{0}")]
     Nonsense(&'static str),
     /// A client wrote to a topic that belongs to the brokers.
+    #[error("the topic belongs to the brokers")]
     InternalTopic,
+    #[error("the name is not valid for a topic")]
     InvalidTopicName,
+    #[error("the partition has no leader")]
     LeaderNotAvailable,
     /// The leader does not have the listener by which the client has come.
+    #[error("the leader does not have this listener")]
     ListenerNotFound,
     /// The leader is new, and does not know yet how far clients may read.
+    #[error("a new leader does not know yet how far clients may read")]
     OffsetNotAvailable,
     /// The request contradicts itself; the text says how.
+    #[error("{0}")]
     InvalidRequest(&'static str),
     /// One request names the same partition twice.
+    #[error("the request names the partition twice")]
     DuplicatePartition,
     /// A timestamp with a special meaning that this version of the request does not have.
+    #[error("the request's version does not support this timestamp")]
     UnsupportedTimestamp,
+    #[error("the broker is shutting down")]
     ShuttingDown,
     /// A Fetch that has not looked yet: never seen by a client.
+    #[error("the partition has not been read")]
     NotReadYet,
     /// The partition is here, but its log directory has failed.
+    #[error("the replica is offline: its log directory has failed, or it has no log")]
     Offline,
     /// A transactional producer with a timeout the broker does not allow.
+    #[error("the transaction timeout is not allowed")]
     InvalidTransactionTimeout,
     /// This broker coordinates neither the group nor the transaction.
+    #[error("this broker is not the coordinator")]
     NotCoordinator,
     /// The coordinator is loading its state from its log.
+    #[error("the coordinator is loading its log")]
     CoordinatorLoading,
     /// A transaction's coordinator has refused this; the text is for the client.
+    #[error(fmt = fmt_transaction)]
     Transaction(ErrorCode, Option<String>),
     /// `delete.topic.enable=false`.
+    #[error("topics cannot be deleted (delete.topic.enable)")]
     TopicDeletionDisabled,
     /// The topic keeps the newest record of each key for good: nothing of it may be cut off.
+    #[error("the topic's cleanup.policy does not contain delete")]
     DeletionIsNotThePolicy,
     /// Nothing that has configs is of this type.
+    #[error("resources of this type have no configuration")]
     UnknownResourceType,
     /// No log directory of this broker has this path.
+    #[error("there is no such log directory")]
     LogDirNotFound,
     /// The partition has no replica on this broker, so there is none to move.
+    #[error("this broker has no replica of the partition")]
     ReplicaNotAvailable,
     /// The log directory takes no new replicas.
+    #[error("the log directory is cordoned")]
     CordonedLogDir,
     /// The request's timeout expired before it could be done.
+    #[error("the request timed out before it was done")]
     TimedOut,
     /// The client has created or deleted too many partitions lately.
+    #[error("the client has changed too many partitions lately")]
     Throttled,
-    Partition(partition::Error),
+    #[error(fmt = fmt_partition)]
+    Partition(#[from] partition::Error),
     /// The first records of a batch that fail the topic's schema validation, by their index. Never empty.
+    #[error(fmt = fmt_violations)]
     SchemaViolations(Vec<(i32, Fault)>),
     /// The broker does not know a record's schema, and cannot catch up with the registry's log.
+    #[error(
+        "the broker does not know a record's schema, and cannot read the schema registry's topic: {0:?}"
+    )]
     RegistryUnavailable(ErrorCode),
     /// The records of a request have taken too long to check against their schemas.
+    #[error("the request's records take too long to check against their schemas")]
     ValidationTimedOut,
     /// The bucket or the metadata of remote segments cannot be read now.
+    #[error("remote storage cannot be read now")]
     RemoteUnavailable,
     /// An object in the bucket is missing, short or altered.
+    #[error("a segment in remote storage is damaged")]
     RemoteDamaged,
     /// No remote segment has the offset.
+    #[error("no remote segment has the offset")]
     NoRemoteSegment,
     /// A share group's state of the partition is not known, or cannot be changed as requested.
+    #[error("the share group's state cannot be used: {0:?}")]
     Share(ErrorCode),
     /// The controller will not do it.
+    #[error("{0}")]
     Refused(Refusal),
     /// The controller cannot do it.
-    Controller(controller::error::Error),
-}
-
-impl From<partition::Error> for Error {
-    fn from(err: partition::Error) -> Self {
-        Self::Partition(err)
-    }
+    #[error(transparent)]
+    Controller(#[from] controller::error::Error),
 }
 
 impl From<Forbidden> for Error {
@@ -132,12 +170,6 @@ impl From<Missing> for Error {
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
-    }
-}
-
-impl From<controller::error::Error> for Error {
-    fn from(err: controller::error::Error) -> Self {
-        Self::Controller(err)
     }
 }
 
@@ -473,89 +505,30 @@ fn malformed(err: &BatchError) -> ErrorCode {
     }
 }
 
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Share(code) => write!(f, "the share group's state cannot be used: {code:?}"),
-            Self::InvalidRequiredAcks(acks) => write!(f, "acks must be 0, 1 or -1, not {acks}"),
-            Self::UnknownTopicId => f.write_str("no topic has this id"),
-            Self::InconsistentTopicId => f.write_str("the topic of this name has another id"),
-            Self::NoAuthorizer => f.write_str("there is no authorizer"),
-            Self::Forbidden(Forbidden(code)) => {
-                write!(f, "the client has no right to it: {code:?}")
-            }
-            Self::NoTransactionalId => {
-                f.write_str("a transaction without a transactional id that the client may use")
-            }
-            Self::UnknownTransactionalProducer => {
-                f.write_str("no coordinator knows the transaction's producer")
-            }
-            Self::UnknownTopicOrPartition => f.write_str("there is no such topic or partition"),
-            Self::InternalTopic => f.write_str("the topic belongs to the brokers"),
-            Self::InvalidTopicName => f.write_str("the name is not valid for a topic"),
-            Self::LeaderNotAvailable => f.write_str("the partition has no leader"),
-            Self::ListenerNotFound => f.write_str("the leader does not have this listener"),
-            Self::OffsetNotAvailable => {
-                f.write_str("a new leader does not know yet how far clients may read")
-            }
-            Self::InvalidRequest(reason) | Self::Nonsense(reason) => f.write_str(reason),
-            Self::DuplicatePartition => f.write_str("the request names the partition twice"),
-            Self::UnsupportedTimestamp => {
-                f.write_str("the request's version does not support this timestamp")
-            }
-            Self::ShuttingDown => f.write_str("the broker is shutting down"),
-            Self::NotReadYet => f.write_str("the partition has not been read"),
-            Self::Offline => f.write_str(
-                "the replica is offline: its log directory has failed, or it has no log",
-            ),
-            Self::InvalidTransactionTimeout => {
-                f.write_str("the transaction timeout is not allowed")
-            }
-            Self::NotCoordinator => f.write_str("this broker is not the coordinator"),
-            Self::CoordinatorLoading => f.write_str("the coordinator is loading its log"),
-            Self::Transaction(code, None) => {
-                write!(f, "the transaction cannot go on there: {code}")
-            }
-            Self::Transaction(_, Some(message)) => f.write_str(message),
-            Self::TopicDeletionDisabled => {
-                f.write_str("topics cannot be deleted (delete.topic.enable)")
-            }
-            Self::DeletionIsNotThePolicy => {
-                f.write_str("the topic's cleanup.policy does not contain delete")
-            }
-            Self::UnknownResourceType => {
-                f.write_str("resources of this type have no configuration")
-            }
-            Self::LogDirNotFound => f.write_str("there is no such log directory"),
-            Self::ReplicaNotAvailable => f.write_str("this broker has no replica of the partition"),
-            Self::CordonedLogDir => f.write_str("the log directory is cordoned"),
-            Self::TimedOut => f.write_str("the request timed out before it was done"),
-            Self::Partition(_) if self.kind() == Kind::NoRoom => {
-                f.write_str("the partition's disk is full")
-            }
-            Self::Partition(err) => write!(f, "{err}"),
-            Self::SchemaViolations(faults) => {
-                f.write_str("schema validation has failed")?;
-                for (index, fault) in faults.iter().take(RECORD_ERRORS_SHOWN) {
-                    // A reason may quote the payload, which must not begin a line of the log.
-                    let reason = fault.to_string().replace(char::is_control, " ");
-                    write!(f, "; record {index}: {reason}")?;
-                }
-                Ok(())
-            }
-            Self::RegistryUnavailable(code) => write!(
-                f,
-                "the broker does not know a record's schema, and cannot read the schema registry's topic: {code:?}"
-            ),
-            Self::ValidationTimedOut => {
-                f.write_str("the request's records take too long to check against their schemas")
-            }
-            Self::Refused(refusal) => write!(f, "{refusal}"),
-            Self::Throttled => f.write_str("the client has changed too many partitions lately"),
-            Self::Controller(err) => write!(f, "{err}"),
-            Self::RemoteUnavailable => f.write_str("remote storage cannot be read now"),
-            Self::RemoteDamaged => f.write_str("a segment in remote storage is damaged"),
-            Self::NoRemoteSegment => f.write_str("no remote segment has the offset"),
-        }
+fn fmt_transaction(
+    code: &ErrorCode,
+    message: &Option<String>,
+    f: &mut fmt::Formatter<'_>,
+) -> fmt::Result {
+    match message {
+        Some(message) => f.write_str(message),
+        None => write!(f, "the transaction cannot go on there: {code}"),
     }
+}
+
+fn fmt_partition(err: &partition::Error, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    match err.kind() {
+        Kind::NoRoom => f.write_str("the partition's disk is full"),
+        _ => write!(f, "{err}"),
+    }
+}
+
+fn fmt_violations(faults: &[(i32, Fault)], f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    f.write_str("schema validation has failed")?;
+    for (index, fault) in faults.iter().take(RECORD_ERRORS_SHOWN) {
+        // A reason may quote the payload, which must not begin a line of the log.
+        let reason = fault.to_string().replace(char::is_control, " ");
+        write!(f, "; record {index}: {reason}")?;
+    }
+    Ok(())
 }

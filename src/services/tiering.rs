@@ -38,7 +38,6 @@ mod sweeping;
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet},
-    fmt,
     ops::ControlFlow,
     path::Path,
     sync::{Arc, Mutex, atomic::AtomicU64},
@@ -129,15 +128,19 @@ enum Task {
 }
 
 /// Why a step failed. It is tried again in the next round, or with the client's next request.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Error {
     /// The bucket, the metadata topic, the index or the disk cannot be used now.
+    #[error("{0}")]
     Unavailable(String),
     /// An object is missing, short or altered.
+    #[error("{0}")]
     Damaged(String),
     /// No remote segment has this offset.
+    #[error("{topic} names no remote segment with offset {0}", topic = tiered::metadata::TOPIC)]
     NoSegment(i64),
     /// The partition has another leader, or the broker stops.
+    #[error("the partition has another leader")]
     Superseded,
 }
 
@@ -405,20 +408,6 @@ fn stop_if(is_done: bool) -> ControlFlow<()> {
     match is_done {
         true => ControlFlow::Break(()),
         false => ControlFlow::Continue(()),
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unavailable(why) | Self::Damaged(why) => f.write_str(why),
-            Self::NoSegment(offset) => write!(
-                f,
-                "{} names no remote segment with offset {offset}",
-                tiered::metadata::TOPIC
-            ),
-            Self::Superseded => f.write_str("the partition has another leader"),
-        }
     }
 }
 

@@ -58,11 +58,13 @@ struct Shared {
 }
 
 /// The text is one sentence for the operator, and holds no secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The request failed or timed out. It may succeed later.
+    #[error("{0}")]
     Unavailable(String),
     /// An object is missing, short or altered. The text names it.
+    #[error("{0}")]
     Damaged(String),
 }
 
@@ -321,15 +323,6 @@ impl Error {
         Error::Damaged(format!("the object {name} is damaged: {why}"))
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Error::Unavailable(text) | Error::Damaged(text)) = self;
-        f.write_str(text)
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl fmt::Display for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -84,16 +84,9 @@ pub struct Summary {
 }
 
 /// The index cannot be read or written. [`Index::is_damaged`] says whether it needs a rebuild.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the index of remote segments failed: {0}")]
 pub struct Error(String);
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the index of remote segments failed: {}", self.0)
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl Index {
     /// Opens or creates the index in `dir`, which holds nothing else. An index that cannot be opened, or has another format,

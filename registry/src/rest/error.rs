@@ -2,7 +2,7 @@
 //!
 //! Clients match the codes, and some match the first words of a message. Old Java clients crash at a third field in the body.
 
-use std::fmt::{self, Display};
+use std::fmt::Display;
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
@@ -10,7 +10,8 @@ use http::{Response, StatusCode};
 use super::media::MediaType;
 use crate::record::fields::{Fields, ToJson};
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message} (error {code})")]
 pub struct Error {
     code: u32,
     message: String,
@@ -117,11 +118,3 @@ impl Code {
         Error::new(self as u32, message)
     }
 }
-
-impl Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (error {})", self.message, self.code)
-    }
-}
-
-impl std::error::Error for Error {}

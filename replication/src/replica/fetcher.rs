@@ -164,48 +164,24 @@ enum End {
     Stopped,
 }
 
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 enum Failure {
+    #[error("the broker has no address on the inter-broker listener")]
     NoAddress,
-    Peer(peer::Error),
+    #[error(transparent)]
+    Peer(#[from] peer::Error),
     /// The broker's newest version of Fetch.
+    #[error("the broker's newest Fetch is version {0}, but version {TOPIC_IDS} is needed")]
     TooOld(i16),
+    #[error("the broker answers {0:?}")]
     Refused(ErrorCode),
 }
 
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::NoAddress => {
-                f.write_str("the broker has no address on the inter-broker listener")
-            }
-            Self::Peer(err) => write!(f, "{err}"),
-            Self::TooOld(version) => {
-                write!(
-                    f,
-                    "the broker's newest Fetch is version {version}, but version {TOPIC_IDS} is needed"
-                )
-            }
-            Self::Refused(code) => write!(f, "the broker answers {code:?}"),
-        }
-    }
-}
-
 fn with_cause(failure: &Failure) -> String {
-    let cause = match failure {
-        Failure::Peer(err) => std::error::Error::source(err),
-        _ => None,
-    };
-    cause.map_or_else(
+    std::error::Error::source(failure).map_or_else(
         || failure.to_string(),
         |cause| format!("{failure}: {cause}"),
     )
-}
-
-impl From<peer::Error> for Failure {
-    fn from(err: peer::Error) -> Self {
-        Self::Peer(err)
-    }
 }
 
 struct Fetcher {

@@ -48,15 +48,20 @@ pub trait Tokens: fmt::Debug + Send + Sync {
 }
 
 /// Why this side gives up.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
+    #[error(transparent)]
     Scram(scram::ClientError),
     /// The server refuses the token, for the reason in its words.
+    #[error("the server refuses the token: {0}")]
     Token(String),
     /// The issuer has given no token. This is only a text, so that nobody takes the issuer's IO error for that of the server.
+    #[error("{0}")]
     Issuer(String),
+    #[error(transparent)]
     Kerberos(gssapi::Error),
     /// The server has more to say when everything was said.
+    #[error("the server's answer is malformed")]
     Unexpected,
 }
 
@@ -211,17 +216,3 @@ impl Next {
         }
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Scram(err) => write!(f, "{err}"),
-            Self::Token(why) => write!(f, "the server refuses the token: {why}"),
-            Self::Issuer(why) => f.write_str(why),
-            Self::Kerberos(err) => write!(f, "{err}"),
-            Self::Unexpected => f.write_str("the server's answer is malformed"),
-        }
-    }
-}
-
-impl std::error::Error for Error {}

@@ -18,8 +18,6 @@ mod library;
 #[path = "gssapi/missing.rs"]
 mod library;
 
-use std::fmt;
-
 use self::library::Context;
 use super::{Refused, Secret, jaas, kerberos::Rules};
 
@@ -102,7 +100,8 @@ pub struct Client {
 }
 
 /// What the Kerberos library says.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{reason}")]
 pub struct Error {
     reason: String,
     is_temporary: bool,
@@ -295,14 +294,6 @@ impl Error {
         }
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.reason)
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl From<Error> for Failure {
     fn from(err: Error) -> Self {

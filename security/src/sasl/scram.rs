@@ -322,14 +322,21 @@ pub struct Client {
 pub struct Expected(String);
 
 /// Why the side that logs in goes no further.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ClientError {
+    #[error("the server's answer is malformed")]
     Malformed,
     /// The answer belongs to another login.
+    #[error("the server's answer belongs to another login")]
     Nonce,
     /// More rounds than anybody needs, or fewer than are safe.
+    #[error(
+        "the server asks for {0} iterations, and {min} to {ITERATIONS_MAX} are accepted",
+        min = ITERATIONS.start()
+    )]
     Iterations(u32),
     /// The server does not know the password either.
+    #[error("the server has not proved that it knows the password")]
     Signature,
 }
 
@@ -395,23 +402,6 @@ impl Expected {
             .map_err(|_| ClientError::Signature)
     }
 }
-
-impl fmt::Display for ClientError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed => f.write_str("the server's answer is malformed"),
-            Self::Nonce => f.write_str("the server's answer belongs to another login"),
-            Self::Iterations(rounds) => write!(
-                f,
-                "the server asks for {rounds} iterations, and {} to {ITERATIONS_MAX} are accepted",
-                ITERATIONS.start()
-            ),
-            Self::Signature => f.write_str("the server has not proved that it knows the password"),
-        }
-    }
-}
-
-impl std::error::Error for ClientError {}
 
 fn xor(a: &[u8], b: &[u8]) -> Vec<u8> {
     a.iter().zip(b).map(|(a, b)| a ^ b).collect()

@@ -3,7 +3,7 @@
 //! A certificate is revoked if any list of its issuer has it, whatever that list's dates and scope are. Dates and scope decide only
 //! whether the lists prove that a certificate is *not* revoked.
 
-use std::{collections::HashSet, fmt, sync::OnceLock, time::Duration};
+use std::{collections::HashSet, sync::OnceLock, time::Duration};
 
 use rustls::{CertificateError, Error, OtherError, pki_types::UnixTime};
 use x509_cert::der::{DateTime, asn1::ObjectIdentifier};
@@ -51,7 +51,8 @@ struct Scope {
 }
 
 /// Why a certificate is refused that a list has.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
 struct Revoked(String);
 
 impl Lists {
@@ -302,11 +303,3 @@ fn date(seconds: u64) -> String {
     let date = DateTime::from_unix_duration(Duration::from_secs(seconds));
     date.map_or_else(|_| seconds.to_string(), |it| it.to_string())
 }
-
-impl fmt::Display for Revoked {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Revoked {}

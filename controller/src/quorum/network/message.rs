@@ -23,7 +23,7 @@
 
 mod fields;
 
-use std::{fmt, ops::RangeInclusive, sync::Arc};
+use std::{ops::RangeInclusive, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut, TryGetError};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
@@ -201,7 +201,8 @@ pub(crate) struct MemberLog {
 }
 
 /// The bytes are not a valid message between controllers.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("not a valid message between controllers: {0}")]
 pub struct Malformed(String);
 
 impl Malformed {
@@ -209,14 +210,6 @@ impl Malformed {
         Self(why.to_owned())
     }
 }
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "not a valid message between controllers: {}", self.0)
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 impl From<TryGetError> for Malformed {
     fn from(_: TryGetError) -> Malformed {

@@ -15,7 +15,8 @@ use serde_json::Value;
 pub struct Keys(Vec<Key>);
 
 /// Why a text is no JWK set.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("no JWK set: {0}")]
 pub struct KeysError(String);
 
 #[derive(Clone, PartialEq, Eq)]
@@ -165,11 +166,3 @@ impl fmt::Debug for Keys {
         write!(f, "{} keys", self.0.len())
     }
 }
-
-impl fmt::Display for KeysError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "no JWK set: {}", self.0)
-    }
-}
-
-impl std::error::Error for KeysError {}
