@@ -5,12 +5,9 @@
 //!
 //! Versions: v1 directory ids and the leader's address (KIP-853).
 
-use kafka_protocol::messages::{
-    BeginQuorumEpochRequest, BeginQuorumEpochResponse, BrokerId,
-    begin_quorum_epoch_response::{NodeEndpoint, PartitionData, TopicData},
-};
+use kafka_protocol::messages::{BeginQuorumEpochRequest, BeginQuorumEpochResponse};
 
-use super::common::kraft::{self, Leader, metadata_partition};
+use super::common::kraft::{Leader, leader_response, metadata_partition};
 use crate::{controller::ActiveController, request::Context};
 
 pub(crate) fn handle(
@@ -23,21 +20,11 @@ pub(crate) fn handle(
         Err(err) => return BeginQuorumEpochResponse::default().with_error_code(err.code().code()),
     };
     let leader = Leader::for_response(controller, ctx, sent.leader_id.0, sent.leader_epoch);
-    let partition = PartitionData::default()
-        .with_leader_id(BrokerId(leader.id))
-        .with_leader_epoch(leader.epoch);
-    let topic = TopicData::default()
-        .with_topic_name(kraft::topic_name())
-        .with_partitions(vec![partition]);
-    let endpoint = leader.address.map(|(host, port)| {
-        NodeEndpoint::default()
-            .with_node_id(BrokerId(leader.id))
-            .with_host(host.into())
-            .with_port(port)
-    });
-    BeginQuorumEpochResponse::default()
-        .with_topics(vec![topic])
-        .with_node_endpoints(endpoint.into_iter().collect())
+    leader_response!(
+        BeginQuorumEpochResponse,
+        begin_quorum_epoch_response,
+        leader
+    )
 }
 
 impl_response!(BeginQuorumEpochResponse, quota: exempt, errors: []);

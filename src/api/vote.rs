@@ -5,12 +5,9 @@
 //!
 //! Versions: v1 directory ids and the leader's address (KIP-853), v2 pre-votes (KIP-996).
 
-use kafka_protocol::messages::{
-    BrokerId, VoteRequest, VoteResponse,
-    vote_response::{NodeEndpoint, PartitionData, TopicData},
-};
+use kafka_protocol::messages::{VoteRequest, VoteResponse};
 
-use super::common::kraft::{self, Leader, metadata_partition};
+use super::common::kraft::{Leader, leader_response, metadata_partition};
 use crate::{controller::ActiveController, request::Context};
 
 pub(crate) fn handle(
@@ -23,22 +20,8 @@ pub(crate) fn handle(
         Err(err) => return VoteResponse::default().with_error_code(err.code().code()),
     };
     let leader = Leader::for_response(controller, ctx, sent.replica_id.0, sent.replica_epoch);
-    let partition = PartitionData::default()
-        .with_leader_id(BrokerId(leader.id))
-        .with_leader_epoch(leader.epoch)
-        .with_vote_granted(false);
-    let topic = TopicData::default()
-        .with_topic_name(kraft::topic_name())
-        .with_partitions(vec![partition]);
-    let endpoint = leader.address.map(|(host, port)| {
-        NodeEndpoint::default()
-            .with_node_id(BrokerId(leader.id))
-            .with_host(host.into())
-            .with_port(port)
-    });
-    VoteResponse::default()
-        .with_topics(vec![topic])
-        .with_node_endpoints(endpoint.into_iter().collect())
+    // `vote_granted` has its default, which is false.
+    leader_response!(VoteResponse, vote_response, leader)
 }
 
 impl_response!(VoteResponse, quota: exempt, errors: []);

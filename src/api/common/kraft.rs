@@ -174,4 +174,28 @@ macro_rules! metadata_partition {
     };
 }
 
+/// The response to Vote, BeginQuorumEpoch or EndQuorumEpoch that names a [`Leader`]. The three have the same fields, in types of their
+/// own, which are in the module `$parts`.
+macro_rules! leader_response {
+    ($response:ident, $parts:ident, $leader:ident) => {{
+        use kafka_protocol::messages::{BrokerId, $parts};
+        let partition = $parts::PartitionData::default()
+            .with_leader_id(BrokerId($leader.id))
+            .with_leader_epoch($leader.epoch);
+        let topic = $parts::TopicData::default()
+            .with_topic_name($crate::api::common::kraft::topic_name())
+            .with_partitions(vec![partition]);
+        let endpoint = $leader.address.map(|(host, port)| {
+            $parts::NodeEndpoint::default()
+                .with_node_id(BrokerId($leader.id))
+                .with_host(host.into())
+                .with_port(port)
+        });
+        $response::default()
+            .with_topics(vec![topic])
+            .with_node_endpoints(endpoint.into_iter().collect())
+    }};
+}
+
+pub(crate) use leader_response;
 pub(crate) use metadata_partition;
