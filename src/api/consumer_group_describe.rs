@@ -16,7 +16,7 @@ use protocol::error::ErrorCode;
 
 use super::{
     common::{
-        described::{FORBIDDEN_TOPICS, describe},
+        described::{FORBIDDEN_TOPICS, check_group, describe},
         operations,
     },
     consumer_group_heartbeat::is_served,
@@ -28,16 +28,10 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let (group_ids, is_served) = (&req.group_ids, is_served(broker));
-    let described = describe(
-        broker,
-        ctx,
-        group_ids,
-        is_served,
-        DescribeConsumerGroups,
-        refused,
-    );
-    let mut described = described.await;
+    let is_served = is_served(broker);
+    let check = |group_id: &str| check_group(ctx, is_served, group_id);
+    let request = DescribeConsumerGroups;
+    let mut described = describe(broker, ctx, &req.group_ids, check, request, refused).await;
     for group in &mut described {
         if !group.members.iter().all(|member| sees_topics(ctx, member)) {
             *group = refused(&group.group_id, ErrorCode::TopicAuthorizationFailed)

@@ -5,8 +5,6 @@
 //!
 //! Versions: v3 authorized operations (KIP-430), v4 static members (KIP-345), v6 GROUP_ID_NOT_FOUND (KIP-1043).
 
-use std::{collections::BTreeMap, sync::Arc};
-
 use coordinator::group::request::DescribeGroups;
 use kafka_protocol::messages::{
     DescribeGroupsRequest, DescribeGroupsResponse, GroupId,
@@ -15,12 +13,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
-use super::common::{
-    again::{self, Room},
-    described::describe_in,
-    merge::merged,
-    operations,
-};
+use super::common::{described::describe, operations};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
@@ -28,26 +21,13 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: DescribeGroupsRequest,
 ) -> DescribeGroupsResponse {
-    let mut by_partition: BTreeMap<Option<i32>, Vec<Arc<str>>> = BTreeMap::new();
-    let mut described = Vec::with_capacity(req.groups.len());
-    for group_id in &req.groups {
-        if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, group_id) {
-            described.push(refused(group_id, forbidden.into()));
-            continue;
-        }
-        let partition = broker.groups().partition_of(group_id);
-        let group_ids = by_partition.entry(partition).or_default();
-        group_ids.push(Arc::from(&***group_id));
-    }
+    let check = |group_id: &str| {
+        let allowed = ctx.access.group(Operation::DESCRIBE, group_id);
+        allowed.map_err(ErrorCode::from)
+    };
     let version = ctx.version;
     let request = |group_ids| DescribeGroups { group_ids, version };
-    let mut room = Room::default();
-    for (partition, group_ids) in by_partition {
-        let once = merged(group_ids.iter().cloned(), Arc::clone, |_, _| ());
-        let answers = describe_in(broker, partition, &once, request, refused).await;
-        let refused = |group_id: &Arc<str>| refused(group_id, again::REFUSED);
-        described.extend(room.spread(&group_ids, answers, ctx.version, refused));
-    }
+    let mut described = describe(broker, ctx, &req.groups, check, request, refused).await;
     if req.include_authorized_operations {
         for group in described.iter_mut().filter(|group| group.error_code == 0) {
             group.authorized_operations = operations::of_group(ctx, &group.group_id);

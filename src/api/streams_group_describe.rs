@@ -5,21 +5,16 @@
 //!
 //! Versions: v1 the assignor. No group has a description of its topology beside the topology: Apache Kafka leaves those to a plugin.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    sync::Arc,
-};
-
 use coordinator::group::request::DescribeStreamsGroups;
 use protocol::{
     error::ErrorCode,
     streams::{DescribedGroup, StreamsGroupDescribeRequest, StreamsGroupDescribeResponse},
 };
-use security::acl::Operation;
 
 use super::{
     common::{
-        described::{FORBIDDEN_TOPICS, describe_in},
+        described::{FORBIDDEN_TOPICS, check_group, describe_in, sort},
+        merge::merged,
         operations,
     },
     streams_group_heartbeat::is_served,
@@ -35,25 +30,9 @@ pub(crate) async fn handle(
     req: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     let is_served = is_served(broker);
-    let mut seen = HashSet::new();
-    let mut by_partition: BTreeMap<Option<i32>, Vec<Arc<str>>> = BTreeMap::new();
-    let mut groups = Vec::new();
-    for group_id in &req.group_ids {
-        let group_id: Arc<str> = Arc::from(&**group_id);
-        if !seen.insert(Arc::clone(&group_id)) {
-            continue;
-        }
-        if !is_served {
-            groups.push(refused(&group_id, ErrorCode::UnsupportedVersion));
-        } else if group_id.is_empty() {
-            groups.push(refused(&group_id, ErrorCode::InvalidGroupId));
-        } else if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, &group_id) {
-            groups.push(refused(&group_id, forbidden.into()));
-        } else {
-            let partition = broker.groups().partition_of(&group_id);
-            by_partition.entry(partition).or_default().push(group_id);
-        }
-    }
+    let check = |group_id: &str| check_group(ctx, is_served, group_id);
+    let once = merged(req.group_ids.iter().map(|id| &**id), |id| *id, |_, _| ());
+    let (mut groups, by_partition) = sort(broker, &once, check, refused);
     for (partition, group_ids) in by_partition {
         let request = DescribeStreamsGroups;
         groups.extend(describe_in(broker, partition, &group_ids, request, refused).await);

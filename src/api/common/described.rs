@@ -17,45 +17,67 @@ use crate::{broker::Broker, request::Context};
 pub(crate) const FORBIDDEN_TOPICS: &str =
     "The group has described topic(s) that the client is not authorized to describe.";
 
-/// A group that is named again is described again, as far as there is room.
+/// Group ids by the partition that has the groups. The key is `None` while the groups' topic does not exist.
+type ByPartition = BTreeMap<Option<i32>, Vec<Arc<str>>>;
+
+/// Describes the groups that pass `check`. A group that is named again is described again, as far as there is room.
 pub(crate) async fn describe<A, T>(
     broker: &Broker,
     ctx: &Context,
     group_ids: &[GroupId],
-    is_served: bool,
-    ask: fn(Vec<Arc<str>>) -> A,
+    check: impl Fn(&str) -> Result<(), ErrorCode>,
+    request: impl Fn(Vec<Arc<str>>) -> A + Copy,
     refused: fn(&str, ErrorCode) -> T,
 ) -> Vec<T>
 where
     A: TypedRequest<Response = Vec<T>>,
     T: Encodable + Clone,
 {
-    let mut by_partition: BTreeMap<Option<i32>, Vec<Arc<str>>> = BTreeMap::new();
-    let mut described = Vec::with_capacity(group_ids.len());
-    for group_id in group_ids {
-        let group_id: Arc<str> = Arc::from(&***group_id);
-        if !is_served {
-            described.push(refused(&group_id, ErrorCode::UnsupportedVersion));
-        } else if group_id.is_empty() {
-            described.push(refused(&group_id, ErrorCode::InvalidGroupId));
-        } else if let Err(forbidden) = ctx.access.group(Operation::DESCRIBE, &group_id) {
-            described.push(refused(&group_id, forbidden.into()));
-        } else {
-            let partition = broker.groups().partition_of(&group_id);
-            by_partition.entry(partition).or_default().push(group_id);
-        }
-    }
+    let group_ids: Vec<&str> = group_ids.iter().map(|id| id.as_str()).collect();
+    let (mut described, by_partition) = sort(broker, &group_ids, check, refused);
     let mut room = Room::default();
     for (partition, group_ids) in by_partition {
         let once = merged(group_ids.iter().cloned(), Arc::clone, |_, _| ());
-        let answers = describe_in(broker, partition, &once, ask, refused).await;
+        let answers = describe_in(broker, partition, &once, request, refused).await;
         let refused = |group_id: &Arc<str>| refused(group_id, again::REFUSED);
         described.extend(room.spread(&group_ids, answers, ctx.version, refused));
     }
     described
 }
 
-/// Describes the groups of one partition, or refuses all of them. `partition` is `None` while the groups' topic does not exist.
+/// The checks of a consumer, share or streams group. `is_served` says whether the cluster has groups of that kind.
+pub(crate) fn check_group(ctx: &Context, is_served: bool, group_id: &str) -> Result<(), ErrorCode> {
+    if !is_served {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    if group_id.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
+    }
+    Ok(ctx.access.group(Operation::DESCRIBE, group_id)?)
+}
+
+/// The refusals of the groups that fail `check`, and the other groups.
+pub(crate) fn sort<T>(
+    broker: &Broker,
+    group_ids: &[&str],
+    check: impl Fn(&str) -> Result<(), ErrorCode>,
+    refused: fn(&str, ErrorCode) -> T,
+) -> (Vec<T>, ByPartition) {
+    let (mut refusals, mut by_partition) = (Vec::new(), ByPartition::new());
+    for &group_id in group_ids {
+        match check(group_id) {
+            Ok(()) => {
+                let partition = broker.groups().partition_of(group_id);
+                let group_ids = by_partition.entry(partition).or_default();
+                group_ids.push(Arc::from(group_id));
+            }
+            Err(code) => refusals.push(refused(group_id, code)),
+        }
+    }
+    (refusals, by_partition)
+}
+
+/// Describes the groups of one partition, or refuses all of them.
 pub(crate) async fn describe_in<A: TypedRequest<Response = Vec<T>>, T>(
     broker: &Broker,
     partition: Option<i32>,
