@@ -12,9 +12,7 @@ use kafka_protocol::messages::{
     alter_configs_response::AlterConfigsResourceResponse,
 };
 
-use super::common::config_resource::{
-    self, BROKER_LOGGER, Change, TAKING_EFFECT_MAX_MS, Value, invalid,
-};
+use super::common::config_resource::{self, BROKER_LOGGER, Change, Value, invalid};
 use crate::{broker::Broker, request::Context};
 
 pub(crate) async fn handle(
@@ -25,16 +23,10 @@ pub(crate) async fn handle(
     let changes = req.resources.iter().map(change).collect();
     // Levels of loggers can only be altered one by one. Here they are not even a resource.
     let no_loggers = |_| invalid(&format!("Unknown resource type {BROKER_LOGGER}"));
-    let (accepted, outcomes) = config_resource::check(broker, ctx, changes, no_loggers).await;
-    let decided = async {
-        broker
-            .controller()?
-            .replace_configs(accepted, req.validate_only)
-            .await
-    }
-    .await;
-    let outcomes = outcomes.decided(decided);
-    broker.catch_up(ctx, TAKING_EFFECT_MAX_MS).await;
+    let altered = config_resource::alter(broker, ctx, changes, no_loggers, |it, accepted| {
+        it.replace_configs(accepted, req.validate_only)
+    });
+    let outcomes = altered.await;
     let responses = req.resources.iter().enumerate().map(|(index, resource)| {
         let (code, message) = outcomes.error(index);
         AlterConfigsResourceResponse::default()

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 
 use super::common::{
-    config_resource::{self, Change, TAKING_EFFECT_MAX_MS, Value},
+    config_resource::{self, Change, Value},
     loggers,
 };
 use crate::{broker::Broker, request::Context};
@@ -37,16 +37,10 @@ pub(crate) async fn handle(
         let (name, configs) = (&resource.resource_name, &resource.configs);
         loggers::alter(broker.node_id(), name, configs, req.validate_only)
     };
-    let (accepted, outcomes) = config_resource::check(broker, ctx, changes, alter_loggers).await;
-    let decided = async {
-        broker
-            .controller()?
-            .alter_configs(accepted, req.validate_only)
-            .await
-    }
-    .await;
-    let outcomes = outcomes.decided(decided);
-    broker.catch_up(ctx, TAKING_EFFECT_MAX_MS).await;
+    let altered = config_resource::alter(broker, ctx, changes, alter_loggers, |it, accepted| {
+        it.alter_configs(accepted, req.validate_only)
+    });
+    let outcomes = altered.await;
     let responses = req.resources.iter().enumerate().map(|(index, resource)| {
         let (code, message) = outcomes.error(index);
         AlterConfigsResourceResponse::default()

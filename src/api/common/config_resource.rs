@@ -11,6 +11,7 @@ use std::{
 use cluster::{Resource, ResourceKind};
 use config::Refused;
 use controller::{
+    active::Controller,
     decisions::configs::{OperationKind, changed_list},
     error::{Error as ControllerError, Refusal},
 };
@@ -55,14 +56,18 @@ pub(crate) enum Value<'a> {
     None,
 }
 
-/// Takes apart what is for the controller to decide, and what there is to answer already. The broker changes its loggers by
-/// itself: `alter_loggers` does that for the change at this index.
-pub(crate) async fn check<'a, T>(
-    broker: &Broker,
+/// Checks the changes, has the controller decide the accepted ones by `propose`, and waits until they take effect here. The broker
+/// changes its loggers by itself: `alter_loggers` does that for the change at this index.
+pub(crate) async fn alter<'a, T, F>(
+    broker: &'a Broker,
     ctx: &Context,
     changes: Vec<Change<'a, T>>,
     alter_loggers: impl Fn(usize) -> Result<(), Refusal>,
-) -> (Vec<(Resource, T)>, Outcomes) {
+    propose: impl FnOnce(&'a Controller, Vec<(Resource, T)>) -> F,
+) -> Outcomes
+where
+    F: Future<Output = Result<Vec<Result<(), Refusal>>, ControllerError>>,
+{
     let started = Started::by_changes(broker, &changes);
     let mut uncheckable = started.refusals(broker, ctx).await;
     let mut counts: HashMap<(i8, Cow<'a, str>), usize> = HashMap::new();
@@ -96,11 +101,22 @@ pub(crate) async fn check<'a, T>(
         };
         outcomes.push(outcome.map(|outcome| outcome.map_err(Error::from)));
     }
-    let outcomes = Outcomes {
+    let decided = async { propose(broker.controller()?, accepted).await }.await;
+    let mut undecided = None;
+    match decided {
+        Ok(decided) => {
+            let open = outcomes.iter_mut().filter(|outcome| outcome.is_none());
+            for (outcome, decided) in open.zip(decided) {
+                *outcome = Some(decided.map_err(Error::from));
+            }
+        }
+        Err(err) => undecided = Some(Error::from(err)),
+    }
+    broker.catch_up(ctx, TAKING_EFFECT_MAX_MS).await;
+    Outcomes {
         outcomes,
-        undecided: None,
-    };
-    (accepted, outcomes)
+        undecided,
+    }
 }
 
 /// May the client do this to the configs of a resource? What is set for brokers is the cluster's.
@@ -128,23 +144,6 @@ pub(crate) struct Outcomes {
 }
 
 impl Outcomes {
-    /// Puts what the controller says of the accepted changes in their places.
-    pub(crate) fn decided(
-        mut self,
-        decided: Result<Vec<Result<(), Refusal>>, ControllerError>,
-    ) -> Outcomes {
-        match decided {
-            Ok(decided) => {
-                let open = self.outcomes.iter_mut().filter(|outcome| outcome.is_none());
-                for (outcome, decided) in open.zip(decided) {
-                    *outcome = Some(decided.map_err(Error::from));
-                }
-            }
-            Err(err) => self.undecided = Some(err.into()),
-        }
-        self
-    }
-
     /// The error code and message of the change at `index`: 0 and none if it was made.
     pub(crate) fn error(&self, index: usize) -> (i16, Option<StrBytes>) {
         let err = match self.outcomes.get(index) {
