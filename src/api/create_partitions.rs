@@ -4,8 +4,6 @@
 //! - A topic that occurs more than once in a request is refused, and answered once, after the others.
 //! - Like CreateTopics, the answer waits until this broker has the new partitions that it leads.
 
-use std::collections::HashMap;
-
 use config::TopicChange;
 use controller::{decisions::topics::MorePartitions, error::Refusal};
 use kafka_protocol::messages::{
@@ -16,7 +14,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use security::acl::{Operation, access::Forbidden};
 
-use super::common::mutations::Mutations;
+use super::common::{merge::set_repeated_apart, mutations::Mutations};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -30,16 +28,8 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
-    let mut counts: HashMap<TopicName, usize> = HashMap::new();
-    for topic in &req.topics {
-        *counts.entry(topic.name.clone()).or_default() += 1;
-    }
-    let (mut once, mut repeated): (Vec<_>, Vec<_>) = req
-        .topics
-        .into_iter()
-        .partition(|topic| counts[&topic.name] == 1);
-    repeated.sort_by(|a, b| a.name.cmp(&b.name));
-    repeated.dedup_by(|a, b| a.name == b.name);
+    let (mut once, mut repeated) = set_repeated_apart(req.topics, |topic| &topic.name);
+    repeated.sort();
 
     let may_not = |topic: &mut CreatePartitionsTopic| {
         let asked = ctx.access.topic(Operation::ALTER, &topic.name);
@@ -96,7 +86,7 @@ pub(crate) async fn handle(
     results.extend(
         repeated
             .into_iter()
-            .map(|topic| result(topic.name, Some(&duplicate))),
+            .map(|name| result(name, Some(&duplicate))),
     );
     CreatePartitionsResponse::default()
         .with_throttle_time_ms(limit.throttle_time_ms())

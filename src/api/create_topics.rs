@@ -13,7 +13,7 @@
 
 pub(crate) mod undelete;
 
-use std::{collections::HashMap, sync::Arc};
+use std::sync::Arc;
 
 use controller::{
     decisions::topics::{Created, NewTopic, PARTITIONS_MAX},
@@ -30,7 +30,7 @@ use kafka_protocol::{
 use protocol::error::ErrorCode;
 use security::acl::access::Forbidden;
 
-use super::common::{mutations::Mutations, payload_checks::Started};
+use super::common::{merge::set_repeated_apart, mutations::Mutations, payload_checks::Started};
 use crate::{
     broker::Broker,
     request::{Context, Error},
@@ -52,7 +52,7 @@ pub(crate) async fn handle(
     if undelete::is_call(&req) {
         return Box::pin(undelete::handle(broker, ctx, req)).await;
     }
-    let (mut topics, repeated) = set_repeated_apart(req.topics);
+    let (mut topics, repeated) = set_repeated_apart(req.topics, |topic| &topic.name);
     let forbidden = topics.extract_if(.., |topic| ctx.access.create_topic(&topic.name).is_err());
     let forbidden: Vec<TopicName> = forbidden.map(|topic| topic.name).collect();
     let started = Started::by_creation(broker, &topics);
@@ -105,27 +105,6 @@ fn new_partitions(broker: &Broker, topic: &CreatableTopic) -> usize {
         count => count,
     };
     usize::try_from(count).unwrap_or(0)
-}
-
-fn set_repeated_apart(topics: Vec<CreatableTopic>) -> (Vec<CreatableTopic>, Vec<TopicName>) {
-    let mut counts: HashMap<TopicName, usize> = HashMap::new();
-    for topic in &topics {
-        *counts.entry(topic.name.clone()).or_default() += 1;
-    }
-    let mut repeated = Vec::new();
-    let mut once = Vec::with_capacity(topics.len());
-    for topic in topics {
-        match counts.get_mut(&topic.name) {
-            Some(1) => once.push(topic),
-            // The first of several stands for all, the others have been counted out.
-            Some(count) if 1 < *count => {
-                *count = 0;
-                repeated.push(topic.name);
-            }
-            _ => (),
-        }
-    }
-    (once, repeated)
 }
 
 /// An outcome for each topic, or what keeps all of them from being tried.

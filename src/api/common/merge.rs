@@ -30,6 +30,23 @@ pub(crate) fn merged<T, K: Eq + Hash>(
     merged
 }
 
+/// The items whose key occurs once, and each key that occurs more often. Both keep their order.
+pub(crate) fn set_repeated_apart<T, K: Eq + Hash + Clone>(
+    items: Vec<T>,
+    key: impl Fn(&T) -> &K,
+) -> (Vec<T>, Vec<K>) {
+    let counted = items.into_iter().map(|item| (item, 1_usize));
+    let counted = merged(counted, |it| key(&it.0).clone(), |first, _| first.1 += 1);
+    let (mut once, mut repeated) = (Vec::new(), Vec::new());
+    for (item, count) in counted {
+        match count {
+            1 => once.push(item),
+            _ => repeated.push(key(&item).clone()),
+        }
+    }
+    (once, repeated)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
