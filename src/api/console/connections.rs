@@ -6,9 +6,10 @@ use console::reports::{
     Refusal,
     connections::{Connection, Connections, LISTED_MAX, Report},
 };
-use network::{clock, task};
-use security::acl::{Operation, access::Access};
+use network::clock;
+use security::acl::access::Access;
 
+use super::{blocking, topics::describe_cluster};
 use crate::{broker::Broker, request::Context, services::activity::connection::topic_key};
 
 pub(super) async fn handle(
@@ -16,12 +17,11 @@ pub(super) async fn handle(
     ctx: &Context,
     query: Connections,
 ) -> Result<Report, Refusal> {
-    if !ctx.access.has_cluster(Operation::DESCRIBE) {
-        return Err(Refusal::Forbidden("DESCRIBE on the cluster".to_owned()));
-    }
-    let (broker, access) = (Arc::clone(broker), ctx.access.clone());
-    let report = task::spawn_blocking(move || report(&broker, &access, &query));
-    report.await.map_err(|err| Refusal::Failed(err.to_string()))
+    describe_cluster(ctx)?;
+    blocking(broker, ctx, move |broker, access| {
+        report(broker, access, &query)
+    })
+    .await
 }
 
 fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {

@@ -6,8 +6,11 @@ use console::reports::{
     Refusal,
     history::{History, Lines, SIZE, Sampled, Sampling, Subject},
 };
-use security::acl::Operation;
 
+use super::{
+    groups::describe_group,
+    topics::{describe_cluster, describe_topic},
+};
 use crate::{broker::Broker, request::Context};
 
 pub(super) async fn handle(
@@ -15,14 +18,12 @@ pub(super) async fn handle(
     ctx: &Context,
     History { subject }: History,
 ) -> Result<Lines, Refusal> {
-    let sees_cluster = ctx.access.has_cluster(Operation::DESCRIBE);
-    let (is_allowed, resource) = match &subject {
-        Subject::Node => (sees_cluster, "the cluster".to_owned()),
-        Subject::Topic(name) => (ctx.access.sees_topic(name), format!("the topic {name}")),
-        Subject::Group(id) => (ctx.access.sees_group(id), format!("the group {id}")),
-    };
-    if !is_allowed {
-        return Err(Refusal::Forbidden(format!("DESCRIBE on {resource}")));
+    let cluster = describe_cluster(ctx);
+    let sees_cluster = cluster.is_ok();
+    match &subject {
+        Subject::Node => cluster?,
+        Subject::Topic(name) => describe_topic(ctx, name)?,
+        Subject::Group(id) => describe_group(ctx, id)?,
     }
     let mut lines = broker.services.history.lines(&subject);
     // As in DescribeLogDirs.
