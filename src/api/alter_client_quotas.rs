@@ -23,18 +23,12 @@ pub(crate) async fn handle(
     ctx: &Context,
     req: AlterClientQuotasRequest,
 ) -> AlterClientQuotasResponse {
-    if let Err(forbidden) = ctx.access.cluster(Operation::ALTER_CONFIGS) {
-        let err = Error::from(forbidden);
-        let entries = req.entries.into_iter();
-        let entries = entries.map(|entry| answer(entry, Some(&err))).collect();
-        return AlterClientQuotasResponse::default().with_entries(entries);
-    }
-    let alterations = req.entries.iter().map(alteration).collect();
     let decided = async {
+        ctx.access.cluster(Operation::ALTER_CONFIGS)?;
+        let alterations = req.entries.iter().map(alteration).collect();
         let controller = broker.controller()?;
-        controller
-            .alter_client_quotas(alterations, req.validate_only)
-            .await
+        let altered = controller.alter_client_quotas(alterations, req.validate_only);
+        Ok::<_, Error>(altered.await?)
     }
     .await;
     let entries = match decided {
@@ -46,7 +40,6 @@ pub(crate) async fn handle(
                 .collect()
         }
         Err(err) => {
-            let err = Error::from(err);
             let entries = req.entries.into_iter();
             entries.map(|entry| answer(entry, Some(&err))).collect()
         }

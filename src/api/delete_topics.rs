@@ -16,10 +16,7 @@ use std::{
 
 use cluster::{ClusterImage, Topic};
 use config::TopicChange;
-use controller::{
-    decisions::topics::TopicRef,
-    error::{Reason, Refusal},
-};
+use controller::{decisions::topics::TopicRef, error::Refusal};
 use kafka_protocol::messages::{
     DeleteTopicsRequest, DeleteTopicsResponse, TopicName, delete_topics_request::DeleteTopicState,
     delete_topics_response::DeletableTopicResult,
@@ -59,7 +56,7 @@ pub(crate) async fn handle(
         let err = match ctx.version {
             ..DELETION_DISABLED => {
                 let why = "This version does not support topic deletion.";
-                Refusal::new(Reason::InvalidRequest, why).into()
+                Refusal::invalid_request(why).into()
             }
             _ => Error::TopicDeletionDisabled,
         };
@@ -89,7 +86,7 @@ pub(crate) async fn handle(
                 match guards::refusal(broker, ctx, name, TopicChange::Delete, req.timeout_ms).await
                 {
                     Some(why) => {
-                        let refusal = Refusal::new(Reason::InvalidRequest, why).into();
+                        let refusal = Refusal::invalid_request(why).into();
                         results.push(result(topic.name, topic.id, Err(&refusal)));
                     }
                     None => targets.push(topic),
@@ -219,7 +216,7 @@ impl Named {
                         }
                         _ => id,
                     };
-                    let refusal = why.map(|why| Refusal::new(Reason::InvalidRequest, why));
+                    let refusal = why.map(Refusal::invalid_request);
                     Some(Named { name, id, refusal })
                 },
             )

@@ -161,11 +161,7 @@ fn refused(
     req: &DescribeTopicPartitionsRequest,
     code: ErrorCode,
 ) -> DescribeTopicPartitionsResponse {
-    let topics = req.topics.iter().map(|topic| {
-        DescribeTopicPartitionsResponseTopic::default()
-            .with_error_code(code.code())
-            .with_name(Some(topic.name.clone()))
-    });
+    let topics = req.topics.iter().map(|it| refused_topic(&it.name, code));
     DescribeTopicPartitionsResponse::default().with_topics(topics.collect())
 }
 
