@@ -106,9 +106,36 @@ async fn list_endpoints(
         ("include-fenced-brokers", fenced),
     )?;
     let mut client = connection.open("sordini-cluster", console).await?;
-    if client.uses_controllers() {
-        return list_controllers(&mut client, console).await;
-    }
+    let lists_brokers = !client.uses_controllers();
+    let (mut nodes, endpoint_type) = match lists_brokers {
+        true => (brokers(fenced, &mut client).await?, "broker"),
+        false => (client.describe_controllers().await?.brokers, "controller"),
+    };
+    nodes.sort_by_key(|node| node.broker_id.0);
+    // The host's column has a width of its own only by its longest host.
+    let columns = [
+        fixed("ID", 10),
+        growing("HOST", 4),
+        fixed("PORT", 10),
+        fixed("RACK", 10),
+        fixed("STATE", 10).only_if(lists_brokers),
+        fixed("ENDPOINT_TYPE", 15),
+    ];
+    let rows = nodes.iter().map(|node| {
+        let state = if node.is_fenced { "fenced" } else { "unfenced" };
+        vec![
+            node.broker_id.0.to_string(),
+            node.host.to_string(),
+            node.port.to_string(),
+            node.rack.as_deref().unwrap_or("null").to_owned(),
+            state.to_owned(),
+            endpoint_type.to_owned(),
+        ]
+    });
+    console.table(&columns, &rows.collect::<Vec<_>>())
+}
+
+async fn brokers(fenced: bool, client: &mut Client) -> Result<Vec<DescribeClusterBroker>, Failure> {
     if fenced && client.version::<DescribeClusterRequest>(2).await? < 2 {
         return Err(Failure::Refused(
             "The broker is too old to list brokers that are fenced".to_owned(),
@@ -118,48 +145,5 @@ async fn list_endpoints(
         // The listeners of brokers; 2 would be those of controllers.
         .with_endpoint_type(1)
         .with_include_fenced_brokers(fenced);
-    let mut cluster = client.describe_cluster(&request).await?;
-    cluster.brokers.sort_by_key(|broker| broker.broker_id.0);
-    let rows = cluster.brokers.iter().map(|broker| match broker.is_fenced {
-        true => row(broker, &["fenced", "broker"]),
-        false => row(broker, &["unfenced", "broker"]),
-    });
-    let rows: Vec<Vec<String>> = rows.collect();
-    // The host's column has a width of its own only by its longest host.
-    let columns = [
-        fixed("ID", 10),
-        growing("HOST", 4),
-        fixed("PORT", 10),
-        fixed("RACK", 10),
-        fixed("STATE", 10),
-        fixed("ENDPOINT_TYPE", 15),
-    ];
-    console.table(&columns, &rows)
-}
-
-async fn list_controllers(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
-    let mut controllers = client.describe_controllers().await?.brokers;
-    controllers.sort_by_key(|it| it.broker_id.0);
-    let rows = controllers.iter().map(|it| row(it, &["controller"]));
-    let rows: Vec<Vec<String>> = rows.collect();
-    let columns = [
-        fixed("ID", 10),
-        growing("HOST", 4),
-        fixed("PORT", 10),
-        fixed("RACK", 10),
-        fixed("ENDPOINT_TYPE", 15),
-    ];
-    console.table(&columns, &rows)
-}
-
-/// The cells that brokers and controllers have in common, followed by `rest`.
-fn row(node: &DescribeClusterBroker, rest: &[&str]) -> Vec<String> {
-    let (id, port) = (node.broker_id.0.to_string(), node.port.to_string());
-    let common: [&str; 4] = [
-        &id,
-        &node.host,
-        &port,
-        node.rack.as_deref().unwrap_or("null"),
-    ];
-    common.iter().chain(rest).map(|&it| it.to_owned()).collect()
+    Ok(client.describe_cluster(&request).await?.brokers)
 }

@@ -11,6 +11,14 @@ pub(super) struct Column {
     width: usize,
     /// As wide as its widest cell, rather than letting a long one push the others aside.
     grows: bool,
+    is_shown: bool,
+}
+
+impl Column {
+    /// Hides the column unless `is_shown`. Rows have a cell for it either way.
+    pub(super) fn only_if(self, is_shown: bool) -> Column {
+        Column { is_shown, ..self }
+    }
 }
 
 /// Columns, and the rows under them.
@@ -27,15 +35,15 @@ pub(super) const fn fixed(heading: &'static str, width: usize) -> Column {
         heading,
         width,
         grows: false,
+        is_shown: true,
     }
 }
 
 /// A column that is as wide as its widest cell.
 pub(super) const fn growing(heading: &'static str, width: usize) -> Column {
     Column {
-        heading,
-        width,
         grows: true,
+        ..fixed(heading, width)
     }
 }
 
@@ -43,10 +51,12 @@ pub(super) const fn growing(heading: &'static str, width: usize) -> Column {
 ///
 /// The last column is filled up too where it has a width; Kafka's tools leave such blanks at the ends of lines.
 pub(super) fn lines(columns: &[Column], rows: &[Vec<String>]) -> Vec<String> {
-    let rows: Vec<Vec<String>> = rows
-        .iter()
-        .map(|row| row.iter().map(|cell| Escaped(cell).to_string()).collect())
-        .collect();
+    let shown_cells = |row: &Vec<String>| {
+        let cells = row.iter().zip(columns).filter(|(_, it)| it.is_shown);
+        cells.map(|(cell, _)| Escaped(cell).to_string()).collect()
+    };
+    let rows: Vec<Vec<String>> = rows.iter().map(shown_cells).collect();
+    let columns: Vec<&Column> = columns.iter().filter(|it| it.is_shown).collect();
     let widths: Vec<usize> = columns
         .iter()
         .enumerate()

@@ -85,15 +85,11 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
             group.id.clone(),
             partition.0.clone(),
             partition.1.to_string(),
-        ];
-        if verbose {
-            row.push(or_dash(epoch));
-        }
-        row.extend([
+            or_dash(epoch),
             or_dash(committed.map(|at| at.offset)),
             or_dash(end.map(|end| end.offset)),
             or_dash(lag),
-        ]);
+        ];
         row.extend(member_cells(member));
         rows.push(row);
     };
@@ -113,29 +109,24 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
         .into_iter()
         .filter(|member| member.assignment.is_empty())
     {
-        let columns = if verbose { 6 } else { 5 };
         let mut row = vec![group.id.clone()];
-        row.extend(std::iter::repeat_n("-".to_owned(), columns));
+        row.extend(std::iter::repeat_n("-".to_owned(), 6));
         row.extend(member_cells(Some(member)));
         rows.push(row);
     }
 
-    let mut columns = vec![
+    let columns = vec![
         growing("GROUP", 15),
         growing("TOPIC", 15),
         fixed("PARTITION", 10),
-    ];
-    if verbose {
-        columns.push(fixed("LEADER-EPOCH", 15));
-    }
-    columns.extend([
+        fixed("LEADER-EPOCH", 15).only_if(verbose),
         fixed("CURRENT-OFFSET", 15),
         fixed("LOG-END-OFFSET", 15),
         fixed("LAG", 15),
         growing("CONSUMER-ID", 15),
         growing("HOST", 15),
         fixed("CLIENT-ID", 0),
-    ]);
+    ];
     Ok((columns, rows))
 }
 
@@ -144,47 +135,34 @@ fn members(group: &Group, verbose: bool) -> Table {
         .members
         .iter()
         .any(|member| member.instance_id.is_some());
-    let mut columns = vec![growing("GROUP", 15), growing("CONSUMER-ID", 15)];
-    if with_instances {
-        columns.push(growing("GROUP-INSTANCE-ID", 17));
-    }
-    columns.extend([
+    let columns = vec![
+        growing("GROUP", 15),
+        growing("CONSUMER-ID", 15),
+        growing("GROUP-INSTANCE-ID", 17).only_if(with_instances),
         growing("HOST", 15),
         growing("CLIENT-ID", 15),
         fixed("#PARTITIONS", 15),
-    ]);
-    if !verbose {
+        fixed("CURRENT-EPOCH", 15).only_if(verbose),
+        growing("CURRENT-ASSIGNMENT", 20).only_if(verbose),
+        fixed("TARGET-EPOCH", 15).only_if(verbose),
+        growing("TARGET-ASSIGNMENT", 20).only_if(verbose),
         // Kafka's tool ends these lines with a blank.
-        columns.push(fixed("", 0));
-    } else {
-        columns.extend([
-            fixed("CURRENT-EPOCH", 15),
-            growing("CURRENT-ASSIGNMENT", 20),
-            fixed("TARGET-EPOCH", 15),
-            growing("TARGET-ASSIGNMENT", 20),
-        ]);
-    }
+        fixed("", 0).only_if(!verbose),
+    ];
     let row = |member: &Member| {
-        let mut row = vec![group.id.clone(), member.id.clone()];
-        if with_instances {
-            row.push(member.instance_id.clone().unwrap_or_default());
-        }
-        row.extend([
+        vec![
+            group.id.clone(),
+            member.id.clone(),
+            member.instance_id.clone().unwrap_or_default(),
             member.host.clone(),
             member.client_id.clone(),
             partitions(&member.assignment).len().to_string(),
-        ]);
-        if !verbose {
-            row.push(String::new());
-        } else {
-            row.extend([
-                or_dash(member.epoch),
-                shown(&member.assignment),
-                or_dash(group.epochs.map(|(_, target)| target)),
-                member.target.as_ref().map_or("-".to_owned(), shown),
-            ]);
-        }
-        row
+            or_dash(member.epoch),
+            shown(&member.assignment),
+            or_dash(group.epochs.map(|(_, target)| target)),
+            member.target.as_ref().map_or("-".to_owned(), shown),
+            String::new(),
+        ]
     };
     (columns, busiest_first(group).into_iter().map(row).collect())
 }
@@ -202,31 +180,25 @@ fn busiest_first(group: &Group) -> Vec<&Member> {
 async fn state(group: &Group, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
     let brokers = client.brokers().await?;
     let address = brokers.get(&group.coordinator).map_or("-", String::as_str);
-    let mut columns = vec![
+    let columns = vec![
         growing("GROUP", 15),
         growing("COORDINATOR (ID)", 25),
         fixed("ASSIGNMENT-STRATEGY", 20),
         fixed("STATE", 20),
+        fixed("GROUP-EPOCH", 15).only_if(verbose),
+        fixed("TARGET-ASSIGNMENT-EPOCH", 25).only_if(verbose),
+        fixed("#MEMBERS", 0),
     ];
     let assignor = or_dash(Some(&group.assignor).filter(|name| !name.is_empty()));
-    let mut row = vec![
+    let row = vec![
         group.id.clone(),
         format!("{address}  ({})", group.coordinator),
         assignor,
         group.state.clone(),
+        or_dash(group.epochs.map(|(epoch, _)| epoch)),
+        or_dash(group.epochs.map(|(_, target)| target)),
+        group.members.len().to_string(),
     ];
-    if verbose {
-        columns.extend([
-            fixed("GROUP-EPOCH", 15),
-            fixed("TARGET-ASSIGNMENT-EPOCH", 25),
-        ]);
-        row.extend([
-            or_dash(group.epochs.map(|(epoch, _)| epoch)),
-            or_dash(group.epochs.map(|(_, target)| target)),
-        ]);
-    }
-    columns.push(fixed("#MEMBERS", 0));
-    row.push(group.members.len().to_string());
     Ok((columns, vec![row]))
 }
 

@@ -40,22 +40,17 @@ pub(super) async fn run(
         }
         return Ok(());
     }
-    let mut columns = vec![growing("GROUP", 25)];
-    if with_type {
-        columns.push(fixed("TYPE", 20));
-    }
-    if with_state {
-        columns.push(fixed("STATE", 20));
-    }
+    let columns = [
+        growing("GROUP", 25),
+        fixed("TYPE", 20).only_if(with_type),
+        fixed("STATE", 20).only_if(with_state),
+    ];
     let row = |group: &ListedGroup| {
-        let mut row = vec![group.group_id.to_string()];
-        if with_type {
-            row.push(canonical(&group.group_type, &TYPES));
-        }
-        if with_state {
-            row.push(canonical(&group.group_state, &STATES));
-        }
-        row
+        vec![
+            group.group_id.to_string(),
+            canonical(&group.group_type, &TYPES),
+            canonical(&group.group_state, &STATES),
+        ]
     };
     let rows: Vec<Vec<String>> = groups.iter().map(row).collect();
     console.table(&columns, &rows)

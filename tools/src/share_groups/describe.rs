@@ -40,22 +40,23 @@ async fn offsets(
     if progress.is_empty() {
         return console.paragraph(&format!("Share group '{id}' has no offset information."));
     }
-    let mut columns = vec![
+    let columns = [
         growing("GROUP", 15),
         growing("TOPIC", 15),
         growing("PARTITION", 10),
+        growing("LEADER-EPOCH", 13).only_if(verbose),
+        growing("START-OFFSET", 13),
+        fixed("LAG", 0),
     ];
-    if verbose {
-        columns.push(growing("LEADER-EPOCH", 13));
-    }
-    columns.extend([growing("START-OFFSET", 13), fixed("LAG", 0)]);
     let rows = progress.into_iter().map(|((topic, index), reached)| {
-        let mut row = vec![id.to_owned(), topic, index.to_string()];
-        if verbose {
-            row.push(reached.leader_epoch.to_string());
-        }
-        row.extend([or_dash(reached.start_offset), or_dash(reached.lag)]);
-        row
+        vec![
+            id.to_owned(),
+            topic,
+            index.to_string(),
+            reached.leader_epoch.to_string(),
+            or_dash(reached.start_offset),
+            or_dash(reached.lag),
+        ]
     });
     print(&columns, &rows.collect::<Vec<_>>(), console)
 }
@@ -66,42 +67,34 @@ fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Resu
         console.error_paragraph(&format!("Share group '{id}' has no active members."));
         return Ok(());
     }
-    let mut columns = vec![
+    let columns = [
         growing("GROUP", 15),
         growing("CONSUMER-ID", 15),
         growing("HOST", 15),
         growing("CLIENT-ID", 15),
         growing("#PARTITIONS", 15),
+        growing("MEMBER-EPOCH", 15).only_if(verbose),
+        fixed("ASSIGNMENT", 0),
     ];
-    if verbose {
-        columns.push(growing("MEMBER-EPOCH", 15));
-    }
-    columns.push(fixed("ASSIGNMENT", 0));
     let row = |member: &Member| {
         let topics = &member.assignment.topic_partitions;
         let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-        let mut row = vec![
+        let topics = topics
+            .iter()
+            .map(|it| format!("{}:{}", *it.topic_name, joined(&it.partitions, ",")));
+        let assignment = joined(topics, ";");
+        vec![
             id.clone(),
             member.member_id.to_string(),
             member.client_host.to_string(),
             member.client_id.to_string(),
             count.to_string(),
-        ];
-        if verbose {
-            row.push(member.member_epoch.to_string());
-        }
-        let topics = topics
-            .iter()
-            .map(|it| format!("{}:{}", *it.topic_name, joined(&it.partitions, ",")));
-        let assignment = joined(topics, ";");
-        row.push(or_dash(Some(assignment).filter(|it| !it.is_empty())));
-        row
+            member.member_epoch.to_string(),
+            or_dash(Some(assignment).filter(|it| !it.is_empty())),
+        ]
     };
-    print(
-        &columns,
-        &group.members.iter().map(row).collect::<Vec<_>>(),
-        console,
-    )
+    let rows: Vec<Vec<String>> = group.members.iter().map(row).collect();
+    print(&columns, &rows, console)
 }
 
 async fn state(
@@ -117,24 +110,21 @@ async fn state(
     let coordinator = client.coordinator(&id).await?;
     let brokers = client.brokers().await?;
     let address = brokers.get(&coordinator).map_or("-", String::as_str);
-    let mut columns = vec![
+    let columns = [
         growing("GROUP", 15),
         growing("COORDINATOR (ID)", 25),
         growing("STATE", 15),
+        growing("GROUP-EPOCH", 15).only_if(verbose),
+        growing("ASSIGNMENT-EPOCH", 15).only_if(verbose),
+        fixed("#MEMBERS", 0),
     ];
-    let mut row = vec![
+    let row = vec![
         id,
         format!("{address}  ({coordinator})"),
         group.group_state.to_string(),
+        group.group_epoch.to_string(),
+        group.assignment_epoch.to_string(),
+        group.members.len().to_string(),
     ];
-    if verbose {
-        columns.extend([growing("GROUP-EPOCH", 15), growing("ASSIGNMENT-EPOCH", 15)]);
-        row.extend([
-            group.group_epoch.to_string(),
-            group.assignment_epoch.to_string(),
-        ]);
-    }
-    columns.push(fixed("#MEMBERS", 0));
-    row.push(group.members.len().to_string());
     print(&columns, &[row], console)
 }

@@ -58,21 +58,15 @@ async fn offsets(
     let starts = client.list_offsets(&at(EARLIEST)).await?;
     let ends = client.list_offsets(&at(LATEST)).await?;
 
-    let mut columns = vec![
+    let columns = vec![
         growing("GROUP", 15),
         growing("TOPIC", 15),
         fixed("PARTITION", 10),
+        fixed("CURRENT-OFFSET", 15).only_if(verbose),
+        fixed("LEADER-EPOCH", 15).only_if(verbose),
+        fixed("LOG-END-OFFSET", 15).only_if(verbose),
+        fixed("OFFSET-LAG", if verbose { 15 } else { 0 }),
     ];
-    if verbose {
-        columns.extend([
-            fixed("CURRENT-OFFSET", 15),
-            fixed("LEADER-EPOCH", 15),
-            fixed("LOG-END-OFFSET", 15),
-            fixed("OFFSET-LAG", 15),
-        ]);
-    } else {
-        columns.push(fixed("OFFSET-LAG", 0));
-    }
     let rows = partitions.iter().map(|partition| {
         let known = committed.get(partition);
         let listed = |offsets: &BTreeMap<Partition, Result<_, Refusal>>| {
@@ -81,63 +75,50 @@ async fn offsets(
         };
         let end = listed(&ends);
         let reached = known.map(|it| it.offset).or_else(|| listed(&starts));
-        let lag = or_dash(end.zip(reached).map(|(end, reached)| end - reached));
-        let mut row = vec![id.to_owned(), partition.0.clone(), partition.1.to_string()];
-        if verbose {
-            let epoch = known.map(|it| it.leader_epoch).filter(|epoch| 0 <= *epoch);
-            row.extend([
-                or_dash(known.map(|it| it.offset)),
-                or_dash(epoch),
-                or_dash(end),
-            ]);
-        }
-        row.push(lag);
-        row
+        let epoch = known.map(|it| it.leader_epoch).filter(|epoch| 0 <= *epoch);
+        vec![
+            id.to_owned(),
+            partition.0.clone(),
+            partition.1.to_string(),
+            or_dash(known.map(|it| it.offset)),
+            or_dash(epoch),
+            or_dash(end),
+            or_dash(end.zip(reached).map(|(end, reached)| end - reached)),
+        ]
     });
     let rows = rows.collect();
     Ok((columns, rows))
 }
 
 fn members(id: &str, group: &DescribedGroup, verbose: bool) -> Table {
-    let mut columns = vec![growing("GROUP", 15)];
-    if verbose {
-        columns.extend([
-            fixed("TARGET-ASSIGNMENT-EPOCH", 25),
-            fixed("TOPOLOGY-EPOCH", 14),
-        ]);
-    }
-    columns.push(growing("MEMBER", 15));
-    if verbose {
-        columns.extend([fixed("MEMBER-PROTOCOL", 15), fixed("MEMBER-EPOCH", 15)]);
-    }
-    columns.extend([
+    let columns = vec![
+        growing("GROUP", 15),
+        fixed("TARGET-ASSIGNMENT-EPOCH", 25).only_if(verbose),
+        fixed("TOPOLOGY-EPOCH", 14).only_if(verbose),
+        growing("MEMBER", 15),
+        fixed("MEMBER-PROTOCOL", 15).only_if(verbose),
+        fixed("MEMBER-EPOCH", 15).only_if(verbose),
         growing("PROCESS", 15),
         growing("CLIENT-ID", 15),
         fixed("ASSIGNMENTS", 0),
-    ]);
+    ];
     let rows = group.members.iter().map(|member| {
-        let mut row = vec![id.to_owned()];
-        if verbose {
-            row.extend([
-                group.assignment_epoch.to_string(),
-                member.topology_epoch.to_string(),
-            ]);
-        }
-        row.push(member.member_id.to_string());
-        if verbose {
-            let protocol = if member.is_classic {
-                "classic"
-            } else {
-                "streams"
-            };
-            row.extend([protocol.to_owned(), member.member_epoch.to_string()]);
-        }
-        row.extend([
+        let protocol = if member.is_classic {
+            "classic"
+        } else {
+            "streams"
+        };
+        vec![
+            id.to_owned(),
+            group.assignment_epoch.to_string(),
+            member.topology_epoch.to_string(),
+            member.member_id.to_string(),
+            protocol.to_owned(),
+            member.member_epoch.to_string(),
             member.process_id.to_string(),
             member.client_id.to_string(),
             shown(&member.assignment),
-        ]);
-        row
+        ]
     });
     let rows = rows.collect();
     (columns, rows)
@@ -152,28 +133,22 @@ async fn state(
     let coordinator = client.coordinator(id).await?;
     let brokers = client.brokers().await?;
     let address = brokers.get(&coordinator).map_or("-", String::as_str);
-    let mut columns = vec![
+    let columns = vec![
         growing("GROUP", 15),
         growing("COORDINATOR (ID)", 25),
         fixed("STATE", 25),
+        fixed("GROUP-EPOCH", 15).only_if(verbose),
+        fixed("TARGET-ASSIGNMENT-EPOCH", 25).only_if(verbose),
+        fixed("#MEMBERS", 0),
     ];
-    let mut row = vec![
+    let row = vec![
         id.to_owned(),
         format!("{address} ({coordinator})"),
         group.group_state.to_string(),
+        group.group_epoch.to_string(),
+        group.assignment_epoch.to_string(),
+        group.members.len().to_string(),
     ];
-    if verbose {
-        columns.extend([
-            fixed("GROUP-EPOCH", 15),
-            fixed("TARGET-ASSIGNMENT-EPOCH", 25),
-        ]);
-        row.extend([
-            group.group_epoch.to_string(),
-            group.assignment_epoch.to_string(),
-        ]);
-    }
-    columns.push(fixed("#MEMBERS", 0));
-    row.push(group.members.len().to_string());
     Ok((columns, vec![row]))
 }
 
