@@ -52,6 +52,16 @@ impl Console {
         lines.iter().try_for_each(|line| self.line(line))
     }
 
+    /// Prints a blank line, and then a table.
+    pub(super) fn table_paragraph(
+        &mut self,
+        columns: &[Column],
+        rows: &[Vec<String>],
+    ) -> Result<(), Failure> {
+        self.line("")?;
+        self.table(columns, rows)
+    }
+
     /// Prints a line that is laid out with tabs.
     pub(super) fn tabbed(&mut self, text: &str) -> Result<(), Failure> {
         let cells = text.split('\t').map(|cell| Escaped(cell).to_string());

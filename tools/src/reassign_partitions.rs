@@ -221,8 +221,7 @@ async fn generate(
     let homes = cluster::homes(plan::replicas(&current), client).await?;
     console.line("Current partition replica assignment")?;
     console.line(&plan::to_json(&current, &homes))?;
-    console.line("")?;
-    console.line("Proposed partition reassignment configuration")?;
+    console.paragraph("Proposed partition reassignment configuration")?;
     console.line(&plan::to_json(&proposed, &BTreeMap::new()))
 }
 
@@ -257,10 +256,8 @@ async fn execute(
     }
     let homes = cluster::homes(plan::replicas(&current), client).await?;
     console.line("Current partition replica assignment")?;
-    console.line("")?;
-    console.line(&plan::to_json(&current, &homes))?;
-    console.line("")?;
-    console.line("Save this to use as the --reassignment-json-file option during rollback")?;
+    console.paragraph(&plan::to_json(&current, &homes))?;
+    console.paragraph("Save this to use as the --reassignment-json-file option during rollback")?;
 
     let between_brokers = options.throttle.filter(|rate| 0 <= *rate);
     let between_dirs = options

@@ -11,7 +11,7 @@ use crate::{
     console::Console,
     kinds_of_groups::{self, status},
     one_action,
-    table::{self, fixed, growing},
+    table::{fixed, growing},
 };
 
 /// As the broker calls the type of these groups.
@@ -161,19 +161,10 @@ async fn delete_offsets(
     let rows = outcomes.into_iter();
     let rows = rows.map(|(topic, outcome)| vec![topic, status(outcome.as_ref().err())]);
     let columns = [growing("TOPIC", 15), fixed("STATUS", 0)];
-    print(&columns, &rows.collect::<Vec<_>>(), console)
+    console.table_paragraph(&columns, &rows.collect::<Vec<_>>())
 }
 
 /// The groups that the command is about.
 async fn chosen(options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
     kinds_of_groups::chosen(KIND, &options.group, options.all_groups, client).await
-}
-
-fn print(
-    columns: &[table::Column],
-    rows: &[Vec<String>],
-    console: &mut Console,
-) -> Result<(), Failure> {
-    console.line("")?;
-    console.table(columns, rows)
 }

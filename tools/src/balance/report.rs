@@ -147,8 +147,7 @@ fn table(
     let columns: Vec<_> = headings.iter().map(|it| growing(it, it.len())).collect();
     // Two blanks part the columns, because cells have blanks too.
     let padded = |row: &Vec<String>| row.iter().map(|cell| format!("{cell} ")).collect();
-    console.line("")?;
-    console.table(&columns, &Vec::from_iter(rows.iter().map(padded)))
+    console.table_paragraph(&columns, &Vec::from_iter(rows.iter().map(padded)))
 }
 
 fn size(bytes: u64) -> String {

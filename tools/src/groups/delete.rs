@@ -125,6 +125,5 @@ pub(super) async fn offsets(
         fixed("PARTITION", 10),
         fixed("STATUS", 15),
     ];
-    console.line("")?;
-    console.table(&columns, &rows)
+    console.table_paragraph(&columns, &rows)
 }

@@ -36,8 +36,7 @@ pub(super) async fn run(
         if group.state == "Dead" || (rows.is_empty() && !options.members) {
             continue;
         }
-        console.line("")?;
-        console.table(&columns, &rows)?;
+        console.table_paragraph(&columns, &rows)?;
     }
     Ok(())
 }

@@ -230,8 +230,7 @@ fn show(planned: &BTreeMap<String, Offsets>, console: &mut Console) -> Result<()
         fixed("PARTITION", 10),
         fixed("NEW-OFFSET", 0),
     ];
-    console.line("")?;
-    console.table(&columns, &rows(planned))
+    console.table_paragraph(&columns, &rows(planned))
 }
 
 /// Lines that `--from-file` reads: with the group in front if there may be several.

@@ -3,7 +3,7 @@
 use client::{Client, Error};
 use kafka_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 
-use super::{Options, chosen, print};
+use super::{Options, chosen};
 use crate::{
     Failure,
     console::Console,
@@ -58,7 +58,7 @@ async fn offsets(
             or_dash(reached.lag),
         ]
     });
-    print(&columns, &rows.collect::<Vec<_>>(), console)
+    console.table_paragraph(&columns, &rows.collect::<Vec<_>>())
 }
 
 fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Result<(), Failure> {
@@ -94,7 +94,7 @@ fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Resu
         ]
     };
     let rows: Vec<Vec<String>> = group.members.iter().map(row).collect();
-    print(&columns, &rows, console)
+    console.table_paragraph(&columns, &rows)
 }
 
 async fn state(
@@ -126,5 +126,5 @@ async fn state(
         group.assignment_epoch.to_string(),
         group.members.len().to_string(),
     ];
-    print(&columns, &[row], console)
+    console.table_paragraph(&columns, &[row])
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use client::{Client, EARLIEST, Error, LATEST, Partition};
 use protocol::error::ErrorCode;
 
-use super::{Options, print};
+use super::Options;
 use crate::{
     Failure,
     console::Console,
@@ -63,7 +63,7 @@ pub(super) async fn run(
         growing("PARTITION", 10),
         fixed("NEW-OFFSET", 0),
     ];
-    print(&columns, &rows, console)
+    console.table_paragraph(&columns, &rows)
 }
 
 /// The time of the record to go on at, or one with a meaning.

@@ -109,6 +109,5 @@ pub(super) async fn run(
         fixed("PARTITION", 10),
         fixed("NEW-OFFSET", 0),
     ];
-    console.line("")?;
-    console.table(&columns, &reset::rows(&planned))
+    console.table_paragraph(&columns, &reset::rows(&planned))
 }
