@@ -141,7 +141,7 @@ impl Kind {
     }
 
     /// The resource's number in the protocol.
-    fn resource(self) -> i8 {
+    pub(super) fn resource(self) -> i8 {
         match self {
             Self::Topic => 2,
             Self::Broker => 4,
@@ -396,11 +396,7 @@ pub(super) async fn send_changes(
     changes: Vec<AlterableConfig>,
     client: &mut Client,
 ) -> Result<(), Failure> {
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(kind.resource())
-        .with_resource_name(name.to_owned().into())
-        .with_configs(changes);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let request = alter_request(kind, name, changes);
     let response = match broker_of(kind, name) {
         // Only the active controller stores a change. Levels of loggers are not stored.
         Some(_) if client.uses_controllers() && kind == Kind::Broker => {
@@ -413,6 +409,18 @@ pub(super) async fn send_changes(
         refused(result.error_code, result.error_message.as_ref())?;
     }
     Ok(())
+}
+
+pub(super) fn alter_request(
+    kind: Kind,
+    name: &str,
+    changes: Vec<AlterableConfig>,
+) -> IncrementalAlterConfigsRequest {
+    let resource = AlterConfigsResource::default()
+        .with_resource_type(kind.resource())
+        .with_resource_name(name.to_owned().into())
+        .with_configs(changes);
+    IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
 
 /// Refuses loggers that the broker does not have, as Kafka's tool does, and finds those that are named as the lines of the
@@ -526,13 +534,7 @@ pub(super) async fn configs(
     name: &str,
     client: &mut Client,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Failure> {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(kind.resource())
-        .with_resource_name(name.to_owned().into())
-        .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default()
-        .with_resources(vec![resource])
-        .with_include_synonyms(true);
+    let request = describe_request(kind, &[name.to_owned()]).with_include_synonyms(true);
     let response = match broker_of(kind, name) {
         Some(broker) => client.at(broker, 4, &request).await?,
         None => client.any(4, &request).await?,
@@ -544,6 +546,17 @@ pub(super) async fn configs(
     }
     configs.sort_unstable_by_key(|config| config.name.to_string());
     Ok(configs)
+}
+
+/// The request for all keys of these resources.
+pub(super) fn describe_request(kind: Kind, names: &[String]) -> DescribeConfigsRequest {
+    let resource = |name: &String| {
+        DescribeConfigsResource::default()
+            .with_resource_type(kind.resource())
+            .with_resource_name(name.clone().into())
+            .with_configuration_keys(None)
+    };
+    DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect())
 }
 
 /// A configuration's line. `of` narrows the synonyms of a broker's default to the values set for all brokers.

@@ -107,15 +107,19 @@ async fn describe(
     Ok(())
 }
 
-async fn state(
-    client: &mut Client,
-) -> Result<(describe_quorum_response::PartitionData, Vec<Node>), Failure> {
+/// The request for the quorum of the metadata log.
+pub(super) fn describe_request() -> DescribeQuorumRequest {
     let partition = PartitionData::default().with_partition_index(0);
     let topic = TopicData::default()
         .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![partition]);
-    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    let response = client.any(2, &request).await?;
+    DescribeQuorumRequest::default().with_topics(vec![topic])
+}
+
+async fn state(
+    client: &mut Client,
+) -> Result<(describe_quorum_response::PartitionData, Vec<Node>), Failure> {
+    let response = client.any(2, &describe_request()).await?;
     refused(response.error_code, response.error_message.as_ref())?;
     let nodes = response.nodes;
     let quorum = response

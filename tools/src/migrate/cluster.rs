@@ -7,15 +7,13 @@ use std::{
     time::Duration,
 };
 
-use client::{Client, Error, refused, topic_name};
+use client::{Client, Error, refused};
 use controller::metadata::log::TOPIC;
 use kafka_protocol::{
     messages::{
-        DescribeClusterRequest, DescribeConfigsRequest, DescribeLogDirsRequest,
-        DescribeQuorumRequest, ListPartitionReassignmentsRequest, MetadataResponse,
-        describe_configs_request::DescribeConfigsResource,
+        DescribeClusterRequest, DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
+        MetadataResponse,
         describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult},
-        describe_quorum_request::{PartitionData, TopicData},
     },
     protocol::Request,
 };
@@ -30,7 +28,10 @@ use super::{
     CLIENT_ID,
     facts::{Cluster, Node, Progress, Software, Unanswered},
 };
-use crate::words;
+use crate::{
+    configs::{Kind, describe_request},
+    quorum, words,
+};
 
 /// For a connection, and for a request that a broker forwards. A broker would wait for an active controller for a minute.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,9 +44,6 @@ const TOPICS_PER_REQUEST: usize = 500;
 
 /// The endpoint type of controllers in DescribeCluster.
 const CONTROLLERS: i8 = 2;
-
-const TOPIC_RESOURCE: i8 = 2;
-const BROKER_RESOURCE: i8 = 4;
 
 /// The sources of a value in DescribeConfigs.
 const OF_TOPIC: i8 = 1;
@@ -290,15 +288,7 @@ impl Survey {
     }
 
     async fn read_quorum(&mut self, peer: &mut Peer) -> Result<(), Error> {
-        let topic = TopicData::default()
-            .with_topic_name(topic_name(TOPIC))
-            .with_partitions(vec![PartitionData::default()]);
-        let response = call(
-            peer,
-            2,
-            &DescribeQuorumRequest::default().with_topics(vec![topic]),
-        )
-        .await?;
+        let response = call(peer, 2, &quorum::describe_request()).await?;
         refused(response.error_code, response.error_message.as_ref())?;
         let mut partitions = response.topics.iter().flat_map(|it| &it.partitions);
         let quorum = partitions.next().ok_or_else(client::unknown_partition)?;
@@ -494,7 +484,7 @@ impl Survey {
         &mut self,
         id: i32,
     ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
-        let request = describe(BROKER_RESOURCE, &[id.to_string()]).with_include_synonyms(true);
+        let request = describe_request(Kind::Broker, &[id.to_string()]).with_include_synonyms(true);
         let results = self.client.at(id, 4, &request).await?.results;
         let entries: Result<Vec<_>, _> = results.into_iter().map(entries).collect();
         Ok(entries?.concat())
@@ -504,7 +494,7 @@ impl Survey {
         let mut outcome = Ok(());
         for result in self
             .client
-            .any(4, &describe(TOPIC_RESOURCE, names))
+            .any(4, &describe_request(Kind::Topic, names))
             .await?
             .results
         {
@@ -571,16 +561,6 @@ async fn call<R: Request>(peer: &mut Peer, newest: i16, request: &R) -> Result<R
     Ok(peer
         .call(peer.version::<R>(newest)?, request, TIMEOUT)
         .await?)
-}
-
-fn describe(kind: i8, names: &[String]) -> DescribeConfigsRequest {
-    let resource = |name: &String| {
-        DescribeConfigsResource::default()
-            .with_resource_type(kind)
-            .with_resource_name(name.clone().into())
-            .with_configuration_keys(None)
-    };
-    DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect())
 }
 
 fn entries(result: DescribeConfigsResult) -> Result<Vec<DescribeConfigsResourceResult>, Error> {

@@ -5,26 +5,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use client::{Client, Error, Partition, Refusal, by_topic, refused, topic_name};
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId,
-    DescribeLogDirsRequest, IncrementalAlterConfigsRequest, ListPartitionReassignmentsRequest,
+    DescribeLogDirsRequest, ListPartitionReassignmentsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
     describe_log_dirs_request::DescribableLogDirTopic,
-    incremental_alter_configs_request::AlterConfigsResource,
 };
 use protocol::error::ErrorCode;
 
 use super::plan::{self, Assignment, Move, Replica};
-use crate::{Failure, configs};
+use crate::{
+    Failure,
+    configs::{self, Kind},
+};
 
 const LEADER_RATE: &str = "leader.replication.throttled.rate";
 const FOLLOWER_RATE: &str = "follower.replication.throttled.rate";
 const DIRECTORIES_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
-
-/// Kinds of resources in requests about configuration.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 
 /// A partition on its way to other brokers.
 #[derive(Debug, Clone)]
@@ -255,7 +253,7 @@ pub(super) async fn limit_moves(
             (LEADER_REPLICAS, Some(replicas(|it| &it.from))),
             (FOLLOWER_REPLICAS, Some(replicas(|it| &it.to))),
         ];
-        alter(TOPIC, topic, changes, client).await?;
+        alter(Kind::Topic, topic, changes, client).await?;
     }
     let brokers: BTreeSet<i32> = moves
         .values()
@@ -264,7 +262,7 @@ pub(super) async fn limit_moves(
     for broker in brokers {
         let rate = Some(rate.to_string());
         let changes = [(LEADER_RATE, rate.clone()), (FOLLOWER_RATE, rate)];
-        alter(BROKER, &broker.to_string(), changes, client).await?;
+        alter(Kind::Broker, &broker.to_string(), changes, client).await?;
     }
     Ok(())
 }
@@ -277,7 +275,7 @@ pub(super) async fn limit_directories(
 ) -> Result<(), Failure> {
     for broker in brokers {
         let changes = [(DIRECTORIES_RATE, Some(rate.to_string()))];
-        alter(BROKER, &broker.to_string(), changes, client).await?;
+        alter(Kind::Broker, &broker.to_string(), changes, client).await?;
     }
     Ok(())
 }
@@ -288,7 +286,7 @@ pub(super) async fn clear_brokers(
 ) -> Result<(), Failure> {
     for broker in brokers {
         let changes = [LEADER_RATE, FOLLOWER_RATE, DIRECTORIES_RATE].map(|name| (name, None));
-        alter(BROKER, &broker.to_string(), changes, client).await?;
+        alter(Kind::Broker, &broker.to_string(), changes, client).await?;
     }
     Ok(())
 }
@@ -299,27 +297,23 @@ pub(super) async fn clear_topics(
 ) -> Result<(), Failure> {
     for topic in topics {
         let changes = [LEADER_REPLICAS, FOLLOWER_REPLICAS].map(|name| (name, None));
-        alter(TOPIC, topic, changes, client).await?;
+        alter(Kind::Topic, topic, changes, client).await?;
     }
     Ok(())
 }
 
 /// Sets configs, or deletes those without a value.
 async fn alter<const N: usize>(
-    kind: i8,
+    kind: Kind,
     name: &str,
     changes: [(&str, Option<String>); N],
     client: &mut Client,
 ) -> Result<(), Failure> {
     let changes = changes.map(|(key, value)| configs::change(key, value));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(name.to_owned().into())
-        .with_configs(changes.into());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let request = configs::alter_request(kind, name, changes.into());
     let response = match name.parse() {
         // A broker's own are its own business.
-        Ok(broker) if kind == BROKER => match client.at(broker, 1, &request).await {
+        Ok(broker) if kind == Kind::Broker => match client.at(broker, 1, &request).await {
             Err(err) if is_down(&err) => {
                 eprintln!("Warning: the throttles of broker {broker} are unchanged: {err}");
                 return Ok(());

@@ -30,9 +30,7 @@ use super::{
     progress::Progress,
     survey::{Bounds, Survey, Topic},
 };
-use crate::Failure;
-
-pub(super) const TOPIC_RESOURCE: i8 = 2;
+use crate::{Failure, configs::Kind};
 
 pub(super) const TIERED: (&str, &str) = ("remote.storage.enable", "true");
 
@@ -430,7 +428,7 @@ async fn topics(
     }
     let resources = topics.keys().filter(|name| *name != TOPIC).map(|name| {
         DescribeConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_type(Kind::Topic.resource())
             .with_resource_name(name.clone().into())
             .with_configuration_keys(Some(vec![TIERED.0.into(), NO_WRITES.0.into()]))
     });

@@ -23,9 +23,9 @@ use client::{refused, topic_name};
 use config::Sources;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use kafka_protocol::messages::{
-    CreateTopicsRequest, IncrementalAlterConfigsRequest,
+    CreateTopicsRequest,
     create_topics_request::{CreatableTopic, CreatableTopicConfig},
-    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+    incremental_alter_configs_request::AlterableConfig,
 };
 use tiered::{
     bucket::{self, Bucket, Listed},
@@ -37,11 +37,15 @@ use uuid::Uuid;
 use self::plan::Plan;
 use super::{
     Common, ENABLE, Session, check_name,
-    cluster::{TIERED, TOPIC_RESOURCE},
+    cluster::TIERED,
     conclude, counted, id, open_bucket,
     survey::{Survey, Topic},
 };
-use crate::{Failure, console::Console};
+use crate::{
+    Failure,
+    configs::{Kind, alter_request},
+    console::Console,
+};
 
 /// The cluster's default retention must not delete the old records as soon as they are there.
 const CONFIGS: [(&str, &str); 5] = [
@@ -483,11 +487,7 @@ async fn allow_writes(session: &mut Session<'_>, name: &str) -> Result<(), Failu
     let config = AlterableConfig::default()
         .with_name(NO_WRITES.0.into())
         .with_config_operation(DELETE);
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(TOPIC_RESOURCE)
-        .with_resource_name(name.to_owned().into())
-        .with_configs(vec![config]);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+    let request = alter_request(Kind::Topic, name, vec![config]);
     let alter = async |client: &mut client::Client| {
         for outcome in client.any(1, &request).await?.responses {
             refused(outcome.error_code, outcome.error_message.as_ref())?;

@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use client::{Client, Error, refused, topic_name};
 use kafka_protocol::messages::{
-    BrokerId, DescribeConfigsRequest, DescribeTopicPartitionsRequest,
-    describe_configs_request::DescribeConfigsResource,
+    BrokerId, DescribeTopicPartitionsRequest,
     describe_topic_partitions_request::{Cursor, TopicRequest},
     describe_topic_partitions_response::{
         DescribeTopicPartitionsResponsePartition as Partition,
@@ -18,13 +17,11 @@ use storage::properties::{decode_uuid, encode_uuid};
 use super::{Options, matching};
 use crate::{
     Failure,
+    configs::{Kind, describe_request},
     console::Console,
     joined,
     reassign_partitions::cluster::{Underway, underway},
 };
-
-/// A topic as a resource that has configurations.
-const TOPIC_RESOURCE: i8 = 2;
 
 /// The source of a configuration value that has not been set.
 const DEFAULT_CONFIG: i8 = 5;
@@ -236,14 +233,7 @@ pub(crate) async fn configs(
     names: &[String],
     client: &mut Client,
 ) -> Result<BTreeMap<String, (Configs, usize)>, Failure> {
-    let resource = |name: &String| {
-        DescribeConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(name.clone().into())
-            .with_configuration_keys(None)
-    };
-    let request =
-        DescribeConfigsRequest::default().with_resources(names.iter().map(resource).collect());
+    let request = describe_request(Kind::Topic, names);
     let response = client.any(4, &request).await?;
     let mut topics = BTreeMap::new();
     for result in response.results {
