@@ -161,6 +161,12 @@ impl<M: Machine> Effects<M> {
         }
     }
 
+    /// These effects, and this response once their records have committed.
+    pub(crate) fn with_response(mut self, ticket: Ticket, response: M::Response) -> Self {
+        self.responses.push((ticket, Ok(response)));
+        self
+    }
+
     /// Only these records.
     pub(crate) fn write(records: Vec<M::Record>) -> Self {
         Self {

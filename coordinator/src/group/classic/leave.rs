@@ -41,14 +41,11 @@ impl GroupCoordinator {
             return nobody(ticket, &leave.body);
         };
         let left = group.leave(&mut turn, members);
-        let mut effects = turn.effects;
+        let effects = turn.effects;
         let members = members.iter().zip(left);
         let members = members.map(|(member, left)| member_response(member, left));
         let response = LeaveGroupResponse::default().with_members(members.collect());
-        effects
-            .responses
-            .push((ticket, Ok(Response::Leave(response))));
-        effects
+        effects.with_response(ticket, Response::Leave(response))
     }
 }
 

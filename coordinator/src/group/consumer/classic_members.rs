@@ -59,12 +59,7 @@ impl GroupCoordinator {
             };
         }
         match self.join_step(&group_id, &join, env) {
-            Ok((response, mut effects)) => {
-                effects
-                    .responses
-                    .push((ticket, Ok(Response::Join(response))));
-                effects
-            }
+            Ok((response, effects)) => effects.with_response(ticket, Response::Join(response)),
             Err(refusal) => Self::refuse_join(ticket, refusal.code),
         }
     }
@@ -303,14 +298,12 @@ impl GroupCoordinator {
             responses.push(response);
         }
         let response = LeaveGroupResponse::default().with_members(responses);
-        let mut effects = if leaving.is_empty() {
+        let effects = if leaving.is_empty() {
             Effects::default()
         } else {
             self.remove_members(&group_id, &leaving.into_iter().collect::<Vec<_>>(), env)
         };
-        let outcome = Ok(Response::Leave(response));
-        effects.responses.push((ticket, outcome));
-        effects
+        effects.with_response(ticket, Response::Leave(response))
     }
 
     pub(super) fn consumer_group(&self, group_id: &str) -> Option<(Arc<str>, &ConsumerGroup)> {

@@ -86,19 +86,13 @@ impl GroupCoordinator {
                 self.heartbeat_step(&client, &body, regex, env)
             }
         });
-        match outcome {
-            Ok((response, mut effects)) => {
-                let response = Response::ConsumerHeartbeat(response);
-                effects.responses.push((ticket, Ok(response)));
-                effects
-            }
-            Err(Refusal { code, message }) => {
-                let response = ConsumerGroupHeartbeatResponse::default()
-                    .with_error_code(code.code())
-                    .with_error_message(Some(message.into()));
-                Effects::respond(ticket, Ok(Response::ConsumerHeartbeat(response)))
-            }
-        }
+        let (response, effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
+            let response = ConsumerGroupHeartbeatResponse::default()
+                .with_error_code(code.code())
+                .with_error_message(Some(message.into()));
+            (response, Effects::default())
+        });
+        effects.with_response(ticket, Response::ConsumerHeartbeat(response))
     }
 
     fn heartbeat_step(

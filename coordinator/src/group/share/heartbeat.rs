@@ -47,16 +47,13 @@ impl GroupCoordinator {
             LEAVES => self.share_leave(&body, env),
             _ => self.share_step(&client, &body, env),
         });
-        let (response, mut effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
+        let (response, effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
             let response = ShareGroupHeartbeatResponse::default()
                 .with_error_code(code.code())
                 .with_error_message(Some(message.into()));
             (response, Effects::default())
         });
-        effects
-            .responses
-            .push((ticket, Ok(Response::ShareHeartbeat(response))));
-        effects
+        effects.with_response(ticket, Response::ShareHeartbeat(response))
     }
 
     fn share_leave(

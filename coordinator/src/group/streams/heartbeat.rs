@@ -77,7 +77,7 @@ impl GroupCoordinator {
             LEFT | AWAY => self.streams_leave(&body),
             _ => self.streams_step(&client, &body, env),
         });
-        let (heartbeat, mut effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
+        let (heartbeat, effects) = outcome.unwrap_or_else(|Refusal { code, message }| {
             let response = StreamsGroupHeartbeatResponse {
                 error_code: code.code(),
                 error_message: Some(message.into()),
@@ -86,9 +86,7 @@ impl GroupCoordinator {
             };
             (Heartbeat::without_topics(response), Effects::default())
         });
-        let response = Response::StreamsHeartbeat(heartbeat);
-        effects.responses.push((ticket, Ok(response)));
-        effects
+        effects.with_response(ticket, Response::StreamsHeartbeat(heartbeat))
     }
 
     fn streams_leave(
