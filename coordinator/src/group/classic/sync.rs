@@ -25,16 +25,15 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let group_id = &*sync.body.group_id.0;
-        match self.groups.get(group_id) {
-            Some(Group::Consumer(_)) => self.sync_consumer_group(ticket, sync, env),
-            _ => match self.classic(group_id, env) {
-                Some((group, mut turn)) => {
-                    group.sync(&mut turn, ticket, &sync.body);
-                    turn.effects
-                }
-                None => Effects::respond(ticket, Err(ErrorCode::UnknownMemberId)),
-            },
+        if let Some(Group::Consumer(_)) = self.groups.get(group_id) {
+            let outcome = self.sync_consumer_group(sync.body, env);
+            return Effects::respond(ticket, outcome.map(Response::Sync));
         }
+        let Some((group, mut turn)) = self.classic(group_id, env) else {
+            return Effects::respond(ticket, Err(ErrorCode::UnknownMemberId));
+        };
+        group.sync(&mut turn, ticket, &sync.body);
+        turn.effects
     }
 
     pub(in crate::group) fn heartbeat(
@@ -44,12 +43,12 @@ impl GroupCoordinator {
         env: &mut Env<'_>,
     ) -> Effects {
         let group_id = &*heartbeat.body.group_id.0;
-        if let Some(Group::Consumer(_)) = self.groups.get(group_id) {
-            return self.heartbeat_consumer_group(ticket, heartbeat, env);
-        }
-        let outcome = match self.classic(group_id, env) {
-            Some((group, mut turn)) => group.heartbeat(&mut turn, &heartbeat.body),
-            None => Err(ErrorCode::UnknownMemberId),
+        let outcome = if let Some(Group::Consumer(_)) = self.groups.get(group_id) {
+            self.heartbeat_consumer_group(&heartbeat.body, env)
+        } else if let Some((group, mut turn)) = self.classic(group_id, env) {
+            group.heartbeat(&mut turn, &heartbeat.body)
+        } else {
+            Err(ErrorCode::UnknownMemberId)
         };
         let alive = || Response::Heartbeat(HeartbeatResponse::default());
         Effects::respond(ticket, outcome.map(|()| alive()))

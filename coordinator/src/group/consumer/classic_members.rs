@@ -15,8 +15,8 @@ use std::{
 use bytes::Bytes;
 use cluster::ClusterImage;
 use kafka_protocol::messages::{
-    HeartbeatRequest, HeartbeatResponse, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
-    LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse, leave_group_response::MemberResponse,
+    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
+    SyncGroupRequest, SyncGroupResponse, leave_group_response::MemberResponse,
 };
 use protocol::error::ErrorCode;
 
@@ -150,21 +150,15 @@ impl GroupCoordinator {
 
     pub(in crate::group) fn sync_consumer_group(
         &mut self,
-        ticket: Ticket,
-        sync: Sent<SyncGroupRequest>,
-        env: &mut Env<'_>,
-    ) -> Effects {
-        let sync = sync.body;
-        let found = self.classic_member(
+        sync: SyncGroupRequest,
+        env: &Env<'_>,
+    ) -> Result<SyncGroupResponse, ErrorCode> {
+        let (group_id, member_id, member, target_epoch) = self.classic_member(
             &sync.group_id,
             &sync.member_id,
             sync.group_instance_id.as_deref(),
             sync.generation_id,
-        );
-        let (group_id, member_id, member, target_epoch) = match found {
-            Ok(found) => found,
-            Err(code) => return Effects::respond(ticket, Err(code)),
-        };
+        )?;
         let classic = member.about.classic.as_deref();
         let (session_timeout_ms, name) = classic.map_or((0, ""), |classic| {
             let first = classic.protocols.first();
@@ -177,12 +171,12 @@ impl GroupCoordinator {
         if other(sync.protocol_type.as_deref(), CONSUMER)
             || other(sync.protocol_name.as_deref(), name)
         {
-            return Effects::respond(ticket, Err(ErrorCode::InconsistentGroupProtocol));
+            return Err(ErrorCode::InconsistentGroupProtocol);
         }
         // A member that must first revoke partitions has already rejoined.
         if member.current.epoch < target_epoch && member.current.state != State::Unrevoked {
             self.call_to_join(&group_id, &member_id, &member, env);
-            return Effects::respond(ticket, Err(ErrorCode::RebalanceInProgress));
+            return Err(ErrorCode::RebalanceInProgress);
         }
         self.cancel_timer(&group_id, Timer::Sync(Arc::clone(&member_id)));
         self.set_timer(
@@ -191,30 +185,23 @@ impl GroupCoordinator {
             session_timeout_ms,
             env,
         );
-        let response = SyncGroupResponse::default()
+        Ok(SyncGroupResponse::default()
             .with_protocol_type(sync.protocol_type)
             .with_protocol_name(sync.protocol_name)
-            .with_assignment(assignment(&member, env.image));
-        Effects::respond(ticket, Ok(Response::Sync(response)))
+            .with_assignment(assignment(&member, env.image)))
     }
 
     pub(in crate::group) fn heartbeat_consumer_group(
         &mut self,
-        ticket: Ticket,
-        heartbeat: Sent<HeartbeatRequest>,
-        env: &mut Env<'_>,
-    ) -> Effects {
-        let heartbeat = heartbeat.body;
-        let found = self.classic_member(
+        heartbeat: &HeartbeatRequest,
+        env: &Env<'_>,
+    ) -> Result<(), ErrorCode> {
+        let (group_id, member_id, member, target_epoch) = self.classic_member(
             &heartbeat.group_id,
             &heartbeat.member_id,
             heartbeat.group_instance_id.as_deref(),
             heartbeat.generation_id,
-        );
-        let (group_id, member_id, member, target_epoch) = match found {
-            Ok(found) => found,
-            Err(code) => return Effects::respond(ticket, Err(code)),
-        };
+        )?;
         let session_timeout_ms = member
             .about
             .classic
@@ -231,14 +218,11 @@ impl GroupCoordinator {
             },
             State::Stable | State::Unknown => false,
         };
-        let has_a_step = has_a_step || self.has_to_compute(&group_id, env);
-        let outcome = if has_a_step {
+        if has_a_step || self.has_to_compute(&group_id, env) {
             self.call_to_join(&group_id, &member_id, &member, env);
-            Err(ErrorCode::RebalanceInProgress)
-        } else {
-            Ok(Response::Heartbeat(HeartbeatResponse::default()))
-        };
-        Effects::respond(ticket, outcome)
+            return Err(ErrorCode::RebalanceInProgress);
+        }
+        Ok(())
     }
 
     /// Must a classic member rejoin so that the target assignment is computed? If there are members of the consumer
