@@ -67,10 +67,11 @@ impl Offsets {
             .is_some_and(|ids| ids.iter().any(pending))
     }
 
-    /// The pending offsets of a group, for each open transaction.
-    fn pending_in(&self, group_id: &str) -> impl Iterator<Item = &Topics> {
+    /// A group's committed offsets, and then its pending ones for each open transaction.
+    fn known_in(&self, group_id: &str) -> impl Iterator<Item = &Topics> {
         let ids = self.open.get(group_id).into_iter().flatten();
-        ids.filter_map(move |id| self.pending.get(id)?.group(group_id))
+        let pending = ids.filter_map(move |id| self.pending.get(id)?.group(group_id));
+        self.committed.group(group_id).into_iter().chain(pending)
     }
 
     fn put(

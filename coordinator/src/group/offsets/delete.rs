@@ -139,12 +139,8 @@ impl GroupCoordinator {
 
     /// Each partition of which anything is known, up to so many.
     fn known_offsets(&self, group_id: &str, count_max: usize) -> BTreeSet<(&Arc<str>, i32)> {
-        let committed = self.offsets.committed.group(group_id);
-        let known = committed
-            .into_iter()
-            .chain(self.offsets.pending_in(group_id));
         let mut keys = BTreeSet::new();
-        for (topic, partitions) in known.flatten() {
+        for (topic, partitions) in self.offsets.known_in(group_id).flatten() {
             let room = count_max.saturating_sub(keys.len());
             let partitions = partitions.iter().take(room);
             keys.extend(partitions.map(|known| (topic, known.partition)));

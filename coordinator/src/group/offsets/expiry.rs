@@ -85,13 +85,9 @@ impl GroupCoordinator {
             |(_, rest)| rest,
         );
         while let Some(group_id) = rest.last() {
-            let committed = self.offsets.committed.group(group_id);
-            let known = committed
-                .into_iter()
-                .chain(self.offsets.pending_in(group_id));
             // A partition may have both a committed and a pending offset.
             let mut keys = BTreeSet::new();
-            for (topic, partitions) in known.flatten() {
+            for (topic, partitions) in self.offsets.known_in(group_id).flatten() {
                 let found = env.image.topic(topic).map(|topic| topic.id);
                 let is_gone = |it: &&Committed| found.is_none_or(|id| it.is_of_another(id));
                 let partitions = partitions.iter().filter(is_gone);
