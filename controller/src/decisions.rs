@@ -52,6 +52,17 @@ pub struct Decision<T> {
 }
 
 impl<T> Decision<Result<T, Refusal>> {
+    /// Runs `decide`, which adds the records and returns the response. A refusal drops the records added so far.
+    pub(crate) fn all_or_nothing(
+        decide: impl FnOnce(&mut Vec<MetadataRecord>) -> Result<T, Refusal>,
+    ) -> Self {
+        let mut records = Vec::new();
+        match decide(&mut records) {
+            Ok(response) => Self::accepted(records, response),
+            refusal => Self::refused(refusal),
+        }
+    }
+
     pub(crate) fn accepted(records: Vec<MetadataRecord>, response: T) -> Self {
         Self::new(records, Ok(response))
     }
@@ -72,6 +83,14 @@ impl<T> Decision<T> {
     /// The records and the response.
     pub fn into_parts(self) -> (Vec<MetadataRecord>, T) {
         (self.records, self.answer) // A released name.
+    }
+
+    /// A request that only validates gets the same response, and writes nothing.
+    fn without_records_if(mut self, validate_only: bool) -> Self {
+        if validate_only {
+            self.records.clear();
+        }
+        self
     }
 
     #[cfg(test)]

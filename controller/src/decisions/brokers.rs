@@ -217,25 +217,25 @@ fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<
 
 /// Unfences a broker, and elects leaders for the partitions that were waiting for it.
 pub fn unfence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
-    decide(ctx.image, id, epoch, |broker| {
-        if !broker.fenced {
-            return Vec::new();
+    Decision::all_or_nothing(|records| {
+        if check_epoch(ctx.image, id, epoch)?.fenced {
+            records.push(fencing(id, epoch, UNFENCE));
+            records.extend(leaders::after_unfencing(ctx, id));
         }
-        let mut records = vec![fencing(id, epoch, UNFENCE)];
-        records.extend(leaders::after_unfencing(ctx, id));
-        records
+        Ok(())
     })
 }
 
 /// Fences a broker, and moves its leaderships to other replicas. A broker that is already fenced leaves the ISRs in which it has stayed
 /// since its restart.
 pub fn fence(ctx: &Context<'_>, id: i32, epoch: i64) -> Decision<Result<(), Refusal>> {
-    decide(ctx.image, id, epoch, |broker| {
-        let mut records = leaders::after_fencing_or_shutdown(ctx, id);
+    Decision::all_or_nothing(|records| {
+        let broker = check_epoch(ctx.image, id, epoch)?;
+        records.extend(leaders::after_fencing_or_shutdown(ctx, id));
         if !broker.fenced {
             records.push(fencing(id, epoch, FENCE));
         }
-        records
+        Ok(())
     })
 }
 
@@ -259,24 +259,20 @@ pub fn begin_controlled_shutdown(
     id: i32,
     epoch: i64,
 ) -> Decision<Result<i64, Refusal>> {
-    let (records, response) = decide(ctx.image, id, epoch, |broker| {
-        if broker.in_controlled_shutdown {
-            return Vec::new();
+    Decision::all_or_nothing(|records| {
+        if !check_epoch(ctx.image, id, epoch)?.in_controlled_shutdown {
+            let change = BrokerRegistrationChangeRecord {
+                broker_id: id,
+                broker_epoch: epoch,
+                in_controlled_shutdown: 1,
+                ..BrokerRegistrationChangeRecord::default()
+            };
+            records.push(MetadataRecord::BrokerRegistrationChange(change));
+            records.extend(leaders::after_fencing_or_shutdown(ctx, id));
         }
-        let change = BrokerRegistrationChangeRecord {
-            broker_id: id,
-            broker_epoch: epoch,
-            in_controlled_shutdown: 1,
-            ..BrokerRegistrationChangeRecord::default()
-        };
-        let mut records = vec![MetadataRecord::BrokerRegistrationChange(change)];
-        records.extend(leaders::after_fencing_or_shutdown(ctx, id));
-        records
+        let count = i64::try_from(records.len()).unwrap_or(i64::MAX);
+        Ok(ctx.image.offset.saturating_add(count))
     })
-    .into_parts();
-    let count = i64::try_from(records.len()).unwrap_or(i64::MAX);
-    let response = response.map(|()| ctx.image.offset.saturating_add(count));
-    Decision::new(records, response)
 }
 
 /// Unregisters a broker that will not return.
@@ -303,16 +299,16 @@ pub fn unregister(ctx: &Context<'_>, id: i32) -> Decision<Result<(), Refusal>> {
     Decision::accepted(records, ())
 }
 
-/// Checks that a broker's request comes from its registered incarnation.
-pub(super) fn check_epoch(image: &ClusterImage, id: i32, epoch: i64) -> Result<(), Refusal> {
-    let stale = |message| Err(Refusal::new(Reason::StaleBrokerEpoch, message));
+/// Checks that a broker's request comes from its registered incarnation, and returns that registration.
+pub(super) fn check_epoch(image: &ClusterImage, id: i32, epoch: i64) -> Result<&Broker, Refusal> {
+    let stale = |message: String| Err(Refusal::new(Reason::StaleBrokerEpoch, message));
     match image.brokers.get(&id) {
         None => stale(format!("No broker registration found for broker id {id}")),
         Some(broker) if broker.epoch != epoch => stale(format!(
             "Expected broker epoch {}, but got broker epoch {epoch}",
             broker.epoch
         )),
-        Some(_) => Ok(()),
+        Some(broker) => Ok(&**broker),
     }
 }
 
@@ -326,19 +322,6 @@ fn fencing(broker_id: i32, broker_epoch: i64, fenced: i8) -> MetadataRecord {
         fenced,
         ..BrokerRegistrationChangeRecord::default()
     })
-}
-
-fn decide(
-    image: &ClusterImage,
-    id: i32,
-    epoch: i64,
-    records: impl FnOnce(&Broker) -> Vec<MetadataRecord>,
-) -> Decision<Result<(), Refusal>> {
-    match (check_epoch(image, id, epoch), image.brokers.get(&id)) {
-        (Ok(()), Some(broker)) => Decision::accepted(records(broker), ()),
-        (Ok(()), None) => unreachable!("check_epoch found the broker"),
-        (Err(refusal), _) => Decision::refused(Err(refusal)),
-    }
 }
 
 #[cfg(test)]

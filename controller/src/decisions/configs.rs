@@ -252,11 +252,8 @@ fn decide<T>(
             Ok(())
         })
         .collect();
-    let mut records = with_elr_clearing(image, configs);
-    if validate_only {
-        records.clear();
-    }
-    Decision::new(records, response)
+    let records = with_elr_clearing(image, configs);
+    Decision::new(records, response).without_records_if(validate_only)
 }
 
 fn apply_operations(

@@ -41,19 +41,18 @@ pub fn assign(
     epoch: i64,
     assignments: &[Assignment],
 ) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
-        return Decision::refused(Err(refusal));
-    }
-    let mut by_topic: HashMap<Uuid, BTreeMap<i32, Uuid>> = HashMap::new();
-    for assignment in assignments {
-        let of_topic = by_topic.entry(assignment.topic_id).or_default();
-        of_topic.insert(assignment.index, assignment.directory);
-    }
-    let records = match has_directory_ids(ctx.image) {
-        true => leaders::after_assignment(ctx, broker, &by_topic),
-        false => Vec::new(),
-    };
-    Decision::accepted(records, ())
+    Decision::all_or_nothing(|records| {
+        brokers::check_epoch(ctx.image, broker, epoch)?;
+        let mut by_topic: HashMap<Uuid, BTreeMap<i32, Uuid>> = HashMap::new();
+        for assignment in assignments {
+            let of_topic = by_topic.entry(assignment.topic_id).or_default();
+            of_topic.insert(assignment.index, assignment.directory);
+        }
+        if has_directory_ids(ctx.image) {
+            records.extend(leaders::after_assignment(ctx, broker, &by_topic));
+        }
+        Ok(())
+    })
 }
 
 /// Records a directory failure. `online` lists the broker's remaining directories.
@@ -63,24 +62,20 @@ pub fn fail(
     epoch: i64,
     online: &[Uuid],
 ) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
-        return Decision::refused(Err(refusal));
-    }
-    let known = ctx.image.brokers.get(&broker);
-    let has_changed = known.is_some_and(|known| known.log_dirs != online);
-    if !has_changed || !has_directory_ids(ctx.image) {
-        return Decision::accepted(Vec::new(), ());
-    }
-    let mut records = leaders::after_directory_failure(ctx, broker, online);
-    records.push(MetadataRecord::BrokerRegistrationChange(
-        BrokerRegistrationChangeRecord {
-            broker_id: broker,
-            broker_epoch: epoch,
-            log_dirs: online.to_vec(),
-            ..BrokerRegistrationChangeRecord::default()
-        },
-    ));
-    Decision::accepted(records, ())
+    Decision::all_or_nothing(|records| {
+        let known = brokers::check_epoch(ctx.image, broker, epoch)?;
+        if known.log_dirs != online && has_directory_ids(ctx.image) {
+            records.extend(leaders::after_directory_failure(ctx, broker, online));
+            let change = BrokerRegistrationChangeRecord {
+                broker_id: broker,
+                broker_epoch: epoch,
+                log_dirs: online.to_vec(),
+                ..BrokerRegistrationChangeRecord::default()
+            };
+            records.push(MetadataRecord::BrokerRegistrationChange(change));
+        }
+        Ok(())
+    })
 }
 
 /// Replaces the broker's cordoned directories, which take no new partitions (KIP-1066).
@@ -90,23 +85,20 @@ pub fn cordon(
     epoch: i64,
     cordoned: &[Uuid],
 ) -> Decision<Result<(), Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
-        return Decision::refused(Err(refusal));
-    }
-    let known = ctx.image.brokers.get(&broker);
-    let has_changed = known.is_some_and(|known| known.cordoned() != cordoned);
-    let is_supported = METADATA_VERSION_FOR_CORDONS <= ctx.image.feature(METADATA_VERSION);
-    let mut records = Vec::new();
-    if has_changed && is_supported {
-        let change = BrokerRegistrationChangeRecord {
-            broker_id: broker,
-            broker_epoch: epoch,
-            cordoned_log_dirs: Some(cordoned.to_vec()),
-            ..BrokerRegistrationChangeRecord::default()
-        };
-        records.push(MetadataRecord::BrokerRegistrationChange(change));
-    }
-    Decision::accepted(records, ())
+    Decision::all_or_nothing(|records| {
+        let known = brokers::check_epoch(ctx.image, broker, epoch)?;
+        let is_supported = METADATA_VERSION_FOR_CORDONS <= ctx.image.feature(METADATA_VERSION);
+        if known.cordoned() != cordoned && is_supported {
+            let change = BrokerRegistrationChangeRecord {
+                broker_id: broker,
+                broker_epoch: epoch,
+                cordoned_log_dirs: Some(cordoned.to_vec()),
+                ..BrokerRegistrationChangeRecord::default()
+            };
+            records.push(MetadataRecord::BrokerRegistrationChange(change));
+        }
+        Ok(())
+    })
 }
 
 pub fn has_directory_ids(image: &ClusterImage) -> bool {

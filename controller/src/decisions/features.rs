@@ -72,20 +72,17 @@ pub fn update(
     for update in updates {
         proposed.insert(update.feature.clone(), update.level);
     }
-    let mut records = Vec::new();
-    for update in updates {
-        if let Err(refusal) = check(image, supported, node_id, update, &proposed) {
-            return Decision::refused(Err(refusal));
+    Decision::all_or_nothing(|records| {
+        for update in updates {
+            check(image, supported, node_id, update, &proposed)?;
+            records.push(MetadataRecord::FeatureLevel(FeatureLevelRecord {
+                name: update.feature.clone(),
+                feature_level: update.level,
+            }));
         }
-        records.push(MetadataRecord::FeatureLevel(FeatureLevelRecord {
-            name: update.feature.clone(),
-            feature_level: update.level,
-        }));
-    }
-    if validate_only {
-        records.clear();
-    }
-    Decision::accepted(records, ())
+        Ok(())
+    })
+    .without_records_if(validate_only)
 }
 
 fn check(

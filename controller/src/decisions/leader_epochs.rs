@@ -25,28 +25,24 @@ pub struct Raise {
 
 /// Raises the partition's leader epoch above `raise.above`. A repeated request succeeds, and writes nothing.
 pub fn raise(image: &ClusterImage, raise: Raise) -> Decision<Result<(), Refusal>> {
-    match record(image, raise) {
-        Ok(record) => Decision::accepted(Vec::from_iter(record.map(MetadataRecord::Partition)), ()),
-        Err(refusal) => Decision::refused(Err(refusal)),
-    }
-}
-
-fn record(image: &ClusterImage, raise: Raise) -> Result<Option<PartitionRecord>, Refusal> {
-    brokers::check_epoch(image, raise.broker_id, raise.broker_epoch)?;
-    let topic = image.topic_by_id(raise.topic_id);
-    let partition = topic.and_then(|it| it.partitions.get(&raise.index));
-    let partition = partition.ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
-    if partition.leader != raise.broker_id {
-        return Err(Refusal::bare(Reason::FencedLeaderEpoch));
-    }
-    if EPOCH_MAX < raise.above {
-        return Err(Refusal::bare(Reason::InvalidRequest));
-    }
-    Ok(
-        (partition.leader_epoch <= raise.above).then(|| PartitionRecord {
-            leader_epoch: raise.above + 1,
-            partition_epoch: partition.partition_epoch.saturating_add(1),
-            ..partition.record(raise.topic_id, raise.index)
-        }),
-    )
+    Decision::all_or_nothing(|records| {
+        brokers::check_epoch(image, raise.broker_id, raise.broker_epoch)?;
+        let topic = image.topic_by_id(raise.topic_id);
+        let partition = topic.and_then(|it| it.partitions.get(&raise.index));
+        let partition = partition.ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
+        if partition.leader != raise.broker_id {
+            return Err(Refusal::bare(Reason::FencedLeaderEpoch));
+        }
+        if EPOCH_MAX < raise.above {
+            return Err(Refusal::bare(Reason::InvalidRequest));
+        }
+        if partition.leader_epoch <= raise.above {
+            records.push(MetadataRecord::Partition(PartitionRecord {
+                leader_epoch: raise.above + 1,
+                partition_epoch: partition.partition_epoch.saturating_add(1),
+                ..partition.record(raise.topic_id, raise.index)
+            }));
+        }
+        Ok(())
+    })
 }

@@ -20,29 +20,24 @@ pub fn allocate(
     broker_id: i32,
     broker_epoch: i64,
 ) -> Decision<Result<Block, Refusal>> {
-    let decided = brokers::check_epoch(image, broker_id, broker_epoch).and_then(|()| {
+    Decision::all_or_nothing(|records| {
+        brokers::check_epoch(image, broker_id, broker_epoch)?;
         let first = image.next_producer_id();
-        let next = first.checked_add(BLOCK_SIZE).ok_or_else(|| {
+        let next_producer_id = first.checked_add(BLOCK_SIZE).ok_or_else(|| {
             Refusal::new(
                 Reason::UnknownServerError,
                 "Exhausted all producerIds as the next block's end producerId has exceeded the \
                  int64 type limit",
             )
         })?;
-        Ok((first, next))
-    });
-    match decided {
-        Err(refusal) => Decision::refused(Err(refusal)),
-        Ok((first, next)) => Decision::accepted(
-            vec![MetadataRecord::ProducerIds(ProducerIdsRecord {
-                broker_id,
-                broker_epoch,
-                next_producer_id: next,
-            })],
-            Block {
-                first,
-                count: BLOCK_SIZE,
-            },
-        ),
-    }
+        records.push(MetadataRecord::ProducerIds(ProducerIdsRecord {
+            broker_id,
+            broker_epoch,
+            next_producer_id,
+        }));
+        Ok(Block {
+            first,
+            count: BLOCK_SIZE,
+        })
+    })
 }

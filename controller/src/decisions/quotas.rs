@@ -47,10 +47,7 @@ pub fn alter(
         Ok(())
     });
     let response = response.collect();
-    if validate_only {
-        records.clear();
-    }
-    Decision::new(records, response)
+    Decision::new(records, response).without_records_if(validate_only)
 }
 
 fn changes(

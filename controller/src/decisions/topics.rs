@@ -99,10 +99,7 @@ pub fn create(
             created
         }));
     }
-    if validate_only {
-        records.clear();
-    }
-    Decision::new(records, response)
+    Decision::new(records, response).without_records_if(validate_only)
 }
 
 fn create_one(
@@ -440,10 +437,7 @@ pub fn create_partitions(
     for topic in topics {
         response.push(grow(ctx, topic).map(|written| records.extend(written)));
     }
-    if validate_only {
-        records.clear();
-    }
-    Decision::new(records, response)
+    Decision::new(records, response).without_records_if(validate_only)
 }
 
 fn grow(ctx: &mut Context<'_>, more: &MorePartitions) -> Result<Vec<MetadataRecord>, Refusal> {
