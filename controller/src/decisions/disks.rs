@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster::{PartitionInfo, Topic};
-use protocol::records::metadata::MetadataRecord;
+use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
-use super::{Context, Decision, brokers, partition_change::Change};
+use super::{Context, Decision, brokers, leaders, partition_change::Change};
 use crate::error::Refusal;
 
 /// A report names at most this many directories.
@@ -105,16 +105,13 @@ pub fn relieve(
     epoch: i64,
     reports: &Reports,
 ) -> Decision<Result<usize, Refusal>> {
-    if let Err(refusal) = brokers::check_epoch(ctx.image, broker, epoch) {
-        return Decision::refused(Err(refusal));
-    }
-    let changes = ctx.image.topics().flat_map(|topic| {
-        let partitions = topic.partitions.iter();
-        partitions.filter_map(|(index, it)| change(ctx, (topic, *index, it), broker, reports))
-    });
-    let records: Vec<MetadataRecord> = changes.collect();
-    let count = records.len();
-    Decision::accepted(records, count)
+    Decision::all_or_nothing(|records| {
+        brokers::check_epoch(ctx.image, broker, epoch)?;
+        records.extend(leaders::changes(ctx, |topic, index, partition| {
+            change(ctx, (topic, index, partition), broker, reports)
+        }));
+        Ok(records.len())
+    })
 }
 
 /// The state of broker `id`'s replica.
@@ -134,7 +131,7 @@ fn change(
     (topic, index, partition): (&Topic, i32, &PartitionInfo),
     broker: i32,
     reports: &Reports,
-) -> Option<MetadataRecord> {
+) -> Option<PartitionChangeRecord> {
     let state_of = |id| state_of(reports, partition, id);
     if !partition.has_leader() || !partition.isr.contains(&broker) {
         return None;
@@ -157,7 +154,7 @@ fn change(
     let successor = members.min_by_key(|id| state_of(*id));
     change.successor = Some(successor.filter(|id| state_of(*id) <= worst_successor)?);
     change.isr.retain(|id| *id != broker);
-    change.record().map(MetadataRecord::PartitionChange)
+    change.record()
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ use uuid::Uuid;
 use super::{
     Context, Decision, brokers,
     disks::{Reports, State, blocks_writes, state_of},
-    leaders,
     partition_change::Change,
 };
 use crate::error::{Reason, Refusal};
@@ -75,17 +74,13 @@ pub fn alter(
         }) {
             return Err(Refusal::bare(Reason::IneligibleReplica));
         }
-        let isr = proposal.isr.iter().map(|member| member.broker_id).collect();
-        let change = leaders::after_proposal(
-            ctx,
-            topic,
-            proposal.index,
-            partition,
-            isr,
-            proposal.recovering,
-        );
+        let change = Change {
+            isr: proposal.isr.iter().map(|member| member.broker_id).collect(),
+            recovered: !proposal.recovering,
+            ..Change::of(ctx, topic, proposal.index, partition)
+        };
         let mut updated = PartitionInfo::clone(partition);
-        if let Some(change) = change {
+        if let Some(change) = change.unclean_if_configured().record() {
             updated.change(&change);
             records.push(MetadataRecord::PartitionChange(change));
         }

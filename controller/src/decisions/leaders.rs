@@ -212,13 +212,7 @@ pub(super) fn after_fencing_or_shutdown(ctx: &Context<'_>, broker: i32) -> Vec<M
         if !partition.isr.contains(&broker) {
             return None;
         }
-        Change {
-            leaving: Some(broker),
-            isr: without(&partition.isr, broker),
-            ..Change::of(ctx, topic, index, partition)
-        }
-        .unclean_if_configured()
-        .record()
+        leave_isr(Change::of(ctx, topic, index, partition), broker)
     })
 }
 
@@ -327,9 +321,14 @@ fn disqualify(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionCh
     if !was_candidate {
         return None;
     }
+    let lost = Some((broker, loss));
+    leave_isr(Change { lost, ..change }, broker)
+}
+
+/// Removes `broker` from the ISR, and elects another leader if it leads.
+fn leave_isr(change: Change<'_>, broker: i32) -> Option<PartitionChangeRecord> {
     Change {
         leaving: Some(broker),
-        lost: Some((broker, loss)),
         isr: without(&change.isr, broker),
         ..change
     }
@@ -348,32 +347,8 @@ pub(super) fn after_directory_failure(
         if !partition.isr.contains(&broker) || !partition.directory_of(broker).is_some_and(lost) {
             return None;
         }
-        Change {
-            leaving: Some(broker),
-            isr: without(&partition.isr, broker),
-            ..Change::of(ctx, topic, index, partition)
-        }
-        .unclean_if_configured()
-        .record()
+        leave_isr(Change::of(ctx, topic, index, partition), broker)
     })
-}
-
-/// Applies the ISR and the leader recovery state that the partition's leader proposes.
-pub(super) fn after_proposal(
-    ctx: &Context<'_>,
-    topic: &Topic,
-    index: i32,
-    partition: &PartitionInfo,
-    isr: Vec<i32>,
-    recovering: bool,
-) -> Option<PartitionChangeRecord> {
-    Change {
-        isr,
-        recovered: !recovering,
-        ..Change::of(ctx, topic, index, partition)
-    }
-    .unclean_if_configured()
-    .record()
 }
 
 /// Records the directories of the replicas on `broker`, keyed by topic id and partition index. A partition that had no leader because its
@@ -432,7 +407,8 @@ fn assigned(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<Part
     change.record()
 }
 
-fn changes(
+/// The records that `change` returns for the partitions of all topics.
+pub(super) fn changes(
     ctx: &Context<'_>,
     change: impl Fn(&Topic, i32, &PartitionInfo) -> Option<PartitionChangeRecord>,
 ) -> Vec<MetadataRecord> {
