@@ -46,6 +46,12 @@ pub struct Registration {
     pub ready: bool,
 }
 
+impl Registration {
+    fn feature(&self, name: &str) -> Option<&SupportedFeature> {
+        self.features.iter().find(|feature| feature.name == name)
+    }
+}
+
 /// Registers a broker, and returns its broker epoch.
 ///
 /// `replaced` is the epoch of the registration that the caller knows to be dead, or `None` if the id was free. Of two processes that
@@ -110,11 +116,7 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
             )));
         }
     }
-    if registration
-        .features
-        .iter()
-        .all(|feature| feature.name != METADATA_VERSION)
-    {
+    if registration.feature(METADATA_VERSION).is_none() {
         return Err(invalid(
             "Request features do not contain 'metadata.version'".to_owned(),
         ));
@@ -122,9 +124,7 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
     for (name, finalized) in &image.features {
         // A broker that does not list a feature supports only level 0.
         let (min, max) = registration
-            .features
-            .iter()
-            .find(|feature| feature.name == *name)
+            .feature(name)
             .map_or((0, 0), |feature| (feature.min, feature.max));
         if !(min..=max).contains(finalized) {
             return Err(Refusal::new(
@@ -156,10 +156,7 @@ fn accept(
             broker: id,
             was_killed: before.is_none_or(|broker| broker.epoch != registration.previous_epoch),
             intact,
-            reports_logs: registration
-                .features
-                .iter()
-                .any(|it| it.name == recovery::FEATURE),
+            reports_logs: registration.feature(recovery::FEATURE).is_some(),
             stays_fenced: !registration.ready,
         };
         records.extend(leaders::after_restart(ctx, restart));

@@ -100,13 +100,14 @@ fn cancel(change: Change<'_>) -> Result<Change<'_>, Refusal> {
     }
     let replicas = difference(&partition.replicas, &partition.adding_replicas);
     let mut isr = difference(&partition.isr, &partition.adding_replicas);
-    let invalid = |message| Refusal::new(Reason::InvalidReplicaAssignment, message);
     let first = *replicas.first().ok_or_else(|| {
-        invalid("Invalid replica assignment: addingReplicas contains all replicas.".to_owned())
+        topics::invalid_assignment(
+            "Invalid replica assignment: addingReplicas contains all replicas.",
+        )
     })?;
     if isr.is_empty() {
         if change.election != Election::Unclean {
-            return Err(invalid(format!(
+            return Err(topics::invalid_assignment(format!(
                 "Unable to revert partition assignment for {}:{} because it would require an unclean leader election.",
                 change.topic.name, change.index
             )));

@@ -76,23 +76,22 @@ pub(crate) fn alter(image: &ClusterImage, changes: &[Change]) -> Decision<Altere
 }
 
 fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refusal> {
-    let refusal = |reason, why: &str| Refusal::new(reason, why);
+    let unacceptable = |why: &str| Err(Refusal::new(Reason::UnacceptableCredential, why));
     if image.feature(METADATA_VERSION) < METADATA_VERSION_FOR_SCRAM {
         let why = "The current metadata.version does not support SCRAM";
-        return Err(refusal(Reason::UnsupportedVersion, why));
+        return Err(Refusal::new(Reason::UnsupportedVersion, why));
     }
     if change.user.is_empty() {
-        let why = "Username must not be empty";
-        return Err(refusal(Reason::UnacceptableCredential, why));
+        return unacceptable("Username must not be empty");
     }
     let hash = Hash::from_code(change.mechanism);
-    let unknown = || refusal(Reason::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
+    let unknown = || Refusal::new(Reason::UnsupportedSaslMechanism, "Unknown SCRAM mechanism");
     let hash = hash.ok_or_else(unknown)?;
     let Some(new) = &change.new else {
         let key = (change.user.clone(), change.mechanism);
         if !image.credentials().contains_key(&key) {
             let why = "Attempt to delete a user credential that does not exist";
-            return Err(refusal(Reason::ResourceNotFound, why));
+            return Err(Refusal::new(Reason::ResourceNotFound, why));
         }
         return Ok(MetadataRecord::RemoveUserScramCredential(
             RemoveUserScramCredentialRecord {
@@ -103,16 +102,10 @@ fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refus
     };
     let iterations = u32::try_from(new.iterations).unwrap_or_default();
     if iterations < *ITERATIONS.start() {
-        return Err(refusal(
-            Reason::UnacceptableCredential,
-            "Too few iterations",
-        ));
+        return unacceptable("Too few iterations");
     }
     if *ITERATIONS.end() < iterations {
-        return Err(refusal(
-            Reason::UnacceptableCredential,
-            "Too many iterations",
-        ));
+        return unacceptable("Too many iterations");
     }
     let salt = new.salt.to_vec();
     let credential = Credential::of_salted_password(hash, &new.salted_password, salt, iterations);

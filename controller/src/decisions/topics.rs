@@ -87,12 +87,11 @@ pub fn create(
         return Decision::refused(vec![Err(refusal); topics.len()]);
     }
 
-    let mut names = Names::new(ctx.image);
+    let mut names = BTreeSet::new();
     let mut records = Vec::new();
     let mut response = Vec::with_capacity(topics.len());
     for topic in topics {
-        let created = names
-            .take(&topic.name)
+        let created = check_name(ctx.image, &mut names, &topic.name)
             .and_then(|()| create_one(ctx, defaults, topic));
         response.push(created.map(|(created, written)| {
             records.extend(written);
@@ -131,9 +130,7 @@ fn create_one(
     })];
     // Kafka's order: the topic, its configs, then its partitions. So a broker knows the configs when it creates a partition's log.
     records.extend(configs);
-    records.extend((0..).zip(&partitions).map(|(index, placement)| {
-        MetadataRecord::Partition(partition_record(ctx.image, id, index, placement))
-    }));
+    records.extend(partition_records(ctx.image, id, 0, partitions));
     Ok((created, records))
 }
 
@@ -248,18 +245,16 @@ fn manual_placements(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Place
     let mut factor = None;
     for (index, replicas) in &topic.assignments {
         if placements.contains_key(index) {
-            return Err(Refusal::new(
-                Reason::InvalidReplicaAssignment,
-                format!("Found multiple manual partition assignments for partition {index}"),
-            ));
+            return Err(invalid_assignment(format!(
+                "Found multiple manual partition assignments for partition {index}"
+            )));
         }
         let placement = assign(image, *index, replicas, factor)?;
         factor = Some(replicas.len());
         placements.insert(*index, placement);
     }
     if placements.keys().copied().ne((0..).take(placements.len())) {
-        return Err(Refusal::new(
-            Reason::InvalidReplicaAssignment,
+        return Err(invalid_assignment(
             "partitions should be a consecutive 0-based integer sequence",
         ));
     }
@@ -268,10 +263,9 @@ fn manual_placements(image: &ClusterImage, topic: &NewTopic) -> Result<Vec<Place
 
 /// Checks a manual assignment of one partition. The result does not depend on which brokers are fenced.
 pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(), Refusal> {
-    let invalid = |message: String| Refusal::new(Reason::InvalidReplicaAssignment, message);
     if replicas.is_empty() {
-        return Err(invalid(
-            "The manual partition assignment includes an empty replica list.".to_owned(),
+        return Err(invalid_assignment(
+            "The manual partition assignment includes an empty replica list.",
         ));
     }
     let mut sorted = replicas.to_vec();
@@ -279,19 +273,19 @@ pub(super) fn check_replicas(image: &ClusterImage, replicas: &[i32]) -> Result<(
     let mut previous = None;
     for id in sorted {
         let Some(broker) = image.brokers.get(&id) else {
-            return Err(invalid(format!(
+            return Err(invalid_assignment(format!(
                 "The manual partition assignment includes broker {id}, but no such broker is \
                  registered."
             )));
         };
         if broker.is_cordoned() {
-            return Err(invalid(format!(
+            return Err(invalid_assignment(format!(
                 "The manual partition assignment includes broker {id}, but all its log directories \
                  are cordoned."
             )));
         }
         if previous == Some(id) {
-            return Err(invalid(format!(
+            return Err(invalid_assignment(format!(
                 "The manual partition assignment includes the broker {id} more than once."
             )));
         }
@@ -310,12 +304,9 @@ pub(super) fn check_not_decommissioned(
         .find(|id| balancer::tasks::is_decommissioned(image, **id))
     {
         None => Ok(()),
-        Some(id) => Err(Refusal::new(
-            Reason::InvalidReplicaAssignment,
-            format!(
-                "The manual partition assignment includes broker {id}, but it is decommissioned."
-            ),
-        )),
+        Some(id) => Err(invalid_assignment(format!(
+            "The manual partition assignment includes broker {id}, but it is decommissioned."
+        ))),
     }
 }
 
@@ -327,11 +318,10 @@ fn assign(
 ) -> Result<Placement, Refusal> {
     check_replicas(image, replicas)?;
     check_not_decommissioned(image, replicas)?;
-    let invalid = |message: String| Refusal::new(Reason::InvalidReplicaAssignment, message);
     if let Some(factor) = factor
         && replicas.len() != factor
     {
-        return Err(invalid(format!(
+        return Err(invalid_assignment(format!(
             "The manual partition assignment includes a partition with {} replica(s), but this is \
              not consistent with previous partitions, which have {factor} replica(s).",
             replicas.len()
@@ -339,7 +329,7 @@ fn assign(
     }
     let isr = active_replicas(image, replicas);
     if isr.is_empty() {
-        return Err(invalid(format!(
+        return Err(invalid_assignment(format!(
             "All brokers specified in the manual partition assignment for partition {index} are \
              fenced or in controlled shutdown."
         )));
@@ -350,6 +340,10 @@ fn assign(
     })
 }
 
+pub(super) fn invalid_assignment(why: impl Into<String>) -> Refusal {
+    Refusal::new(Reason::InvalidReplicaAssignment, why)
+}
+
 fn active_replicas(image: &ClusterImage, replicas: &[i32]) -> Vec<i32> {
     replicas
         .iter()
@@ -358,27 +352,29 @@ fn active_replicas(image: &ClusterImage, replicas: &[i32]) -> Vec<i32> {
         .collect()
 }
 
-fn partition_record(
+/// The records of new partitions, whose indexes start at `first`.
+fn partition_records(
     image: &ClusterImage,
     topic_id: Uuid,
-    partition_id: i32,
-    placement: &Placement,
-) -> PartitionRecord {
-    PartitionRecord {
-        partition_id,
-        topic_id,
-        replicas: placement.replicas.clone(),
-        isr: placement.isr.clone(),
-        leader: placement.isr[0],
-        leader_epoch: 0,
-        partition_epoch: 0,
-        directories: placement
-            .replicas
-            .iter()
-            .map(|id| directories::default_directory(image, *id))
-            .collect(),
-        ..PartitionRecord::default()
+    first: i32,
+    placements: Vec<Placement>,
+) -> Vec<MetadataRecord> {
+    let directory = |id: &i32| directories::default_directory(image, *id);
+    let mut records = Vec::new();
+    for (partition_id, Placement { replicas, isr }) in (first..).zip(placements) {
+        records.push(MetadataRecord::Partition(PartitionRecord {
+            partition_id,
+            topic_id,
+            directories: replicas.iter().map(directory).collect(),
+            leader: isr[0],
+            leader_epoch: 0,
+            partition_epoch: 0,
+            replicas,
+            isr,
+            ..PartitionRecord::default()
+        }));
     }
+    records
 }
 
 fn replication_factor(placement: Option<&Placement>) -> i16 {
@@ -465,14 +461,11 @@ fn grow(ctx: &mut Context<'_>, more: &MorePartitions) -> Result<Vec<MetadataReco
     if let Some(assignments) = &more.assignments
         && i32::try_from(assignments.len()) != Ok(additional)
     {
-        return Err(Refusal::new(
-            Reason::InvalidReplicaAssignment,
-            format!(
-                "Attempted to add {additional} additional partition(s), but only {} assignment(s) \
-                 were specified.",
-                assignments.len()
-            ),
-        ));
+        return Err(invalid_assignment(format!(
+            "Attempted to add {additional} additional partition(s), but only {} assignment(s) \
+             were specified.",
+            assignments.len()
+        )));
     }
     let factor = topic
         .partitions
@@ -489,56 +482,41 @@ fn grow(ctx: &mut Context<'_>, more: &MorePartitions) -> Result<Vec<MetadataReco
             place(image, ctx.dice, additional, factor)?
         }
     };
-    Ok((have..)
-        .zip(&placements)
-        .map(|(index, placement)| {
-            MetadataRecord::Partition(partition_record(image, topic.id, index, placement))
-        })
-        .collect())
+    Ok(partition_records(image, topic.id, have, placements))
 }
 
 fn size(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// Checks the topic names of one request against each other and against the existing topics.
-struct Names<'a> {
-    image: &'a ClusterImage,
-    taken: BTreeSet<String>,
-}
-
-impl<'a> Names<'a> {
-    fn new(image: &'a ClusterImage) -> Names<'a> {
-        Names {
-            image,
-            taken: BTreeSet::new(),
-        }
+/// Checks a topic name against the existing topics, and against the names that its request has `taken`. Adds the name to those.
+fn check_name(
+    image: &ClusterImage,
+    taken: &mut BTreeSet<String>,
+    name: &str,
+) -> Result<(), Refusal> {
+    if !taken.insert(name.to_owned()) {
+        return Err(Refusal::invalid_request("Duplicate topic name."));
     }
-
-    fn take(&mut self, name: &str) -> Result<(), Refusal> {
-        if !self.taken.insert(name.to_owned()) {
-            return Err(Refusal::invalid_request("Duplicate topic name."));
-        }
-        let invalid = |message: String| Refusal::new(Reason::InvalidTopic, message);
-        if let Some(why) = why_invalid(name) {
-            return Err(invalid(format!("Topic name is invalid: {why}")));
-        }
-        if self.image.topic(name).is_some() {
-            return Err(Refusal::new(
-                Reason::TopicAlreadyExists,
-                format!("Topic '{name}' already exists."),
-            ));
-        }
-        let earlier = self.taken.iter().map(String::as_str);
-        if let Some(why) = why_directories_collide(self.image, earlier, name) {
-            return Err(invalid(why));
-        }
-        match self.image.colliding_topic(name) {
-            Some(existing) => Err(invalid(format!(
-                "Topic '{name}' collides with existing topic: {existing}"
-            ))),
-            None => Ok(()),
-        }
+    let invalid = |message: String| Refusal::new(Reason::InvalidTopic, message);
+    if let Some(why) = why_invalid(name) {
+        return Err(invalid(format!("Topic name is invalid: {why}")));
+    }
+    if image.topic(name).is_some() {
+        return Err(Refusal::new(
+            Reason::TopicAlreadyExists,
+            format!("Topic '{name}' already exists."),
+        ));
+    }
+    let earlier = taken.iter().map(String::as_str);
+    if let Some(why) = why_directories_collide(image, earlier, name) {
+        return Err(invalid(why));
+    }
+    match image.colliding_topic(name) {
+        Some(existing) => Err(invalid(format!(
+            "Topic '{name}' collides with existing topic: {existing}"
+        ))),
+        None => Ok(()),
     }
 }
 
