@@ -308,13 +308,7 @@ impl Controller {
     /// Finishes the queued proposals, and closes the Raft log and the metadata log. Later calls are refused.
     pub async fn shutdown(&self) {
         let (stop, stopped) = oneshot::channel();
-        if self
-            .shared
-            .proposals
-            .send(Message::Stop(stop))
-            .await
-            .is_ok()
-        {
+        if self.enqueue(Message::Stop(stop)).await.is_ok() {
             // An error means that the controller has stopped by itself.
             let _ = stopped.await;
         }
@@ -327,15 +321,13 @@ impl Controller {
     ) -> Result<T, Error> {
         let (responder, response) = oneshot::channel();
         let proposal = Proposal::new(decide, responder);
-        if self
-            .shared
-            .proposals
-            .send(Message::Propose(proposal))
-            .await
-            .is_err()
-        {
-            return Err(Error::Stopped);
-        }
+        self.enqueue(Message::Propose(proposal)).await?;
         response.await.unwrap_or(Err(Error::Stopped))
+    }
+
+    /// Queues a message for the proposer.
+    async fn enqueue(&self, message: Message) -> Result<(), Error> {
+        let sent = self.shared.proposals.send(message).await;
+        sent.map_err(|_| Error::Stopped)
     }
 }

@@ -457,12 +457,7 @@ impl Controller {
 
     async fn change(&self, change: Change) -> Result<(), Error> {
         let (sender, changed) = oneshot::channel();
-        let sent = self
-            .shared
-            .proposals
-            .send(Message::Change(change, sender))
-            .await;
-        sent.map_err(|_| Error::Stopped)?;
+        self.enqueue(Message::Change(change, sender)).await?;
         changed.await.unwrap_or(Err(Error::Stopped))
     }
 }

@@ -136,7 +136,7 @@ impl Proposer {
         queue: mpsc::Receiver<Message>,
         active: watch::Sender<Option<i32>>,
     ) -> Proposer {
-        let [seed, _] = halves(Uuid::new_v4());
+        let (high, low) = Uuid::new_v4().as_u64_pair();
         let snapshots = SnapshotPolicy {
             size_max: config.snapshot_bytes,
             age_max: Duration::from_millis(config.snapshot_interval_ms),
@@ -152,7 +152,7 @@ impl Proposer {
             log,
             journal_closed,
             queue,
-            rng: Rng::new(seed),
+            rng: Rng::new(high ^ low),
             snapshots,
             stopping: None,
         }
@@ -501,11 +501,6 @@ impl SnapshotPolicy {
             _ => std::future::pending().await,
         }
     }
-}
-
-fn halves(id: Uuid) -> [u64; 2] {
-    let (high, low) = id.as_u64_pair();
-    [high ^ low, low]
 }
 
 #[cfg(test)]

@@ -27,14 +27,12 @@ use uuid::Uuid;
 use super::{ControllerConfig, activation};
 use crate::{
     active::voter_records,
+    decisions::controllers::REGISTRATION_SINCE,
     metadata::{ActiveController, Images, Location},
     quorum::voters::Voters,
 };
 
 const LOG: &str = "sordini_replication::controller::announcing";
-
-/// The first metadata.version in which controllers register, 3.7-IV0.
-const REGISTRATION_SINCE: i16 = 15;
 
 /// The request timeout. AddRaftVoter includes the time that the new voter takes to catch up.
 const TIMEOUT: Duration = Duration::from_secs(30);

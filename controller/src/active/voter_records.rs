@@ -119,7 +119,7 @@ pub(crate) fn own_node(config: &ControllerConfig) -> VoterNode {
 }
 
 /// Whether the voters' addresses come from `controller.quorum.voters`. A single voter uses its advertised address instead.
-pub(super) fn has_configured_addresses(voter_set: &VoterSet, settings: &Settings) -> bool {
+fn has_configured_addresses(voter_set: &VoterSet, settings: &Settings) -> bool {
     !voter_set.is_dynamic && 1 < settings.voters.len()
 }
 

@@ -14,7 +14,7 @@ use super::Decision;
 use crate::error::{Reason, Refusal};
 
 /// The first metadata.version with registrations, 3.7-IV0.
-const REGISTRATION_SINCE: i16 = 15;
+pub(crate) const REGISTRATION_SINCE: i16 = 15;
 
 /// The first metadata.version in which a registration can be removed, 4.4-IV2.
 const UNREGISTRATION_SINCE: i16 = 33;

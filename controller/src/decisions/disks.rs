@@ -58,7 +58,7 @@ impl Report {
     }
 
     /// Whether [`relieve`] may have anything to do.
-    pub fn has_unhealthy(&self) -> bool {
+    pub(crate) fn has_unhealthy(&self) -> bool {
         let mut states = self.0.values();
         states.any(|it| matches!(it, State::Full | State::CannotLead | State::Hung))
     }

@@ -13,7 +13,7 @@ use cluster::{ClusterImage, PartitionInfo, may_be_online};
 use super::{LogEnd, compares_logs, has_provisional_leader};
 
 /// Brokers that return together register within this time.
-pub(super) const CLAIM_DELAY_MS: i64 = 1500;
+const CLAIM_DELAY_MS: i64 = 1500;
 
 #[derive(Debug)]
 pub(crate) struct Comparison<'a> {
