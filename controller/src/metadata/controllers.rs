@@ -105,8 +105,7 @@ impl Controllers {
             let endpoint = endpoints.find(|it| is_listener(&it.name))?;
             Some((controller.controller_id, &endpoint.host, endpoint.port))
         });
-        let quorum = image.quorum.iter().flat_map(|it| &it.voters.voters);
-        let voters = quorum.filter_map(|voter| {
+        let voters = image.voter_nodes().iter().filter_map(|voter| {
             let endpoint = voter.endpoints.iter().find(|it| is_listener(&it.name))?;
             Some((voter.voter_id, &endpoint.host, endpoint.port))
         });

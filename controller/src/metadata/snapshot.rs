@@ -139,8 +139,7 @@ impl SnapshotFile {
     ) -> Result<SnapshotFile, Error> {
         let (end_offset, epoch) = (image.offset + 1, image.epoch);
         let path = dir.join(file_name(end_offset, epoch));
-        storage::checkpoint::replace(disk, &path, &encode(image)?)
-            .map_err(|source| Error::io("write", &path, source))?;
+        write_image(disk, &path, image)?;
         Ok(SnapshotFile {
             end_offset,
             epoch,
@@ -159,8 +158,7 @@ impl SnapshotFile {
             epoch: image.epoch,
         };
         let snapshot = SnapshotFile::incoming(dir, id);
-        let written = storage::checkpoint::replace(disk, &snapshot.path, &encode(image)?);
-        written.map_err(|err| snapshot.failed("write", err))?;
+        write_image(disk, &snapshot.path, image)?;
         Ok(snapshot)
     }
 
@@ -172,8 +170,7 @@ impl SnapshotFile {
     ) -> Result<PathBuf, Error> {
         let name = file_name(image.offset + 1, image.epoch.max(0));
         let path = dir.join(format!("{name}.replaced"));
-        let written = storage::checkpoint::replace(disk, &path, &encode(image)?);
-        written.map_err(|err| Error::io("write", &path, err))?;
+        write_image(disk, &path, image)?;
         Ok(path)
     }
 
@@ -214,8 +211,7 @@ impl SnapshotFile {
         for batch in batches.iter().filter(|it| it.header().is_control()) {
             replay(&mut image, batch, 0, 0)?;
         }
-        let voters = image.quorum.iter().flat_map(|it| &it.voters.voters);
-        Ok(voters.cloned().collect())
+        Ok(image.voter_nodes().to_vec())
     }
 
     /// The metadata records in a bootstrap snapshot (`kafka-storage format`).
@@ -309,9 +305,12 @@ pub fn write_beginning(
     for record in records {
         image.replay(image.offset + 1, record)?;
     }
-    let path = log_dir.join(BOOTSTRAP);
-    let written = storage::checkpoint::replace(disk, &path, &encode(&image)?);
-    written.map_err(|source| Error::io("write", &path, source))
+    write_image(disk, &log_dir.join(BOOTSTRAP), &image)
+}
+
+fn write_image(disk: &dyn Disk, path: &Path, image: &ClusterImage) -> Result<(), Error> {
+    storage::checkpoint::replace(disk, path, &encode(image)?)
+        .map_err(|source| Error::io("write", path, source))
 }
 
 fn file_name(end_offset: i64, epoch: i32) -> String {
