@@ -77,7 +77,7 @@ fn test_modules(files: &[PathBuf]) -> Vec<PathBuf> {
         let text = read(path);
         let lines: Vec<&str> = text.lines().collect();
         let names = lines.windows(2).filter(|pair| pair[0] == TEST_ONLY);
-        let names = names.filter_map(|pair| pair[1].strip_prefix("mod ")?.strip_suffix(';'));
+        let names = names.filter_map(|pair| pair[1].split_once("mod ")?.1.strip_suffix(';'));
         let dir = path.with_extension("");
         let names: Vec<PathBuf> = names.map(|name| dir.join(name)).collect();
         names
