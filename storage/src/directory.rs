@@ -47,7 +47,7 @@ use std::{
     io,
     path::Path,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -83,6 +83,7 @@ use crate::{
     error::Error,
     files::{SWAP, read_small},
     log::{Log, Shutdown, Start},
+    mutex::lock,
     properties::{self, Identity},
 };
 
@@ -632,7 +633,7 @@ impl Directory {
 
     fn stop_threads(&self) {
         self.volume.stop_flushing();
-        let mut threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = lock(&self.threads);
         for thread in threads.drain(..) {
             // It has no result, and a panic of it has been printed.
             let _ = thread.join();

@@ -15,7 +15,7 @@ use std::{
         unix::fs::{FileExt, MetadataExt},
     },
     path::{Path, PathBuf},
-    sync::{Arc, LazyLock, Mutex, PoisonError},
+    sync::{Arc, LazyLock, Mutex},
     time::UNIX_EPOCH,
 };
 
@@ -25,7 +25,10 @@ use nix::{
     libc,
 };
 
-use crate::directory::space::{Class, FileSystem};
+use crate::{
+    directory::space::{Class, FileSystem},
+    mutex::lock,
+};
 
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -505,7 +508,7 @@ static HELD: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
 
 impl RealLock {
     fn take(path: &Path) -> io::Result<RealLock> {
-        let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = lock(&HELD);
         // Looked up before opening: closing any descriptor of a file drops all of the process's
         // locks on it.
         if let Ok(known) = path.canonicalize()
@@ -584,7 +587,7 @@ fn syncfs_reports_failed_writes(release: &str) -> bool {
 
 impl Drop for RealLock {
     fn drop(&mut self) {
-        let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = lock(&HELD);
         // Closed before the name is free again: the other way round, our closing could drop the
         // lock of the next holder in this process.
         self.file = None;

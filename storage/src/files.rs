@@ -10,7 +10,7 @@ use std::{
     ops::Deref,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError, RwLock, Weak,
+        Arc, Mutex, RwLock, Weak,
         atomic::{AtomicBool, AtomicU8, Ordering},
     },
     thread,
@@ -21,6 +21,7 @@ use crate::{
     directory::Volume,
     disk::{Disk, File, Mode},
     error::Error,
+    mutex::{lock, read_lock, write_lock},
 };
 
 /// How often the rename of a log's folder is tried again, and the pause in between: ten seconds in all.
@@ -62,7 +63,7 @@ impl Files {
     }
 
     fn keep(&self, file: Arc<Open>) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         // Asked under the lock: either this sees it, or `close_abandoned` finds the file.
         if file.abandoned.load(Ordering::Acquire) {
             return;
@@ -80,26 +81,26 @@ impl Files {
 
     /// Lets go of half of them. The system has no descriptor left.
     pub(crate) fn relieve(&self) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         let half = open.len().div_ceil(2);
         open.drain(..half);
     }
 
     fn forget(&self, file: &Arc<Open>) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         open.retain(|other| !Arc::ptr_eq(other, file));
     }
 
     /// Closes the files of one log, each as soon as no call uses it.
     fn close_all_of(&self, place: &Place) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         open.retain(|file| !Arc::ptr_eq(&file.abandoned, &place.abandoned));
     }
 
     /// Closes the files of removed logs, so that they give their space back. A reader who has found a
     /// segment before does not keep its files open: it opens them for each call.
     pub(crate) fn close_abandoned(&self) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = lock(&self.open);
         open.retain(|file| !file.abandoned.load(Ordering::Acquire));
     }
 }
@@ -132,17 +133,11 @@ impl Place {
     }
 
     pub(crate) fn dir(&self) -> PathBuf {
-        self.dir
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        read_lock(&self.dir).clone()
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.dir
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .join(name)
+        read_lock(&self.dir).join(name)
     }
 
     pub(crate) fn disk(&self) -> &dyn Disk {
@@ -155,7 +150,7 @@ impl Place {
     pub(crate) fn rename(&self, to: PathBuf) -> Result<(), Error> {
         let mut retries = 0..RENAME_RETRIES;
         loop {
-            let mut dir = self.dir.write().unwrap_or_else(PoisonError::into_inner);
+            let mut dir = write_lock(&self.dir);
             let mut renamed = self.disk().rename(&dir, &to);
             if renamed.as_ref().is_err_and(is_in_use) {
                 self.volume.files.close_all_of(self);
@@ -184,7 +179,7 @@ impl Place {
         name: &str,
         call: impl FnOnce(&Path) -> io::Result<T>,
     ) -> Result<T, Error> {
-        let dir = self.dir.read().unwrap_or_else(PoisonError::into_inner);
+        let dir = read_lock(&self.dir);
         let path = dir.join(name);
         match call(&path) {
             Err(err) if is_missing(&err) && self.is_abandoned() => Err(Error::Gone { path }),
@@ -348,7 +343,7 @@ impl Handle {
     }
 
     fn open_as(&self, place: &Place, mode: Mode) -> Result<Arc<Open>, Error> {
-        let mut slot = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = lock(&self.open);
         if let Some(open) = slot.upgrade() {
             open.used.store(true, Ordering::Relaxed);
             return Ok(open);
@@ -405,14 +400,14 @@ impl Handle {
     pub(crate) fn remove(&self, place: &Place) -> Result<(), Error> {
         self.close(place);
         // Under the slot's lock, so that nobody opens it meanwhile.
-        let _slot = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let _slot = lock(&self.open);
         self.removed.store(true, Ordering::Relaxed);
         place.remove(&self.name())
     }
 
     /// Lets go of the descriptor, so that a removed file gives its space back.
     pub(crate) fn close(&self, place: &Place) {
-        let mut slot = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = lock(&self.open);
         if let Some(open) = std::mem::take(&mut *slot).upgrade() {
             place.volume.files.forget(&open);
         }
@@ -421,7 +416,7 @@ impl Handle {
     /// Gives the file a name that is no segment's. For readers it is deleted then. A failure changes nothing.
     pub(crate) fn give_away(&self, name: &str, place: &Place) -> io::Result<()> {
         // Under the slot's lock, so that nobody opens the old name meanwhile.
-        let _slot = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let _slot = lock(&self.open);
         let from = self.path(place);
         let before = self.stage.swap(Stage::Deleted as u8, Ordering::AcqRel);
         let renamed = place.disk().rename(&from, &from.with_file_name(name));
@@ -431,7 +426,7 @@ impl Handle {
     /// Renames the file. One that never came to be (a `.txnindex` without aborts) is no failure.
     pub(crate) fn rename_to(&self, stage: Stage, place: &Place) -> Result<(), Error> {
         // Under the slot's lock, so that nobody opens the old name meanwhile.
-        let _slot = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let _slot = lock(&self.open);
         let from = self.name();
         self.stage.store(stage as u8, Ordering::Release);
         place.rename_file(&from, &self.name())

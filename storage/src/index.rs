@@ -7,13 +7,14 @@
 
 use std::{
     io::IoSlice,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use crate::{
     disk::write_all,
     error::Error,
     files::{Handle, Kind, Open, Place, read_small},
+    mutex::lock,
 };
 
 /// One entry of an index file.
@@ -153,7 +154,7 @@ impl<E: Entry> Index<E> {
     }
 
     fn state(&self) -> std::sync::MutexGuard<'_, State<E>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 
     fn written(&self, place: &Place) -> Result<usize, Error> {

@@ -23,6 +23,7 @@ mod files;
 pub mod index;
 pub mod journal;
 pub mod log;
+mod mutex;
 pub mod producers;
 pub mod properties;
 mod read;

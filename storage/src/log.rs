@@ -47,6 +47,7 @@ use crate::{
     epochs::Epochs,
     error::Error,
     files::Place,
+    mutex::{lock, read_lock, write_lock},
     producers::{Ongoing, Producers},
     recovery::{self, Opened},
     segment::{Active, Located, Segment},
@@ -369,7 +370,7 @@ impl Log {
     }
 
     pub fn config(&self) -> Arc<Config> {
-        Arc::clone(&self.config.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&read_lock(&self.config))
     }
 
     pub fn set_config(&self, config: Config) {
@@ -378,7 +379,7 @@ impl Log {
             // Before the switch, so that nobody takes the higher start offset for that of a tiered log.
             self.restore_start_offset();
         }
-        *self.config.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(config);
+        *write_lock(&self.config) = Arc::new(config);
         if is_switched {
             // Fails only if the log is deleted or its directory is offline.
             let _ = self.switch_tiering();
@@ -426,7 +427,7 @@ impl Log {
         // Other logs need not wait for a flush in progress. The writer's lock keeps them out of the journal.
         if self.is_in_journal() {
             drop(_writer);
-            _no_flush = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+            _no_flush = lock(&self.flushing);
             self.leave_journal()?;
             _writer = self.writer()?;
         }
@@ -447,25 +448,24 @@ impl Log {
         self.place.abandon();
         let _no_compaction = self.keep_from_compaction();
         let _alone = self.hold_segments();
-        let _no_append = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let _no_append = lock(&self.writer);
         self.forget_all_unflushed();
     }
 
     /// Waits for flushes and for retention, and keeps both off.
     fn hold_segments(&self) -> [MutexGuard<'_, ()>; 2] {
-        [&self.flushing, &self.removing]
-            .map(|one| one.lock().unwrap_or_else(PoisonError::into_inner))
+        [&self.flushing, &self.removing].map(lock)
     }
 
     /// As [`Self::hold_segments`], for a change that a replay of the journal must not undo.
     fn hold_segments_to_rewrite(&self) -> Result<[MutexGuard<'_, ()>; 2], Error> {
-        let flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let flushing = lock(&self.flushing);
         self.leave_journal()?;
         Ok([flushing, self.removing()])
     }
 
     fn removing(&self) -> MutexGuard<'_, ()> {
-        self.removing.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.removing)
     }
 
     /// What was appended since the last flush is no reason to flush any more.
@@ -476,7 +476,7 @@ impl Log {
 
     fn writer(&self) -> Result<MutexGuard<'_, Writer>, Error> {
         self.place.volume.check()?;
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = lock(&self.writer);
         if self.place.is_abandoned() {
             let path = self.place.dir();
             return Err(Error::Gone { path });
@@ -485,17 +485,15 @@ impl Log {
     }
 
     fn view(&self) -> RwLockReadGuard<'_, View> {
-        self.view.read().unwrap_or_else(PoisonError::into_inner)
+        read_lock(&self.view)
     }
 
     fn view_mut(&self) -> RwLockWriteGuard<'_, View> {
-        self.view.write().unwrap_or_else(PoisonError::into_inner)
+        write_lock(&self.view)
     }
 
     fn transactions(&self) -> MutexGuard<'_, Transactions> {
-        self.transactions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.transactions)
     }
 }
 

@@ -11,7 +11,7 @@ mod writeback;
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
@@ -24,6 +24,7 @@ use crate::{
     error::Error,
     files::{Handle, Kind, Place, Stage},
     index::{Index, OffsetEntry, TimeEntry},
+    mutex::lock,
     read::Walk,
 };
 
@@ -231,7 +232,7 @@ impl Segment {
 
     /// The largest timestamp so far (-1: none) and the last offset of the batch that has it.
     pub(crate) fn newest(&self) -> Result<(i64, i64), Error> {
-        let known = *self.newest.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = *lock(&self.newest);
         if let Some(newest) = known {
             return Ok(newest);
         }
@@ -247,7 +248,7 @@ impl Segment {
     }
 
     pub(crate) fn set_newest(&self, newest: (i64, i64)) {
-        *self.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(newest);
+        *lock(&self.newest) = Some(newest);
     }
 
     /// Finds the largest timestamp again, of the batches before position `end`: from the last entry

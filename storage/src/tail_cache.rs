@@ -11,12 +11,14 @@ use std::{
     io::IoSlice,
     ops::Range,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Mutex, MutexGuard,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
 use bytes::Bytes;
+
+use crate::mutex::lock;
 
 /// Logs are spread over rings, so that appends to different logs seldom wait for each other.
 const RING_COUNT: usize = 8;
@@ -129,9 +131,7 @@ impl TailCache {
 
     fn ring(&self, index: usize) -> MutexGuard<'_, Ring> {
         // Only a failed allocation could interrupt a change, and that aborts.
-        self.rings[index]
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.rings[index])
     }
 }
 

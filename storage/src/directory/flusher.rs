@@ -15,7 +15,7 @@ use std::{
 };
 
 use super::{Volume, group_commit::Checkpoint};
-use crate::{error::Error, log::Log, segment::Segment};
+use crate::{error::Error, log::Log, mutex::lock, segment::Segment};
 
 /// What may be unflushed in all logs of a directory before we step in. Checking it after a power cut
 /// takes about as long as reading it from the disk: Kafka has up to a segment of each partition to
@@ -287,7 +287,7 @@ impl Volume {
 
 impl Flusher {
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.queue)
     }
 }
 
@@ -295,7 +295,7 @@ impl Flusher {
 pub(super) fn side_by_side<T: Send>(items: Vec<T>, work: impl Fn(T) + Sync) {
     let helpers = items.len().min(THREADS_MAX).saturating_sub(1);
     let items = Mutex::new(items.into_iter());
-    let next = || items.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let next = || lock(&items).next();
     let run = || std::iter::from_fn(next).for_each(&work);
     std::thread::scope(|scope| {
         for _ in 0..helpers {

@@ -17,7 +17,7 @@ pub(super) mod replay;
 use std::{
     io::IoSlice,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -32,6 +32,7 @@ use crate::{
     disk::{File, Mode, write_all},
     error::Error,
     log::Log,
+    mutex::lock,
 };
 
 /// More new bytes of one log are not written twice: the sync of their own file costs little beside them.
@@ -247,8 +248,8 @@ impl Volume {
 
 impl Journal {
     fn files(&self) -> MutexGuard<'_, Files> {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        let _turn = lock(&self.turn);
+        lock(&self.files)
     }
 }
 

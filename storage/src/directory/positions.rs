@@ -5,10 +5,7 @@
 //!
 //! A high watermark that was not lowered before a truncation would, after a crash, count the replacing records as committed.
 
-use std::{
-    io,
-    sync::{MutexGuard, PoisonError},
-};
+use std::{io, sync::MutexGuard};
 
 use super::{
     Volume,
@@ -18,6 +15,7 @@ use crate::{
     checkpoint::{self, Offsets},
     error::Error,
     log::{Log, Shutdown, Start},
+    mutex::lock,
 };
 
 /// Below this many logs, a new one goes into the checkpoint of high watermarks at once. Its fsync costs more than its lines, and
@@ -304,7 +302,7 @@ impl Volume {
         which: Which,
         needed: impl FnOnce(&Checkpoint) -> bool,
     ) -> Result<(), Error> {
-        let _one = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = lock(&self.writing);
         let (file, offsets) = {
             let mut positions = self.positions();
             let lone = positions.lone;
@@ -339,8 +337,6 @@ impl Volume {
     }
 
     fn positions(&self) -> MutexGuard<'_, Positions> {
-        self.positions
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.positions)
     }
 }

@@ -5,7 +5,7 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, Once, OnceLock, PoisonError, Weak,
+        Arc, Mutex, MutexGuard, Once, OnceLock, Weak,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -23,6 +23,7 @@ use crate::{
     error::Error,
     files::{Files, Place, read_small},
     log::Log,
+    mutex::lock,
     properties::{self, Identity},
     tail_cache::TailCache,
 };
@@ -287,11 +288,11 @@ impl Volume {
     }
 
     pub(crate) fn pending(&self) -> MutexGuard<'_, Vec<Weak<Log>>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.pending)
     }
 
     pub(super) fn logs(&self) -> MutexGuard<'_, Logs> {
-        self.logs.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.logs)
     }
 }
 

@@ -7,7 +7,7 @@
 use std::{
     collections::HashMap,
     io::IoSlice,
-    sync::{Arc, MutexGuard, PoisonError, TryLockError, atomic::Ordering},
+    sync::{Arc, MutexGuard, TryLockError, atomic::Ordering},
 };
 
 use protocol::batch::{Batch, BatchError, Header, Scanned, Scanner};
@@ -25,6 +25,7 @@ use crate::{
     config::Config,
     error::Error,
     files::{Stage, file_name},
+    mutex::lock,
     producers::Marker,
     recovery::SNAPSHOT,
     segment::{Active, Segment},
@@ -172,9 +173,7 @@ impl Log {
     /// copy must not have an old record from before a compaction and lack the tombstone that was
     /// dropped by it.
     pub fn keep_from_compaction(&self) -> MutexGuard<'_, ()> {
-        self.compacting
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        lock(&self.compacting)
     }
 
     /// Discards the result of a compaction that is under way, and of all later ones, so that the log keeps its size.
@@ -187,7 +186,7 @@ impl Log {
     /// False if the log was truncated since.
     fn note_cleaned(&self, cleaned: i64, truncations: u64) -> Result<bool, Error> {
         // Keeps truncation out.
-        let _no_flush = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _no_flush = lock(&self.flushing);
         if self.writer()?.truncations != truncations {
             return Ok(false);
         }

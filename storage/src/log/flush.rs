@@ -2,16 +2,18 @@
 
 use std::{
     path::Path,
-    sync::{Arc, PoisonError, TryLockError, atomic::Ordering},
+    sync::{Arc, TryLockError, atomic::Ordering},
 };
 
 use super::{Log, Writer};
-use crate::{checkpoint, disk::Disk, error::Error, recovery::EPOCHS, segment::Segment};
+use crate::{
+    checkpoint, disk::Disk, error::Error, mutex::lock, recovery::EPOCHS, segment::Segment,
+};
 
 impl Log {
     /// Makes everything appended so far survive a power cut. Returns the offset below which it does.
     pub fn flush(&self) -> Result<i64, Error> {
-        let _one = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = lock(&self.flushing);
         let (flushed, active, size) = self.flush_files()?;
         // A log that was deleted meanwhile has been flushed all the same.
         if let Ok(writer) = self.writer()
@@ -109,7 +111,7 @@ impl Log {
         if end - flushed >= config.flush_messages {
             return true;
         }
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = lock(&self.writer);
         writer
             .unflushed_since
             .is_some_and(|since| now.saturating_sub(since) >= config.flush_ms)
@@ -172,10 +174,7 @@ impl Log {
         replace: fn(&dyn Disk, &Path, &[u8]) -> std::io::Result<()>,
     ) -> Result<(), Error> {
         // Two at a time would take the temporary file from each other, and the later content could be the older.
-        let _one = self
-            .epochs_file
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let _one = lock(&self.epochs_file);
         let content = checkpoint::render_epochs(&self.epochs());
         self.place.at("write", EPOCHS, |path| {
             replace(self.place.disk(), path, &content)

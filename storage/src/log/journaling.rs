@@ -1,14 +1,12 @@
 //! A log's part in [group commit](crate::directory).
 
-use std::sync::{
-    PoisonError,
-    atomic::{AtomicI64, AtomicU64, Ordering::Relaxed},
-};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use super::{Log, Writer};
 use crate::{
     directory::{ENTRY_MAX, Frame},
     error::Error,
+    mutex::lock,
 };
 
 const BARRED: i64 = -1;
@@ -100,7 +98,7 @@ impl Log {
 
     /// [`Self::leave_journal`], for a change that needs no other protection from flushes.
     pub(crate) fn leave_journal_now(&self) -> Result<(), Error> {
-        let _no_flush = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _no_flush = lock(&self.flushing);
         self.leave_journal()
     }
 

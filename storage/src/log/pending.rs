@@ -2,9 +2,10 @@
 //!
 //! A log with such work puts itself on its directory's list, so that a timer need not visit idle logs.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use super::{Log, Writer};
+use crate::mutex::lock;
 
 impl Log {
     /// Shares the log. Only a shared log can be on a list.
@@ -27,7 +28,7 @@ impl Log {
     /// Records from before the current config may be due for a flush.
     pub(super) fn list_if_flushing(&self) {
         if self.config().flushes() {
-            let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut writer = lock(&self.writer);
             self.list_as_pending(&mut writer);
         }
     }

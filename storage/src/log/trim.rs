@@ -1,11 +1,11 @@
 //! Removing the oldest records: by request and by retention.
 
-use std::sync::{Arc, PoisonError, atomic::Ordering};
+use std::sync::{Arc, atomic::Ordering};
 
 use super::{Log, Writer};
 use crate::{
-    checkpoint, config::Config, error::Error, files::file_name, recovery::SNAPSHOT, retention,
-    segment::Segment,
+    checkpoint, config::Config, error::Error, files::file_name, mutex::lock, recovery::SNAPSHOT,
+    retention, segment::Segment,
 };
 
 /// A segment that stays longer than `retention.ms`, because a record in it has a timestamp in the future.
@@ -221,7 +221,7 @@ impl Log {
 
     /// Removes copies of what was cut off once their records would have been deleted for their age.
     fn remove_copies(&self, config: &Config, now: i64) -> Result<(), Error> {
-        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut copies = lock(&self.copies);
         let is_due = |(made, _): &(i64, String)| {
             config.delete
                 && config.retention_ms >= 0

@@ -1,15 +1,12 @@
 //! Removing the newest records, which another leader does not have.
 
-use std::{
-    collections::BTreeMap,
-    path::PathBuf,
-    sync::{Arc, PoisonError},
-};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use super::{Log, Tail, Writer};
 use crate::{
     error::Error,
     files::file_name,
+    mutex::lock,
     recovery::{
         SNAPSHOT,
         copies::{self, Part},
@@ -59,7 +56,7 @@ impl Log {
     fn keep(&self, segment: &Segment, part: Part, now: i64) -> Option<PathBuf> {
         let name = copies::try_keep(segment, part, now)?;
         let path = self.place.path(&name);
-        let mut copies = self.copies.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut copies = lock(&self.copies);
         copies.push((now, name));
         Some(path)
     }
@@ -146,7 +143,7 @@ impl Log {
 
     /// How often records were cut off since the log was opened. Who copies the log compares it.
     pub fn truncations(&self) -> u64 {
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let writer = lock(&self.writer);
         writer.truncations
     }
 

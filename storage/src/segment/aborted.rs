@@ -1,15 +1,13 @@
 //! The index of aborted transactions: which of them end in the segment.
 
-use std::{
-    io::IoSlice,
-    sync::{MutexGuard, PoisonError, atomic::Ordering},
-};
+use std::{io::IoSlice, sync::atomic::Ordering};
 
 use super::Segment;
 use crate::{
     aborted::{self, Aborted},
     disk::write_all,
     error::Error,
+    mutex::lock,
 };
 
 impl Segment {
@@ -66,7 +64,7 @@ impl Segment {
     /// Adds an aborted transaction, unless it is there: recovery comes by a second time. True if
     /// that has created the file, whose name is on the disk when the directory is synced.
     pub(crate) fn add_aborted(&self, entry: &Aborted) -> Result<bool, Error> {
-        let mut end = self.txns_end();
+        let mut end = lock(&self.txns_end);
         let (count, last_offset) = match *end {
             Some(end) => end,
             None => end_of(&self.aborted()?),
@@ -84,10 +82,6 @@ impl Segment {
         *end = Some((count + 1, entry.last_offset));
         self.txns_changed.store(true, Ordering::Release);
         Ok(!self.has_txns.swap(true, Ordering::AcqRel))
-    }
-
-    fn txns_end(&self) -> MutexGuard<'_, Option<(usize, i64)>> {
-        self.txns_end.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes the aborted transactions of a compacted segment, all at once.
@@ -109,7 +103,7 @@ impl Segment {
     pub(crate) fn truncate_aborted(&self, end: i64) -> Result<(), Error> {
         let known = self.aborted()?;
         let kept = known.partition_point(|entry| entry.last_offset < end);
-        *self.txns_end() = Some(end_of(&known[..kept]));
+        *lock(&self.txns_end) = Some(end_of(&known[..kept]));
         let kept = (kept * aborted::ENTRY_SIZE) as u64;
         if !self.has_txns.load(Ordering::Acquire) {
             return Ok(());

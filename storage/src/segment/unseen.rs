@@ -3,10 +3,9 @@
 //! What this process has written is in the page cache as it was written. What was there before, or had to be read again,
 //! may be damaged. It is looked at once, when it is first sent.
 
-use std::{
-    ops::Range,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{ops::Range, sync::Mutex};
+
+use crate::mutex::lock;
 
 /// A range of positions. What is read from its start on makes it smaller, as consumers do that read a log once.
 #[derive(Debug)]
@@ -19,13 +18,13 @@ impl Unseen {
     }
 
     pub(crate) fn touches(&self, range: &Range<u64>) -> bool {
-        let unseen = self.lock();
+        let unseen = lock(&self.0);
         !unseen.is_empty() && unseen.start < range.end && range.start < unseen.end
     }
 
     /// All batches in the range have been looked at.
     pub(crate) fn see(&self, range: &Range<u64>) {
-        let mut unseen = self.lock();
+        let mut unseen = lock(&self.0);
         if range.start <= unseen.start {
             unseen.start = unseen.start.max(range.end);
         }
@@ -36,11 +35,7 @@ impl Unseen {
 
     /// The page cache has lost something here, and perhaps elsewhere. The kernel reads ahead, too.
     pub(crate) fn forget(&self, range: Range<u64>) {
-        *self.lock() = range;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Range<u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *lock(&self.0) = range;
     }
 }
 

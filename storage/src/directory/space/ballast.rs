@@ -7,12 +7,15 @@ use std::{
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
-use crate::disk::{Disk, Mode};
+use crate::{
+    disk::{Disk, Mode},
+    mutex::lock,
+};
 
 const NAME: &str = ".sordini_ballast";
 
@@ -73,7 +76,7 @@ impl Ballast {
 
     /// Grows to `size` by at most `spare` bytes, or shrinks if it is far larger. Returns by how much it has grown.
     pub(super) fn keep(&self, size: u64, spare: u64) -> u64 {
-        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = lock(&self.files);
         let each = size / files.len().max(1) as u64 / PIECE * PIECE;
         let mut grown = 0;
         for file in files.iter_mut().filter(|it| !it.is_unsupported) {
@@ -97,7 +100,7 @@ impl Ballast {
 
     /// Frees space for a write of `size` bytes, unless less than `kept` bytes would be left. Returns whether it has freed any.
     pub(super) fn give_up(&self, size: u64, kept: u64) -> bool {
-        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = lock(&self.files);
         let piece = size.max(1).next_multiple_of(PIECE);
         if 0 < kept && self.size() < kept + piece {
             return false;
@@ -108,7 +111,7 @@ impl Ballast {
 
     /// Some file systems reuse the blocks that were given up only after a commit.
     pub(super) fn commit(&self) {
-        let files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = lock(&self.files);
         for share in files.iter() {
             // The caller's next write tells whether it has helped.
             let _ = self
