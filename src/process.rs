@@ -11,9 +11,5 @@ pub mod resident;
 pub mod workers;
 pub(crate) mod yield_budget;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Locks a mutex whose data is valid after every statement. A panic ends one connection, and must not spread by poisoning.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+// A panic ends one connection, and must not spread by poisoning.
+pub(crate) use network::mutex::lock;

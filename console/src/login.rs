@@ -1,6 +1,6 @@
 //! Logging in and out, with the accounts of a Kafka listener.
 
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 
 use axum::{
     Extension, Router,
@@ -11,7 +11,7 @@ use axum::{
 };
 use bytes::Bytes;
 use maud::html;
-use network::clock;
+use network::{clock, mutex::lock};
 use security::{
     http::Credentials,
     sasl::{Mechanism, Secret},
@@ -219,7 +219,7 @@ impl Console {
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.sessions)
     }
 }
 

@@ -3,9 +3,10 @@
 use std::{
     collections::HashMap,
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
 };
 
+use network::mutex::lock;
 use security::principal::Principal;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -59,7 +60,7 @@ impl Slots {
             principal.to_string(),
             (*principal == Principal::anonymous()).then_some(address),
         );
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = lock(&self.shares);
         shares.retain(|_, share| 0 < share.strong_count());
         shares
             .get(&owner)

@@ -16,13 +16,15 @@ use std::{
     cell::{Cell, OnceCell},
     collections::VecDeque,
     future::poll_fn,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock},
     task::Poll,
     time::{Duration, Instant},
 };
 
 use async_task::{Runnable, Task};
 use tokio::{runtime::Handle, task::JoinHandle};
+
+use crate::mutex::lock;
 
 /// A queue that has not been idle for this long is saturated. Runners without progress for this long count as blocked.
 const DELAY_MAX: Duration = Duration::from_millis(1);
@@ -159,7 +161,7 @@ impl RunQueue {
 
     fn state(&self) -> MutexGuard<'_, State<Runnable>> {
         // No task runs under the lock.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.state)
     }
 }
 

@@ -16,7 +16,7 @@ use std::{
     collections::BTreeMap,
     net::IpAddr,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -26,7 +26,7 @@ use arc_swap::ArcSwap;
 use cluster::{ClusterImage, Map, QuotaEntity};
 use config::QuotaWindows;
 use kafka_protocol::protocol::StrBytes;
-use network::clock;
+use network::{clock, mutex::lock};
 use security::{
     principal::Principal,
     quotas::{buckets::Buckets, key::Key, rate::Rate, rules::Rules, tokens::Tokens},
@@ -280,9 +280,4 @@ struct Client {
 
 fn milliseconds(ms: i64) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
-}
-
-/// Each change under these locks is arithmetic, so a panic in another thread leaves the numbers usable.
-fn lock<T>(numbers: &Mutex<T>) -> MutexGuard<'_, T> {
-    numbers.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -9,7 +9,7 @@ mod missing;
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -27,6 +27,7 @@ use tracing::{debug, error, info, warn};
 
 use self::missing::Missing;
 use super::source::Source;
+use crate::mutex::lock;
 
 const LOG: &str = "sordini::jwks";
 
@@ -81,7 +82,7 @@ impl Readers {
     /// Reads for these issuers from now on, and for no others.
     pub fn follow(&self, issuers: impl Iterator<Item = Arc<Issuer>>) {
         let issuers: Vec<Arc<Issuer>> = issuers.collect();
-        let mut readers = self.readers();
+        let mut readers = lock(&self.0);
         readers.retain(|reader| issuers.iter().any(|it| Arc::ptr_eq(it, &reader.issuer)));
         for issuer in issuers {
             if readers.iter().any(|it| Arc::ptr_eq(&it.issuer, &issuer)) {
@@ -100,15 +101,11 @@ impl Readers {
 
     /// Returns when the first read from each issuer has succeeded or failed, so that the first clients find keys.
     pub async fn have_read(&self) {
-        let readers: Vec<_> = self.readers().iter().map(|it| it.is_read.clone()).collect();
+        let readers: Vec<_> = lock(&self.0).iter().map(|it| it.is_read.clone()).collect();
         for mut is_read in readers {
             // A task that has panicked has said so.
             let _ = is_read.wait_for(|is_read| *is_read).await;
         }
-    }
-
-    fn readers(&self) -> MutexGuard<'_, Vec<Reader>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -135,7 +132,7 @@ impl Issuer {
             Ok(claims) => Ok(claims),
             Err(NotAccepted::Invalid(invalid)) => Err(invalid),
             Err(NotAccepted::UnknownKey(id)) => {
-                let mut missing = self.missing.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut missing = lock(&self.missing);
                 if missing.should_refresh(&id, now_ms) {
                     self.wanted.notify_one();
                 }

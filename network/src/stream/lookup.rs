@@ -7,10 +7,12 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard},
 };
 
 use tokio::{sync::watch, time::Instant};
+
+use crate::mutex::lock;
 
 /// The addresses, or why there are none.
 type Found = Result<Vec<SocketAddr>, String>;
@@ -57,7 +59,7 @@ async fn shared(address: &str, lookup: impl Future<Output = Found> + Send + 'sta
 }
 
 fn current() -> MutexGuard<'static, Lookups> {
-    let mut lookups = LOOKUPS.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut lookups = lock(&LOOKUPS);
     lookups.retain(|_, result| result.has_changed().is_ok());
     lookups
 }

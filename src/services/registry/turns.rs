@@ -3,10 +3,11 @@
 use std::{
     collections::HashMap,
     num::NonZero,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, Weak},
     thread,
 };
 
+use network::mutex::lock;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 
 /// This many topics can each have all of their threads. The limit bounds memory, and the scheduler shares the CPUs.
@@ -43,7 +44,7 @@ impl Turns {
     }
 
     fn of(&self, topic: &str) -> Arc<Semaphore> {
-        let mut topics = self.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = lock(&self.topics);
         topics
             .get(topic)
             .and_then(Weak::upgrade)
