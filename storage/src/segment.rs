@@ -236,15 +236,18 @@ impl Segment {
         if let Some(newest) = known {
             return Ok(newest);
         }
-        let newest = match self.times.last(&self.place)? {
-            Some(entry) => (
-                entry.timestamp,
-                self.base_offset + i64::from(entry.relative_offset),
-            ),
-            None => (NO_TIMESTAMP, self.base_offset),
-        };
+        let newest = self.newest_indexed()?;
         self.set_newest(newest);
         Ok(newest)
+    }
+
+    /// As [`Self::newest`], by the last entry of the time index.
+    fn newest_indexed(&self) -> Result<(i64, i64), Error> {
+        let Some(entry) = self.times.last(&self.place)? else {
+            return Ok((NO_TIMESTAMP, self.base_offset));
+        };
+        let offset = self.base_offset + i64::from(entry.relative_offset);
+        Ok((entry.timestamp, offset))
     }
 
     pub(crate) fn set_newest(&self, newest: (i64, i64)) {
@@ -254,13 +257,7 @@ impl Segment {
     /// Finds the largest timestamp again, of the batches before position `end`: from the last entry
     /// of the time index on, which may have lost more of its end than the offset index.
     pub(crate) fn reread_newest(&self, end: u64) -> Result<(), Error> {
-        let mut newest = match self.times.last(&self.place)? {
-            Some(entry) => (
-                entry.timestamp,
-                self.base_offset + i64::from(entry.relative_offset),
-            ),
-            None => (NO_TIMESTAMP, self.base_offset),
-        };
+        let mut newest = self.newest_indexed()?;
         let position = self.position_before(newest.1)?;
         self.walk(position, end, LOOKUP_CHUNK, |walk| {
             while let Some((_, header)) = walk.next_whole()? {

@@ -81,11 +81,7 @@ pub(crate) fn filter(
     let all_go = verdict.obsolete && (!header.is_control() || past_horizon);
     if all_go {
         counts.read += u64::from(header.record_count.unsigned_abs());
-        return Ok(if verdict.header_stays {
-            emptied(header)
-        } else {
-            Left::Nothing
-        });
+        return Ok(emptied(header, verdict));
     }
     // A bit for each record.
     let mut kept: Vec<u64> = Vec::new();
@@ -114,11 +110,7 @@ pub(crate) fn filter(
     counts.read += read_count as u64;
     counts.kept += kept_count as u64;
     if kept_count == 0 {
-        return Ok(if verdict.header_stays {
-            emptied(header)
-        } else {
-            Left::Nothing
-        });
+        return Ok(emptied(header, verdict));
     }
     let expires = tombstones || (header.is_control() && verdict.obsolete);
     let new_horizon = expires && !header.has_delete_horizon();
@@ -141,8 +133,11 @@ pub(crate) fn filter(
     })
 }
 
-/// Its header alone, as Kafka writes it: no codec, no horizon, no base timestamp.
-fn emptied(header: &Header) -> Left {
+/// A batch without its records. If its header stays, it is as Kafka writes it: no codec, no horizon, no base timestamp.
+fn emptied(header: &Header, verdict: Verdict) -> Left {
+    if !verdict.header_stays {
+        return Left::Nothing;
+    }
     if header.record_count == 0 {
         return Left::All;
     }

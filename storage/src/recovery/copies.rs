@@ -13,7 +13,7 @@ use std::{
 };
 
 use crate::{
-    directory::Volume,
+    directory::{Volume, space::is_out_of_space},
     disk::{File, Mode, write_all},
     error::Error,
     files::file_name,
@@ -63,7 +63,7 @@ pub(super) fn keep_end(
     let to = place.path(&name);
     match copy(&place.volume, &**from, position, &to) {
         Ok(any) => Ok(any.then_some(name)),
-        Err(("write", err)) if is_full(&err) => {
+        Err(("write", err)) if is_out_of_space(&err) => {
             tracing::warn!(path = %path.display(), position, "no space for a copy of the records that are cut off; they are lost");
             place.remove(&name)?;
             Ok(None)
@@ -150,11 +150,4 @@ fn copy(
     let Some(to) = to else { return Ok(false) };
     to.sync().map_err(failed("fsync"))?;
     Ok(true)
-}
-
-fn is_full(err: &io::Error) -> bool {
-    matches!(
-        err.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
 }
