@@ -1,15 +1,12 @@
 //! The table of sordini's own API keys and tagged fields. Their numbers are far above Apache Kafka's, and never change.
 
+/// Brokers also send 20100 and 20101 to each other: see [`crate::versions::BETWEEN_BROKERS`].
 pub mod key {
-    use crate::ApiKey;
-
     /// The RPCs between controllers. This one carries those that Raft does not see, such as pre-votes.
     pub const QUORUM_CONTROL: i16 = 20_000;
     pub const QUORUM_VOTE: i16 = 20_001;
     pub const QUORUM_APPEND_ENTRIES: i16 = 20_002;
     pub const QUORUM_INSTALL_SNAPSHOT: i16 = 20_003;
-    /// 20100 and 20101, which brokers send to each other.
-    pub const BETWEEN_BROKERS: [ApiKey; 2] = [ApiKey::SchemaRegistry, ApiKey::Console];
 }
 
 macro_rules! tags {
@@ -76,7 +73,7 @@ mod tests {
         let own: Vec<_> = (1000..i16::MAX)
             .filter_map(|key| crate::ApiKey::try_from(key).ok())
             .collect();
-        assert_eq!(own, BETWEEN_BROKERS);
+        assert_eq!(own, crate::versions::BETWEEN_BROKERS);
         assert!(own.iter().all(|it| !of_quorum.contains(&(*it as i16))));
     }
 }
