@@ -4,9 +4,9 @@
 //! responded. That controller still describes the cluster, and refuses changes.
 
 use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
-use protocol::{error::ErrorCode, kraft::UnregisterControllerRequest};
+use protocol::{address::host_and_port, error::ErrorCode, kraft::UnregisterControllerRequest};
 
-use crate::{Client, Error, Refusal, address, refused};
+use crate::{Client, Error, Refusal, refused};
 
 /// The endpoint type of controllers' listeners.
 const CONTROLLERS: i8 = 2;
@@ -71,7 +71,7 @@ impl Client {
         let response = self.describe_cluster(&request).await?;
         let controllers = response.brokers.iter();
         self.addresses = controllers
-            .map(|it| (it.broker_id.0, address(&it.host, it.port)))
+            .map(|it| (it.broker_id.0, host_and_port(&it.host, it.port)))
             .collect();
         Ok(response)
     }

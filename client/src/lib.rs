@@ -51,7 +51,7 @@ use network::{
     peer::{self, Peer, relay::Relay},
     stream::Caller,
 };
-use protocol::error::ErrorCode;
+use protocol::{address::host_and_port, error::ErrorCode};
 
 pub use error::{Error, Refusal};
 pub use groups::{
@@ -355,7 +355,7 @@ impl Client {
         let response = self.any(METADATA, request).await?;
         let brokers = response.brokers.iter();
         self.addresses = brokers
-            .map(|broker| (broker.node_id.0, address(&broker.host, broker.port)))
+            .map(|broker| (broker.node_id.0, host_and_port(&broker.host, broker.port)))
             .collect();
         Ok(response)
     }
@@ -404,13 +404,6 @@ pub fn topic_name(name: &str) -> TopicName {
     TopicName(name.to_owned().into())
 }
 
-fn address(host: &str, port: i32) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    }
-}
-
 /// A bootstrap server as `host:port`. As in Kafka's clients, a leading `NAME://` means nothing, and an empty host is `localhost`.
 fn server_address(server: &str) -> Result<String, Error> {
     let wrong = || Error::Address(server.to_owned());
@@ -425,5 +418,5 @@ fn server_address(server: &str) -> Result<String, Error> {
         "" => "localhost",
         host => host,
     };
-    Ok(address(host, port.into()))
+    Ok(host_and_port(host, port.into()))
 }

@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use protocol::records::metadata::{
-    BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, RegisterBrokerRecord,
+use protocol::{
+    address::host_and_port,
+    records::metadata::{
+        BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, RegisterBrokerRecord,
+    },
 };
 use uuid::Uuid;
 
@@ -36,11 +39,7 @@ pub struct Endpoint {
 impl Endpoint {
     /// The address as `host:port`, with brackets around an IPv6 host.
     pub fn address(&self) -> String {
-        let Self { host, port, .. } = self;
-        match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        }
+        host_and_port(&self.host, self.port.into())
     }
 }
 

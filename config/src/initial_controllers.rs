@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use protocol::records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode};
+use protocol::{
+    address::host_and_port,
+    records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode},
+};
 use storage::properties::decode_uuid;
 use uuid::Uuid;
 
@@ -69,10 +72,7 @@ impl InitialController {
 
     /// `host:port`
     fn address(&self) -> String {
-        match self.host.contains(':') {
-            true => format!("[{}]:{}", self.host, self.port),
-            false => format!("{}:{}", self.host, self.port),
-        }
+        host_and_port(&self.host, self.port.into())
     }
 
     fn parse(entry: &str) -> Result<InitialController, String> {

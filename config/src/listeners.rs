@@ -71,11 +71,8 @@ impl fmt::Display for Protocol {
 
 impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.host.contains(':') {
-            write!(f, "{}://[{}]:{}", self.name, self.host, self.port)
-        } else {
-            write!(f, "{}://{}:{}", self.name, self.host, self.port)
-        }
+        let address = protocol::address::host_and_port(&self.host, self.port.into());
+        write!(f, "{}://{address}", self.name)
     }
 }
 

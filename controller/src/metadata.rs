@@ -16,7 +16,7 @@ mod status;
 
 pub use active::{ActiveController, Location};
 pub use controllers::Address;
-pub(crate) use controllers::{host_and_port, split_address};
+pub(crate) use controllers::split_address;
 pub use follower::{Followed, Setup, Task, cluster_at, cluster_id, follow};
 pub(crate) use follower::{MetadataFetcher, ObservedLeader};
 pub use images::Images;

@@ -4,6 +4,8 @@
 //! outside is checked before it is believed, and what does not pass is an error, never a panic and
 //! never a reservation of memory larger than the input justifies.
 
+#[doc(hidden)]
+pub mod address;
 pub mod batch;
 pub mod between_brokers;
 pub mod codec;

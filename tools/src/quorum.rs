@@ -10,6 +10,7 @@ use kafka_protocol::messages::{
     describe_quorum_response::{self, Node, ReplicaState},
 };
 use network::clock;
+use protocol::address::host_and_port;
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
@@ -179,10 +180,7 @@ fn voter_text(voter: &ReplicaState, nodes: &[Node]) -> String {
 }
 
 fn endpoint_text(name: &str, host: &str, port: u16) -> String {
-    match host.contains(':') {
-        true => format!("{name}://[{host}]:{port}"),
-        false => format!("{name}://{host}:{port}"),
-    }
+    format!("{name}://{}", host_and_port(host, port.into()))
 }
 
 fn replication_lines(

@@ -5,6 +5,7 @@
 
 use cluster::ClusterImage;
 use kafka_protocol::messages::fetch_response::{LeaderIdAndEpoch, NodeEndpoint};
+use protocol::address::host_and_port;
 
 pub(super) struct Controllers {
     configured: Vec<Address>,
@@ -120,13 +121,6 @@ impl Controllers {
             }
         }
         known
-    }
-}
-
-pub(crate) fn host_and_port(host: &str, port: i32) -> String {
-    match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
     }
 }
 

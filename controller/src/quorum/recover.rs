@@ -13,9 +13,12 @@ use std::{
 
 use cluster::{ClusterImage, NO_LEADER, Resource, ResourceKind};
 use network::clock::now;
-use protocol::records::{
-    control::{ControlRecord, VoterNode, VotersRecord},
-    metadata::{ConfigRecord, MetadataRecord, ProducerIdsRecord},
+use protocol::{
+    address::host_and_port,
+    records::{
+        control::{ControlRecord, VoterNode, VotersRecord},
+        metadata::{ConfigRecord, MetadataRecord, ProducerIdsRecord},
+    },
 };
 use storage::{
     directory::{Directory, State},
@@ -41,7 +44,6 @@ use crate::{
     decisions::recovery,
     error::Error,
     metadata::{
-        host_and_port,
         log::LOG_NAME,
         snapshot::{SnapshotFile, encode},
     },

@@ -7,14 +7,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::records::control::VoterNode;
+use protocol::{address::host_and_port, records::control::VoterNode};
 
-use crate::{
-    metadata::host_and_port,
-    quorum::{
-        node::Settings,
-        types::{Membership, NodeId, is_dynamic, membership_of},
-    },
+use crate::quorum::{
+    node::Settings,
+    types::{Membership, NodeId, is_dynamic, membership_of},
 };
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,0 +1,9 @@
+//! A node's address as text.
+
+/// `host:port`, with brackets around an IPv6 host.
+pub fn host_and_port(host: &str, port: i32) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}
