@@ -72,20 +72,14 @@ struct Rejections {
 }
 
 impl Election {
-    pub(super) fn new(
-        node: &Arc<LocalNode>,
-        peers: &Arc<Peers>,
-        membership: &Arc<MembershipState>,
-        identities: &Arc<IdentityStore>,
-        client: &Arc<Client>,
-    ) -> Self {
+    pub(super) fn new(client: &Arc<Client>) -> Self {
         Self {
-            node: node.clone(),
-            peers: peers.clone(),
-            membership: membership.clone(),
-            identities: identities.clone(),
+            node: client.node.clone(),
+            peers: client.peers.clone(),
+            membership: client.membership.clone(),
+            identities: client.identities.clone(),
             client: client.clone(),
-            state: Mutex::new(ElectionState::new(node.timeouts())),
+            state: Mutex::new(ElectionState::new(client.node.timeouts())),
             started_at: Instant::now(),
             rejections: watch::Sender::default(),
             are_probes_enabled: AtomicBool::new(false),

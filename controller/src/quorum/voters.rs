@@ -66,14 +66,13 @@ impl Voters {
         let peers = Arc::new(Peers::new(&node));
         let membership = Arc::new(MembershipState::new(&node, &peers)?);
         let identities = Arc::new(IdentityStore::new(&node, &peers, &membership));
-        let client = Arc::new(Client::new(&node, &peers, &membership, &identities));
-        let election = Arc::new(Election::new(
-            &node,
-            &peers,
-            &membership,
-            &identities,
-            &client,
-        ));
+        let client = Arc::new(Client {
+            node: node.clone(),
+            peers: peers.clone(),
+            membership: membership.clone(),
+            identities: identities.clone(),
+        });
+        let election = Arc::new(Election::new(&client));
         let observer = Arc::new(Observer::new(&node, &membership, &election));
         let bootstrap = Bootstrap {
             node: node.clone(),

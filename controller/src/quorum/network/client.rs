@@ -22,27 +22,13 @@ use crate::quorum::{
 const LOG: &str = "sordini_replication::controller::voters::lanes"; // A released name.
 
 pub(crate) struct Client {
-    node: Arc<LocalNode>,
-    peers: Arc<Peers>,
-    membership: Arc<MembershipState>,
-    identities: Arc<IdentityStore>,
+    pub(crate) node: Arc<LocalNode>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) membership: Arc<MembershipState>,
+    pub(crate) identities: Arc<IdentityStore>,
 }
 
 impl Client {
-    pub(crate) fn new(
-        node: &Arc<LocalNode>,
-        peers: &Arc<Peers>,
-        membership: &Arc<MembershipState>,
-        identities: &Arc<IdentityStore>,
-    ) -> Self {
-        Self {
-            node: node.clone(),
-            peers: peers.clone(),
-            membership: membership.clone(),
-            identities: identities.clone(),
-        }
-    }
-
     /// `None` if the node does not respond within the election timeout, or refuses.
     pub(crate) async fn status(&self, id: NodeId) -> Option<VoterStatus> {
         let response = self.send(id, RequestBody::Status, self.node.timeouts().election);
