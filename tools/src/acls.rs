@@ -20,7 +20,7 @@ use security::{
     principal::Principal,
 };
 
-use crate::{EitherConnection, Failure, console::Console, one_action};
+use crate::{EitherConnection, Failure, console::Console, one_action, refuse, usage};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -126,10 +126,6 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
 }
 
-fn usage<T>(why: &str) -> Result<T, Failure> {
-    Err(Failure::Usage(why.to_owned()))
-}
-
 impl Options {
     fn check(&self) -> Result<(), Failure> {
         let has_principal = !self.allow_principal.is_empty() || !self.deny_principal.is_empty();
@@ -163,13 +159,13 @@ impl Options {
     fn pattern_type(&self) -> Result<PatternType, Failure> {
         let text = &self.resource_pattern_type;
         let Some(pattern_type) = PatternType::parse(text) else {
-            return usage(&format!(
+            return usage(format!(
                 "Cannot parse {text} as a pattern type: it is literal, prefixed, any or match"
             ));
         };
         let is_one = [PatternType::LITERAL, PatternType::PREFIXED].contains(&pattern_type);
         match self.add && !is_one {
-            true => usage(&format!(
+            true => usage(format!(
                 "A '--resource-pattern-type' value of '{pattern_type}' is not valid when adding acls."
             )),
             false => Ok(pattern_type),
@@ -236,7 +232,7 @@ impl Options {
                 .all(|operation| possible.contains(operation))
             {
                 let possible: Vec<&str> = possible.iter().map(|it| it.name()).collect();
-                return usage(&format!(
+                return usage(format!(
                     "ResourceType {} only supports operations [{}]",
                     resource.kind,
                     possible.join(", ")
@@ -253,7 +249,7 @@ impl Options {
         }
         let parse = |text: &String| match Operation::parse(text.trim()) {
             Some(operation) => Ok(operation),
-            None => usage(&format!("There is no operation {text}")),
+            None => usage(format!("There is no operation {text}")),
         };
         self.operation.iter().map(parse).collect()
     }
@@ -272,9 +268,9 @@ impl Options {
             };
             for principal in principals {
                 let Some(principal) = Principal::parse(principal.trim()) else {
-                    return Err(Failure::Refused(format!(
+                    return refuse(format!(
                         "expected a string in format principalType:principalName but got {principal}"
-                    )));
+                    ));
                 };
                 for (host, operation) in hosts
                     .iter()
@@ -412,9 +408,7 @@ fn is_confirmed(
     // Input that cannot be read confirms nothing.
     let _ = (&mut stdin).take(REPLY_MAX).read_until(b'\n', &mut reply);
     if reply.len() as u64 == REPLY_MAX {
-        return Err(Failure::Refused(
-            "y or n is expected on standard input".to_owned(),
-        ));
+        return refuse("y or n is expected on standard input");
     }
     Ok(reply.trim_ascii().eq_ignore_ascii_case(b"y"))
 }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use crate::{
     EitherConnection, Failure, api_versions,
     console::Console,
-    not_together,
+    not_together, refuse,
     table::{fixed, growing},
 };
 
@@ -137,9 +137,7 @@ async fn list_endpoints(
 
 async fn brokers(fenced: bool, client: &mut Client) -> Result<Vec<DescribeClusterBroker>, Failure> {
     if fenced && client.version::<DescribeClusterRequest>(2).await? < 2 {
-        return Err(Failure::Refused(
-            "The broker is too old to list brokers that are fenced".to_owned(),
-        ));
+        return refuse("The broker is too old to list brokers that are fenced");
     }
     let request = DescribeClusterRequest::default()
         // The listeners of brokers; 2 would be those of controllers.

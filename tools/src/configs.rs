@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
 use protocol::topic_name;
 
 use self::names::EntityNames;
-use crate::{EitherConnection, Failure, console::Console, joined, one_action, words};
+use crate::{EitherConnection, Failure, console::Console, joined, one_action, refuse, words};
 
 /// Where a value of a broker comes from that was set for all brokers.
 const DYNAMIC_DEFAULT_BROKER: i8 = 3;
@@ -132,10 +132,10 @@ impl Kind {
             "groups" => Self::Group,
             "client-metrics" => Self::ClientMetrics,
             other => {
-                return Err(Failure::Refused(format!(
+                return refuse(format!(
                     "Invalid entity type {other}, the entity type must be one of topics, clients, users, brokers, ips, \
                      client-metrics, groups, broker-loggers with a --bootstrap-server or --bootstrap-controller argument"
-                )));
+                ));
             }
         })
     }
@@ -202,10 +202,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         None => Target::Configs(entity(&options)?),
     };
     if !options.connection.has_address() {
-        return Err(Failure::Refused(
-            "Exactly one of --bootstrap-server or --bootstrap-controller must be specified"
-                .to_owned(),
-        ));
+        return refuse(
+            "Exactly one of --bootstrap-server or --bootstrap-controller must be specified",
+        );
     }
     let connect = options.connection.open("sordini-configs", console);
     match target {
@@ -266,9 +265,7 @@ fn entity(options: &Options) -> Result<Entity, Failure> {
         });
     }
     if 1 < entities.len() {
-        return Err(Failure::Refused(
-            "Only 'users' and 'clients' entity types may be specified together".to_owned(),
-        ));
+        return refuse("Only 'users' and 'clients' entity types may be specified together");
     }
     let entity = entities
         .pop()
@@ -278,7 +275,6 @@ fn entity(options: &Options) -> Result<Entity, Failure> {
 }
 
 fn check(entity: &Entity, options: &Options) -> Result<(), Failure> {
-    let refuse = |text: String| Err(Failure::Refused(text));
     let plural = entity.kind.plural();
     if options.names.has_default && entity.kind != Kind::Broker {
         let action = if options.alter {
@@ -317,16 +313,11 @@ fn check(entity: &Entity, options: &Options) -> Result<(), Failure> {
 /// The keys and values that `--alter` is to set.
 fn added(options: &Options) -> Result<Vec<(String, String)>, Failure> {
     match (&options.add_config, &options.add_config_file) {
-        (None, None) if options.delete_config.is_none() => {
-            Err(Failure::Refused(
-                "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"
-                    .to_owned(),
-            ))
-        }
+        (None, None) if options.delete_config.is_none() => refuse(
+            "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
+        ),
         (Some(_), Some(_)) => {
-            Err(Failure::Refused(
-                "Only one of --add-config or --add-config-file must be specified".to_owned(),
-            ))
+            refuse("Only one of --add-config or --add-config-file must be specified")
         }
         (None, None) => Ok(Vec::new()),
         (Some(text), None) => values::parse(text).map_err(Failure::Refused),
@@ -350,10 +341,10 @@ fn changes(options: &Options, entity: &Entity) -> Result<Vec<AlterableConfig>, F
         .collect();
     for key in deleted(options) {
         if changes.iter().any(|change| *change.name == *key) {
-            return Err(Failure::Refused(format!(
+            return refuse(format!(
                 "{key} of the {} cannot be set and deleted by the same command",
                 entity.kind.singular()
-            )));
+            ));
         }
         changes.push(change(key, None));
     }
@@ -440,10 +431,7 @@ async fn check_loggers(
     }
     match unknown.is_empty() {
         true => Ok(()),
-        false => Err(Failure::Refused(format!(
-            "Invalid broker logger(s): {}",
-            unknown.join(",")
-        ))),
+        false => refuse(format!("Invalid broker logger(s): {}", unknown.join(","))),
     }
 }
 

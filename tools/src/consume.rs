@@ -22,9 +22,11 @@ use protocol::{batch::TimestampType, record::Headers};
 use crate::{
     Connection, Failure,
     console::Console,
+    refuse,
     signals::stop_on_signal,
     topic_filter::TopicFilter,
     tuning::{self, Properties},
+    usage,
 };
 
 /// The properties whose invalid values are ignored.
@@ -201,7 +203,6 @@ pub(super) fn records_of(chunk: &Chunk) -> Result<Vec<Fetched>, Failure> {
 }
 
 fn check(options: &Options) -> Result<(), Failure> {
-    let usage = |text: String| Err(Failure::Usage(text));
     if options.topic.is_some() == options.include.is_some() {
         return usage(
             "Exactly one of the following arguments is required: [topic], [include]".to_owned(),
@@ -232,9 +233,9 @@ fn start_offset(options: &Options) -> Result<Option<i64>, Failure> {
         "latest" => Ok(Some(LATEST)),
         other => match other.parse() {
             Ok(offset) if 0 <= offset => Ok(Some(offset)),
-            _ => Err(Failure::Usage(format!(
+            _ => usage(format!(
                 "The provided offset value '{text}' is incorrect. Valid values are 'earliest', 'latest', or a non-negative long."
-            ))),
+            )),
         },
     }
 }
@@ -274,10 +275,10 @@ fn config(
     if let (Some(named), Some(given)) = (&options.group, &config.group)
         && named != given
     {
-        return Err(Failure::Usage(format!(
+        return usage(format!(
             "The group ids provided in different places (directly using '--group', via '--consumer-property', or via \
              '--consumer.config') do not match. Detected group ids: '{named}', '{given}'"
-        )));
+        ));
     }
     config.group = options.group.clone().or(config.group);
     if options.partition.is_some() {
@@ -285,10 +286,9 @@ fn config(
     }
     if options.from_beginning {
         if config.start == LATEST && properties.iter().any(|(key, _)| key == "auto.offset.reset") {
-            return Err(Failure::Refused(
-                "Can't simultaneously specify --from-beginning and 'auto.offset.reset=latest', please remove one option"
-                    .to_owned(),
-            ));
+            return refuse(
+                "Can't simultaneously specify --from-beginning and 'auto.offset.reset=latest', please remove one option",
+            );
         }
         config.start = EARLIEST;
     }
@@ -344,7 +344,7 @@ impl Session<'_> {
                 Err(Failure::Refused(why)) if self.options.formatting.registry.is_some() => {
                     let hint = "--skip-message-on-error continues after such a record.";
                     let why = why.trim_end_matches('.');
-                    return Err(Failure::Refused(format!("{why}. {hint}")));
+                    return refuse(format!("{why}. {hint}"));
                 }
                 printed => printed?,
             }

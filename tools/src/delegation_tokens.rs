@@ -14,7 +14,7 @@ use kafka_protocol::{
 
 use security::token::{from_text, to_text};
 
-use crate::{Connection, Failure, console::Console, joined, one_action, required};
+use crate::{Connection, Failure, console::Console, joined, one_action, refuse, required};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -221,9 +221,9 @@ fn principals(texts: &[String]) -> Result<Vec<(StrBytes, StrBytes)>, Failure> {
     let part = |text: &str| StrBytes::from(text.to_owned());
     let parse = |text: &String| match text.trim().split_once(':') {
         Some((kind, name)) if !kind.is_empty() && !name.is_empty() => Ok((part(kind), part(name))),
-        _ => Err(Failure::Refused(format!(
+        _ => refuse(format!(
             "expected a string in format principalType:principalName but got {text}"
-        ))),
+        )),
     };
     texts.iter().map(parse).collect()
 }
@@ -232,9 +232,7 @@ fn hmac(options: &Options) -> Result<(&str, Vec<u8>), Failure> {
     let text = required(options.hmac.as_deref(), "hmac")?;
     match from_text(text) {
         Some(hmac) => Ok((text, hmac)),
-        None => Err(Failure::Refused(
-            "--hmac is not base64, as --create and --describe print it".to_owned(),
-        )),
+        None => refuse("--hmac is not base64, as --create and --describe print it"),
     }
 }
 

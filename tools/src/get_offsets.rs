@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use protocol::error::ErrorCode;
 
-use crate::{Connection, Failure, console::Console};
+use crate::{Connection, Failure, console::Console, refuse};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -40,9 +40,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     if options.topic_partitions.is_some()
         && (options.topic.is_some() || options.partitions.is_some())
     {
-        return Err(Failure::Refused(
-            "--topic-partitions cannot be used with --topic or --partitions".to_owned(),
-        ));
+        return refuse("--topic-partitions cannot be used with --topic or --partitions");
     }
     let time = time(&options.time)?;
     let patterns = patterns::Patterns::new(&options)?;
@@ -73,19 +71,17 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         }
     }
     if wanted.is_empty() {
-        return Err(Failure::Refused(
-            "Could not match any topic-partitions with the specified filters".to_owned(),
-        ));
+        return refuse("Could not match any topic-partitions with the specified filters");
     }
     for ((topic, index), listed) in client.list_offsets(&wanted).await? {
         match listed {
             Ok(listed) if listed.offset < 0 => (),
             Ok(listed) => console.line(&format!("{topic}:{index}:{}", listed.offset))?,
             Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => {
-                return Err(Failure::Refused(format!(
+                return refuse(format!(
                     "The broker does not support the time '{}'",
                     options.time
-                )));
+                ));
             }
             Err(refusal) => console.error(&format!(
                 "Skip getting offsets for topic-partition {topic}-{index} due to error: {refusal}"

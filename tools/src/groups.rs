@@ -12,7 +12,7 @@ pub(super) mod time;
 use clap::Args;
 use client::Client;
 
-use crate::{Connection, Failure, console::Console, not_together, one_action, topic_filter};
+use crate::{Connection, Failure, console::Console, not_together, one_action, topic_filter, usage};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -131,7 +131,6 @@ async fn connect(options: &Options, console: &mut Console) -> Result<Client, Fai
 
 /// Refuses options that conflict, in Kafka's words.
 fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
-    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
     let has_group = !options.group.is_empty();
     if options.list {
         for (name, given) in [
@@ -173,9 +172,9 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
         }
     }
     if !options.list && !has_group && !options.all_groups {
-        return Err(Failure::Usage(format!(
+        return usage(format!(
             "Option [{action}] takes one of these options: [group], [all-groups]"
-        )));
+        ));
     }
     let views = [options.members, options.offsets, options.state.is_some()];
     if options.describe && 1 < views.iter().filter(|&&chosen| chosen).count() {

@@ -12,7 +12,7 @@ use network::text_file;
 use protocol::{error::ErrorCode, extensions::tag};
 use serde_json::Value;
 
-use crate::{Connection, Failure, console::Console, json_file};
+use crate::{Connection, Failure, console::Console, json_file, refuse};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -42,7 +42,6 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let refuse = |text: &str| Err(Failure::Refused(text.to_owned()));
     options.connection.servers()?;
     let kind = match options
         .election_type
@@ -59,9 +58,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         Some("unclean") if options.replica.is_some() => description::NAMED_REPLICA,
         Some("unclean") => 1,
         Some(other) => {
-            return Err(Failure::Refused(format!(
+            return refuse(format!(
                 "Cannot parse argument '{other}' of option election-type: preferred or unclean is expected"
-            )));
+            ));
         }
     };
     let scopes = [
@@ -158,9 +157,7 @@ fn tell(
     }
     match failed.len() {
         0 => Ok(()),
-        count => Err(Failure::Refused(format!(
-            "{count} replica(s) could not be elected"
-        ))),
+        count => refuse(format!("{count} replica(s) could not be elected")),
     }
 }
 

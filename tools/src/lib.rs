@@ -165,6 +165,12 @@ enum Failure {
     Closed,
 }
 
+impl Failure {
+    fn refused(why: impl ToString) -> Self {
+        Self::Refused(why.to_string())
+    }
+}
+
 impl<E: Into<client::Error>> From<E> for Failure {
     fn from(err: E) -> Self {
         Self::Client(err.into())
@@ -442,6 +448,16 @@ fn warn_of_schema_properties(properties: &[String], console: &mut Console) {
             "The property {key} has no effect. For records with a schema, use --registry URL."
         ));
     }
+}
+
+/// Fails because the command line is invalid.
+fn usage<T>(why: impl Into<String>) -> Result<T, Failure> {
+    Err(Failure::Usage(why.into()))
+}
+
+/// Fails because the tool itself sees that the command cannot be done.
+fn refuse<T>(why: impl Into<String>) -> Result<T, Failure> {
+    Err(Failure::Refused(why.into()))
 }
 
 /// The value of an option that must be there.

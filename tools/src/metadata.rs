@@ -8,7 +8,7 @@ use std::{
 
 use chrono::DateTime;
 use clap::{Args, Subcommand};
-use config::{Config, Sources};
+use config::Config;
 use controller::quorum::recover::{self, Plan, Source};
 use protocol::records::control::{KRaftVersionFeature, VoterEndpoint, VoterNode};
 use storage::{
@@ -17,7 +17,7 @@ use storage::{
 };
 use uuid::Uuid;
 
-use crate::{Failure, console::Console, table};
+use crate::{Failure, console::Console, refuse, table};
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -59,19 +59,14 @@ struct Recover {
 
 pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let Action::Recover(options) = options.action;
-    // The command runs on the node, so the node's variables count, as they do for a start.
-    let config = Config::load(&Sources::of_process(
-        Some(options.config.clone()),
-        Vec::new(),
-    ))
-    .map_err(|err| refused(err.to_string().replace('\n', "; ")))?;
+    let config = crate::storage::load(Some(options.config.clone()))?;
     let (identity, directory_id) = identify(&config)?;
     let sources = read_sources(&options, &config, &identity.cluster_id, console)?;
     // Of equal sources the first is taken.
     let Some(newest) = sources.iter().rev().max_by_key(|it| it.position()) else {
-        return Err(refused(
+        return refuse(
             "This node has no metadata. Name copies of other nodes' metadata folders, or backups, with --from.",
-        ));
+        );
     };
     if options.confirm.is_none() {
         print_sources(&sources, console)?;
@@ -83,12 +78,12 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
         }
     }
     let (voters, is_static) = voters(&options.voters, &config, chosen, directory_id)?;
-    let plan = Plan::new(chosen, &voters, is_static, options.round).map_err(refused)?;
+    let plan = Plan::new(chosen, &voters, is_static, options.round).map_err(Failure::refused)?;
     if let Some(later) = sources.iter().find(|it| !plan.is_ahead_of(it)) {
-        return Err(refused(format!(
+        return refuse(format!(
             "{} comes from a recovery, and its epochs would be repeated. Give a higher --round. Nothing has been changed.",
             later.path.display()
-        )));
+        ));
     }
     let ids: Vec<i32> = voters.iter().map(|it| it.voter_id).collect();
     let Some(token) = &options.confirm else {
@@ -116,40 +111,36 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
         ));
     };
     if !ids.contains(&config.node_id) {
-        return Err(refused(format!(
+        return refuse(format!(
             "Node {} is not one of the voters {ids:?}. Nothing has been changed.",
             config.node_id
-        )));
+        ));
     }
     if token != plan.token() {
-        return Err(refused(format!(
+        return refuse(format!(
             "The token is {token}, and the source here, {}, gives {} with these voters. All voters need the same source and the \
              same options. If this node has been recovered already, it is ready. Otherwise compare the sources again, without \
              --confirm. Nothing has been changed.",
             chosen.path.display(),
             plan.token()
-        )));
+        ));
     }
     let kept = plan.install(&disk::real(), &config.metadata_log_dir, &identity);
     console.line(&format!(
         "Recovered node {}. Its former metadata is kept in {}. Start the voters {ids:?} when all of them are recovered. Do not start \
          another controller with its old metadata folder.",
         config.node_id,
-        kept.map_err(refused)?.display()
+        kept.map_err(Failure::refused)?.display()
     ))
-}
-
-fn refused(why: impl ToString) -> Failure {
-    Failure::Refused(why.to_string())
 }
 
 /// The stopped controller, and the id of its metadata directory.
 fn identify(config: &Config) -> Result<(Identity, Uuid), Failure> {
     let (node_id, home, disk) = (config.node_id, &config.metadata_log_dir, disk::real());
     if !config.is_controller {
-        return Err(refused(format!(
+        return refuse(format!(
             "Node {node_id} is only a broker. Run the command on a controller."
-        )));
+        ));
     }
     if let Some(dir) = config
         .log_dirs
@@ -157,19 +148,19 @@ fn identify(config: &Config) -> Result<(Identity, Uuid), Failure> {
         .chain([home])
         .find(|it| directory::is_in_use(&*disk, it))
     {
-        return Err(refused(format!(
+        return refuse(format!(
             "A process uses {}. Stop node {node_id} first.",
             dir.display()
-        )));
+        ));
     }
-    let Some(cluster_id) = directory::cluster_id(&*disk, home).map_err(refused)? else {
-        return Err(refused(format!(
+    let Some(cluster_id) = directory::cluster_id(&*disk, home).map_err(Failure::refused)? else {
+        return refuse(format!(
             "{} is not formatted. Run `sordini storage format --ignore-formatted --no-initial-controllers` with the cluster's id, which \
              is in the meta.properties of any other node.",
             home.display()
-        )));
+        ));
     };
-    let directory_id = directory::id(&*disk, home).map_err(refused)?;
+    let directory_id = directory::id(&*disk, home).map_err(Failure::refused)?;
     Ok((
         Identity {
             cluster_id,
@@ -186,7 +177,8 @@ fn read_sources(
     console: &mut Console,
 ) -> Result<Vec<Source>, Failure> {
     let mut sources = Vec::new();
-    let own = recover::own_folder(&*disk::real(), &config.metadata_log_dir).map_err(refused)?;
+    let own =
+        recover::own_folder(&*disk::real(), &config.metadata_log_dir).map_err(Failure::refused)?;
     if own.exists() {
         match Source::read(&own, cluster_id) {
             Ok(source) => sources.extend(source),
@@ -194,7 +186,7 @@ fn read_sources(
             Err(controller::error::Error::Corrupt(why)) => {
                 console.error(&format!("This node's own metadata cannot be used: {why}"))
             }
-            Err(err) => return Err(refused(err)),
+            Err(err) => return Err(Failure::refused(err)),
         }
     }
     // After a run that broke off, the node's folder is half replaced, and `own` is what it was.
@@ -207,9 +199,9 @@ fn read_sources(
         if is_replaced(path) || is_replaced(&path.join("__cluster_metadata-0")) {
             continue;
         }
-        let source = Source::read(path, cluster_id).map_err(refused)?;
+        let source = Source::read(path, cluster_id).map_err(Failure::refused)?;
         sources.push(source.ok_or_else(|| {
-            refused(format!("{} has no metadata. Name a metadata folder, or a checkpoint file under its original name.", path.display()))
+            Failure::Refused(format!("{} has no metadata. Name a metadata folder, or a checkpoint file under its original name.", path.display()))
         })?);
     }
     Ok(sources)
@@ -224,7 +216,7 @@ fn choose<'a>(
     if let Some(wanted) = wanted {
         let found = sources.iter().find(|it| it.path == wanted);
         return found.ok_or_else(|| {
-            refused(format!(
+            Failure::Refused(format!(
                 "--source: {} is not in the table of sources.",
                 wanted.display()
             ))
@@ -232,12 +224,12 @@ fn choose<'a>(
     }
     match sources.iter().find(|it| newest.position().1 < it.committed) {
         None => Ok(newest),
-        Some(longer) => Err(refused(format!(
+        Some(longer) => refuse(format!(
             "The sources have two histories. {} has the latest epoch, and {} has more committed records, as if the quorum had gone on \
              from a backup. Choose one with --source: the changes that only the other has are lost. Nothing has been changed.",
             newest.path.display(),
             longer.path.display()
-        ))),
+        )),
     }
 }
 
@@ -369,7 +361,7 @@ fn voters(
     let mut voters = Vec::new();
     for name in names {
         voters.push(parse(name, listener).ok_or_else(|| {
-            refused(format!(
+            Failure::Refused(format!(
                 "--voters: {name} is neither an id nor id@host:port:directory-id."
             ))
         })?);
@@ -380,7 +372,7 @@ fn voters(
     voters.sort_by_key(|it| it.voter_id);
     let ids: Vec<i32> = voters.iter().map(|it| it.voter_id).collect();
     if ids.windows(2).any(|it| it[0] == it[1]) {
-        return Err(refused("--voters names a node twice."));
+        return refuse("--voters names a node twice.");
     }
     let is_static = ids == configured
         && voters.iter().all(|it| it.endpoints.is_empty())
@@ -388,9 +380,9 @@ fn voters(
             || config.controller_quorum_bootstrap_servers.is_empty()
             || source.image.kraft_version() == 0);
     if !is_static && source.image.kraft_version() == 0 {
-        return Err(refused(format!(
+        return refuse(format!(
             "This quorum is static. Name exactly the nodes {ids:?} in controller.quorum.voters of each of them, and only ids in --voters."
-        )));
+        ));
     }
     for voter in &mut voters {
         let id = voter.voter_id;
@@ -418,15 +410,15 @@ fn voters(
             };
         }
         if !is_static && (voter.endpoints.is_empty() || voter.voter_directory_id.is_nil()) {
-            return Err(refused(format!(
+            return refuse(format!(
                 "The source does not describe node {id}. Name it as {id}@host:port:directory-id, with the directory.id in its meta.properties."
-            )));
+            ));
         }
         if !is_static && id == own && voter.voter_directory_id != directory_id {
-            return Err(refused(format!(
+            return refuse(format!(
                 "Node {own} has the directory id {}. Name that in --voters, and begin again without --confirm.",
                 encode_uuid(directory_id)
-            )));
+            ));
         }
     }
     Ok((voters, is_static))

@@ -14,7 +14,7 @@ use protocol::address::host_and_port;
 use storage::properties::encode_uuid;
 use uuid::Uuid;
 
-use crate::{EitherConnection, Failure, console::Console, joined, table};
+use crate::{EitherConnection, Failure, console::Console, joined, table, usage};
 
 const CLIENT_ID: &str = "sordini-metadata-quorum";
 
@@ -71,10 +71,9 @@ async fn describe(
     console: &mut Console,
 ) -> Result<(), Failure> {
     if !status && !replication {
-        return Err(Failure::Usage(
-            "One of --status or --replication must be specified with describe sub-command"
-                .to_owned(),
-        ));
+        return usage(
+            "One of --status or --replication must be specified with describe sub-command",
+        );
     }
     let mut client = connection.open(CLIENT_ID, console).await?;
     let cluster_id = client.cluster_id().await?;

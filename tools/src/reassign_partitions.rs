@@ -20,7 +20,9 @@ use self::{
     cluster::Home,
     plan::{Plan, Replica},
 };
-use crate::{EitherConnection, Failure, console::Console, joined, json_file::read, required};
+use crate::{
+    EitherConnection, Failure, console::Console, joined, json_file::read, required, usage,
+};
 
 /// Between two attempts to move a replica to a directory of a broker that does not have it yet.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -88,9 +90,7 @@ enum Action {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let action = options.action()?;
     if !options.connection.has_address() {
-        return Err(Failure::Usage(
-            "Please specify either --bootstrap-server or --bootstrap-controller".to_owned(),
-        ));
+        return usage("Please specify either --bootstrap-server or --bootstrap-controller");
     }
     options.check(action)?;
     let plan = match &options.reassignment_json_file {
@@ -122,10 +122,9 @@ impl Options {
         let mut chosen = actions.iter().filter(|(is_given, _)| *is_given);
         match (chosen.next(), chosen.next()) {
             (Some((_, action)), None) => Ok(*action),
-            _ => Err(Failure::Usage(
-                "Command must include exactly one action: --generate, --execute, --verify, --cancel, --list"
-                    .to_owned(),
-            )),
+            _ => usage(
+                "Command must include exactly one action: --generate, --execute, --verify, --cancel, --list",
+            ),
         }
     }
 
@@ -188,9 +187,9 @@ impl Options {
         for (option, is_given, actions) in uses {
             if is_given && !actions.contains(&action) {
                 let action = format!("{action:?}").to_lowercase();
-                return Err(Failure::Usage(format!(
+                return usage(format!(
                     "Option \"[{option}]\" can't be used with action \"[{action}]\""
-                )));
+                ));
             }
         }
         Ok(())

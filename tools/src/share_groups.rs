@@ -12,6 +12,7 @@ use crate::{
     kinds_of_groups::{self, status},
     one_action,
     table::{fixed, growing},
+    usage,
 };
 
 /// As the broker calls the type of these groups.
@@ -91,9 +92,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let names = "--list, --describe, --delete, --reset-offsets, --delete-offsets.";
     one_action(&actions, names)?;
     if !options.list && options.group.is_empty() && !options.all_groups {
-        return Err(Failure::Usage(
-            "One of the following options is required: --group, --all-groups.".to_owned(),
-        ));
+        return usage("One of the following options is required: --group, --all-groups.");
     }
     let client = &mut options
         .connection
@@ -148,14 +147,10 @@ async fn delete_offsets(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let [group] = &options.group[..] else {
-        return Err(Failure::Usage(
-            "Option [delete-offsets] takes exactly one --group.".to_owned(),
-        ));
+        return usage("Option [delete-offsets] takes exactly one --group.");
     };
     if options.topic.is_empty() {
-        return Err(Failure::Usage(
-            "Option [delete-offsets] takes the following options: [topic]".to_owned(),
-        ));
+        return usage("Option [delete-offsets] takes the following options: [topic]");
     }
     let outcomes = client.forget_in_share_group(group, &options.topic).await?;
     let rows = outcomes.into_iter();

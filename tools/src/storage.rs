@@ -19,7 +19,7 @@ use storage::{
     properties::{Identity, decode_uuid, encode_uuid},
 };
 
-use crate::{Failure, console::Console, features as levels};
+use crate::{Failure, console::Console, features as levels, refuse};
 
 /// Enough for formatting: no log is opened.
 const FILES_MAX: usize = 16;
@@ -110,11 +110,11 @@ pub(super) fn load(file: Option<PathBuf>) -> Result<Config, Failure> {
 fn format_directories(options: &Format, console: &mut Console) -> Result<(), Failure> {
     let failed = |err: storage::error::Error| Failure::Refused(err.to_string());
     if decode_uuid(&options.cluster_id).is_none() {
-        return Err(Failure::Refused(format!(
+        return refuse(format!(
             "Cluster ID string {} does not appear to be a valid UUID: 22 characters of base64 are expected, as \
              `sordini storage random-uuid` prints them",
             options.cluster_id
-        )));
+        ));
     }
     let users: Result<Vec<_>, _> = options.add_scram.iter().map(|it| scram::user(it)).collect();
     let users = users.map_err(Failure::Refused)?;
@@ -128,11 +128,11 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
             None => new.push(path),
             Some(_) if options.ignore_formatted => (),
             Some(_) => {
-                return Err(Failure::Refused(format!(
+                return refuse(format!(
                     "Log directory {} is already formatted. Use --ignore-formatted to ignore this directory and format the \
                      others.",
                     path.display()
-                )));
+                ));
             }
         }
     }
@@ -157,7 +157,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
         if has_voters && let Some(listener) = &config.controller_listener_name {
             let voters: Vec<_> = initial.iter().map(|it| it.voter(listener)).collect();
             let written = format_initial_controllers(&*disk, path, &voters);
-            written.map_err(|err| Failure::Refused(err.to_string()))?;
+            written.map_err(Failure::refused)?;
             if let Some(own) = own {
                 directory::format(&*disk, path, &identity, own.directory, clock::now())
                     .map_err(failed)?;
@@ -168,7 +168,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
     }
     if options.standalone && config.is_controller {
         let written = format_standalone(&*disk, &config.metadata_log_dir);
-        written.map_err(|err| Failure::Refused(err.to_string()))?;
+        written.map_err(Failure::refused)?;
     }
     if !users.is_empty() && config.is_controller {
         let levels = features::initial()
@@ -183,7 +183,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
         let users = users.into_iter().map(MetadataRecord::UserScramCredential);
         let records: Vec<_> = levels.chain(users).collect();
         let written = write_beginning(&*disk, &config.metadata_log_dir, &records);
-        written.map_err(|err| Failure::Refused(err.to_string()))?;
+        written.map_err(Failure::refused)?;
     }
     Ok(())
 }
@@ -193,7 +193,6 @@ fn initial_controllers(
     options: &Format,
     config: &Config,
 ) -> Result<Vec<InitialController>, Failure> {
-    let refuse = |why: &str| Err(Failure::Refused(why.to_owned()));
     let configured = &config.initial_controllers;
     let Some(list) = &options.initial_controllers else {
         let has_flag = options.standalone || options.no_initial_controllers;
@@ -251,12 +250,12 @@ fn check_levels(options: &Format, config: &Config, console: &mut Console) -> Res
         }
         let begins = initial.get(&name).copied().unwrap_or(0);
         if begins != level {
-            return Err(Failure::Refused(format!(
+            return refuse(format!(
                 "Cannot format with {name} at {}: a new cluster always begins with {}. `sordini features` can change the \
                  level when the cluster runs, if other levels are supported.",
                 levels::level_text(&name, level),
                 levels::level_text(&name, begins)
-            )));
+            ));
         }
     }
     Ok(())
@@ -288,8 +287,7 @@ fn info(config: &Config, console: &mut Console) -> Result<(), Failure> {
     let disk = disk::real();
     let mut formatted = true;
     for path in config.all_dirs() {
-        let id =
-            directory::cluster_id(&*disk, path).map_err(|err| Failure::Refused(err.to_string()))?;
+        let id = directory::cluster_id(&*disk, path).map_err(Failure::refused)?;
         formatted &= id.is_some();
         console.line(&match id {
             Some(id) => format!("{} belongs to the cluster {id}", path.display()),

@@ -9,7 +9,7 @@ use client::Client;
 use protocol::error::ErrorCode;
 
 use crate::{
-    Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups, one_action,
+    Connection, Failure, console::Console, groups::reset::Goals, kinds_of_groups, one_action, usage,
 };
 
 /// As the broker calls the type of these groups.
@@ -87,9 +87,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let names = "--list, --describe, --delete, --reset-offsets.";
     one_action(&actions, names)?;
     if !options.list && options.group.is_empty() && !options.all_groups {
-        return Err(Failure::Usage(
-            "One of the following options is required: --group, --all-groups.".to_owned(),
-        ));
+        return usage("One of the following options is required: --group, --all-groups.");
     }
     if options.reset_offsets {
         reset::check(&options)?;

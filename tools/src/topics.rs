@@ -18,8 +18,8 @@ use protocol::error::ErrorCode;
 
 pub(crate) use self::describe::configs;
 use crate::{
-    Connection, Failure, console::Console, not_together, one_action, required,
-    topic_filter::TopicFilter,
+    Connection, Failure, console::Console, not_together, one_action, refuse, required,
+    topic_filter::TopicFilter, usage,
 };
 
 #[derive(Debug, Args)]
@@ -108,9 +108,7 @@ pub struct Options {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     if options.connection.bootstrap_server.is_none() {
-        return Err(Failure::Usage(
-            "--bootstrap-server must be specified".to_owned(),
-        ));
+        return usage("--bootstrap-server must be specified");
     }
     let actions = [
         options.create,
@@ -151,11 +149,10 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
         );
     }
     if options.alter && !options.config.is_empty() {
-        return Err(Failure::Usage(
+        return usage(
             "Option combination \"[[config], [bootstrap-server]]\" can't be used with option \"[alter]\" \
-             (To alter topic configurations, the kafka-configs tool can be used.)"
-                .to_owned(),
-        ));
+             (To alter topic configurations, the kafka-configs tool can be used.)",
+        );
     }
     let needs_topic =
         (options.create || options.alter || options.delete) && options.topic.is_none();
@@ -208,10 +205,10 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
 fn only_with(option: (&str, bool), action: (&str, bool)) -> Result<(), Failure> {
     match option.1 && !action.1 {
         false => Ok(()),
-        true => Err(Failure::Usage(format!(
+        true => usage(format!(
             "Option \"[{}]\" can only be used with option \"[{}]\"",
             option.0, action.0
-        ))),
+        )),
     }
 }
 
@@ -223,18 +220,14 @@ async fn create(
     let name = required(options.topic.as_deref(), "topic")?;
     let partitions = number(options.partitions.as_deref(), "partitions")?;
     if partitions.is_some_and(|count| count < 1) {
-        return Err(Failure::Refused(
-            "The partitions must be greater than 0".to_owned(),
-        ));
+        return refuse("The partitions must be greater than 0");
     }
     let factor = number(options.replication_factor.as_deref(), "replication-factor")?;
     let factor = match factor.map(i16::try_from) {
         None => None,
         Some(Ok(factor)) if 0 < factor => Some(factor),
         Some(_) => {
-            return Err(Failure::Refused(
-                "The replication factor must be between 1 and 32767 inclusive".to_owned(),
-            ));
+            return refuse("The replication factor must be between 1 and 32767 inclusive");
         }
     };
     if name.contains(['.', '_']) {
@@ -299,9 +292,9 @@ fn replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
                 ))
             })?;
             if replicas.contains(&broker) {
-                return Err(Failure::Refused(format!(
+                return refuse(format!(
                     "Partition replica lists may not contain duplicate entries: {broker}"
-                )));
+                ));
             }
             replicas.push(broker);
         }
@@ -309,9 +302,9 @@ fn replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
             .first()
             .is_some_and(|first| first.len() != replicas.len())
         {
-            return Err(Failure::Refused(format!(
+            return refuse(format!(
                 "Partition {index} has different replication factor: {replicas:?}"
-            )));
+            ));
         }
         partitions.push(replicas);
     }
@@ -402,9 +395,7 @@ async fn existing(options: &Options, client: &mut Client) -> Result<Vec<String>,
     let names = matching(options, client).await?;
     if names.is_empty() && !options.if_exists {
         let topic = options.topic.as_deref().unwrap_or_default();
-        return Err(Failure::Refused(format!(
-            "Topic '{topic}' does not exist as expected"
-        )));
+        return refuse(format!("Topic '{topic}' does not exist as expected"));
     }
     Ok(names)
 }

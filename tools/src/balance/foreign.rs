@@ -33,8 +33,7 @@ pub(super) async fn plan(client: &mut Client, call: &Call) -> Result<Status, Fai
             Arc::new(Report::new(online.map(|it| disk(&image, it)).collect())),
         );
     }
-    let defaults =
-        Config::load(&Sources::default()).map_err(|err| Failure::Refused(err.to_string()))?;
+    let defaults = Config::load(&Sources::default()).map_err(Failure::refused)?;
     let mut settings = defaults.balancer().clone();
     // Metadata leaves out the brokers that are offline, which the balancer would take for dead.
     settings.broker_failure_ms = None;

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
 use security::quotas::key::{CLIENT_ID, IP, Key, USER};
 
 use super::{Options, added, deleted};
-use crate::{Failure, console::Console};
+use crate::{Failure, console::Console, refuse};
 
 /// The types of entities that have quotas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,7 +100,6 @@ pub(super) fn subject(options: &Options) -> Result<Option<Subject>, Failure> {
 }
 
 fn check(parts: &[Part], options: &Options) -> Result<(), Failure> {
-    let refuse = |why: String| Err(Failure::Refused(why));
     let is_alone = parts.len() == 1 && options.others_named() == 0;
     let are_both = matches!(parts, [one, other] if one.kind != other.kind)
         && options.others_named() == 0
@@ -141,9 +140,9 @@ pub(super) fn changes(subject: &Subject, options: &Options) -> Result<Changes, F
     check_keys(&subject.0, deleted.iter().copied(), "deleted")?;
     let limits = added.into_iter().map(|(key, value)| match value.parse() {
         Ok(limit) => Ok((key, limit)),
-        Err(_) => Err(Failure::Refused(format!(
+        Err(_) => refuse(format!(
             "Cannot parse quota configuration value for {key}: {value}"
-        ))),
+        )),
     });
     Ok(Changes {
         limits: limits.collect::<Result<_, _>>()?,
@@ -204,10 +203,7 @@ async fn check_limited(
     let unknown: Vec<&str> = unknown.map(String::as_str).collect();
     match unknown.is_empty() {
         true => Ok(()),
-        false => Err(Failure::Refused(format!(
-            "Invalid config(s): {}",
-            unknown.join(",")
-        ))),
+        false => refuse(format!("Invalid config(s): {}", unknown.join(","))),
     }
 }
 
@@ -228,11 +224,11 @@ fn check_keys<'a>(
         true => "connection quota",
         false => "quota",
     };
-    Err(Failure::Refused(format!(
+    refuse(format!(
         "Only {quotas} configs can be {action} for '{}s' using --bootstrap-server. Unexpected config names: {}",
         parts[0].kind.singular(),
         unknown.join(",")
-    )))
+    ))
 }
 
 pub(super) async fn show(

@@ -16,7 +16,7 @@ use security::{
 };
 
 use super::{Options, added, deleted};
-use crate::{Failure, console::Console};
+use crate::{Failure, console::Console, refuse};
 
 /// The changes to a user's credentials.
 pub(super) struct Changes {
@@ -35,7 +35,6 @@ fn hash(name: &str) -> Option<Hash> {
 /// `None` if the command line changes no credentials. `user` is empty for the default of all users.
 pub(super) fn changes(user: &str, options: &Options) -> Result<Option<Changes>, Failure> {
     let (added, deleted) = (added(options)?, deleted(options));
-    let refuse = |why: &str| Err(Failure::Refused(why.to_owned()));
     let names = added.iter().map(|(name, _)| name.as_str());
     let names: Vec<&str> = names.chain(deleted.iter().copied()).collect();
     if names.iter().all(|name| hash(name).is_none()) {
@@ -56,7 +55,7 @@ pub(super) fn changes(user: &str, options: &Options) -> Result<Option<Changes>, 
         .filter(|name| hash(name).is_none())
         .collect();
     if !unknown.is_empty() {
-        return refuse(&format!(
+        return refuse(format!(
             "Only quota and SCRAM credential configs can be added for 'users' using --bootstrap-server. Unexpected config names: {}",
             unknown.join(",")
         ));

@@ -17,6 +17,7 @@ use crate::{
     console::Console,
     not_together,
     table::{fixed, growing},
+    usage,
 };
 
 /// Where offsets are to be moved.
@@ -93,20 +94,17 @@ impl Plan {
             .into_iter()
             .filter_map(|(name, goal)| Some((name, goal?)));
         let Some((name, goal)) = given.next() else {
-            return Err(Failure::Usage(
+            return usage(
                 "Option '[reset-offsets]' requires one of the following scenarios: [[from-file], [shift-by], [to-offset], \
-                 [to-earliest], [to-current], [to-latest], [by-duration], [to-datetime]]"
-                    .to_owned(),
-            ));
+                 [to-earliest], [to-current], [to-latest], [by-duration], [to-datetime]]",
+            );
         };
         if let Some((second, _)) = given.next() {
             not_together((second, true), (name, true))?;
         }
         let from_file = matches!(goal, Goal::File(_));
         if !all && topics.is_empty() && !from_file {
-            return Err(Failure::Usage(
-                "One of the reset scopes should be defined: --all-topics, --topic.".to_owned(),
-            ));
+            return usage("One of the reset scopes should be defined: --all-topics, --topic.");
         }
         let scopes = match all || from_file {
             true => None,

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use config::{Config, Origin, Sources};
+use config::{Config, Origin};
 use controller::quorum::{
     migration::revert::{self, Reverted},
     opening::{Opening, opening},
@@ -27,34 +27,30 @@ use super::{
     metadata_log::{self, LOG_NAME},
     releases::Release,
 };
-use crate::{Failure, console::Console};
+use crate::{Failure, console::Console, refuse};
 
 pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Result<(), Failure> {
-    // The command runs on the node, so the node's variables count, as they do for a start.
-    let config = Config::load(&Sources::of_process(Some(file.to_owned()), Vec::new()))
-        .map_err(|err| Failure::Refused(err.to_string().replace('\n', "; ")))?;
+    let config = crate::storage::load(Some(file.to_owned()))?;
     let (id, disk) = (config.node_id, disk::real());
     let mut dirs: Vec<&PathBuf> = config.log_dirs.iter().collect();
     dirs.extend(Some(&config.metadata_log_dir).filter(|it| !config.log_dirs.contains(it)));
     if let Some(dir) = dirs.iter().find(|it| directory::is_in_use(&*disk, it)) {
         let dir = dir.display();
-        return Err(refused(format!(
-            "A process uses {dir}. Stop node {id} first."
-        )));
+        return refuse(format!("A process uses {dir}. Stop node {id} first."));
     }
     let mut cluster_ids = Vec::new();
     for dir in &dirs {
-        cluster_ids.push(directory::cluster_id(&*disk, dir).map_err(refused)?);
+        cluster_ids.push(directory::cluster_id(&*disk, dir).map_err(Failure::refused)?);
     }
     let Some(cluster_id) = cluster_ids.iter().flatten().next().cloned() else {
-        return Err(refused(format!(
+        return refuse(format!(
             "No directory of node {id} is formatted. Run the command on the node's machine."
-        )));
+        ));
     };
 
     let mut obstacles = of_settings(&config);
     for (dir, found) in dirs.iter().zip(&cluster_ids) {
-        obstacles.extend(of_directory(dir, &config).map_err(refused)?);
+        obstacles.extend(of_directory(dir, &config).map_err(Failure::refused)?);
         if found.is_none() {
             obstacles.push(format!(
                 "{} is not formatted. Run: kafka-storage.sh format --ignore-formatted --cluster-id {cluster_id} --config {}",
@@ -90,7 +86,7 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
         node_id: id,
     };
     for dir in dirs.iter().filter(|it| directory::has_journal(&*disk, it)) {
-        replay_journal(dir, &identity).map_err(refused)?;
+        replay_journal(dir, &identity).map_err(Failure::refused)?;
         console.line(&format!("Replayed the journal in {}.", dir.display()))?;
     }
     let outcome = if config.is_controller {
@@ -100,7 +96,7 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
             &identity,
             release.metadata_version,
         );
-        match reverted.map_err(refused)? {
+        match reverted.map_err(Failure::refused)? {
             Reverted::Unchanged => {
                 format!("The metadata of node {id} is ready for Apache Kafka already.")
             }
@@ -127,10 +123,6 @@ fn replay_journal(dir: &Path, identity: &Identity) -> Result<(), storage::error:
     const FILES_MAX: usize = 16;
     let directory = Directory::open(disk::real(), dir, identity, FILES_MAX, clock::now())?;
     directory.close(directory.previous_broker_epoch().unwrap_or(-1))
-}
-
-fn refused(why: impl ToString) -> Failure {
-    Failure::Refused(why.to_string())
 }
 
 /// The keys that Apache Kafka needs and sordini does without.

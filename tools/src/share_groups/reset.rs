@@ -12,6 +12,7 @@ use crate::{
     groups::{reset, time},
     not_together,
     table::{fixed, growing},
+    usage,
 };
 
 pub(super) async fn run(
@@ -20,15 +21,11 @@ pub(super) async fn run(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let [group] = &options.group[..] else {
-        return Err(Failure::Usage(
-            "Option [reset-offsets] takes exactly one --group.".to_owned(),
-        ));
+        return usage("Option [reset-offsets] takes exactly one --group.");
     };
     let timestamp = goal(options)?;
     if options.topic.is_empty() && !options.all_topics {
-        return Err(Failure::Usage(
-            "Option [reset-offsets] takes one of these options: [all-topics], [topic]".to_owned(),
-        ));
+        return usage("Option [reset-offsets] takes one of these options: [all-topics], [topic]");
     }
     match client.describe_share_group(group).await {
         Ok(described) if !described.members.is_empty() => {
@@ -81,8 +78,8 @@ fn goal(options: &Options) -> Result<i64, Failure> {
         Some(text) => time::datetime(text).map_err(Failure::Refused),
         None if options.to_earliest => Ok(EARLIEST),
         None if options.to_latest => Ok(LATEST),
-        None => Err(Failure::Usage(
-            "Option [reset-offsets] takes one of these options: [to-datetime], [to-earliest], [to-latest]".to_owned(),
-        )),
+        None => usage(
+            "Option [reset-offsets] takes one of these options: [to-datetime], [to-earliest], [to-latest]",
+        ),
     }
 }

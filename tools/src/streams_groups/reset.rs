@@ -13,12 +13,11 @@ use crate::{
         scope::Scope,
     },
     table::fixed,
-    topics,
+    topics, usage,
 };
 
 /// Refuses options that conflict, in Kafka's words.
 pub(super) fn check(options: &Options) -> Result<(), Failure> {
-    let usage = |text: &str| Err(Failure::Usage(text.to_owned()));
     if options.dry_run && options.execute {
         return usage("Option [reset-offsets] only accepts one of [execute] and [dry-run]");
     }
