@@ -33,10 +33,11 @@ use security::sasl::Secret;
 
 use self::{
     form::Field,
-    plan::{BASIS, Plan, finding, invalid},
+    plan::{BASIS, Plan, invalid},
 };
 use crate::{
     context::{Cx, Params},
+    pages::words::finding,
     ui::{self, Failure, Level, Page, Section},
 };
 

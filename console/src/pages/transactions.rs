@@ -10,7 +10,7 @@ use maud::{Markup, html};
 use network::clock;
 
 use super::groups::{Missing, reader_link, records, some_of, topic_links};
-use super::words::known;
+use super::words::{finding, known};
 use crate::{
     context::Cx,
     reports::{
@@ -357,10 +357,7 @@ impl<'a> Row<'a> {
                 "The transaction " (name) " has been in " (it.state) " for " (fmt::duration(now - it.update_ms))
                 ": its marker cannot be written to at least one of " (partition_links(it)) "."
             };
-            return Some(Finding {
-                level: Level::Critical,
-                sentence,
-            });
+            return Some(finding(Level::Critical, sentence));
         }
         (LONG_MS <= now - it.start_ms && !self.waiting.is_empty()).then(|| Finding {
             level: Level::Warning,

@@ -9,13 +9,13 @@ use maud::html;
 use super::{
     Action,
     command::Command,
-    plan::{Back, Plan, finding, table},
+    plan::{Back, Plan, table},
 };
 use crate::{
     context::Cx,
     pages::{
         nodes::balance::{call, change, remaining},
-        words::{count, known, nodes},
+        words::{count, finding, known, nodes},
     },
     ui::{Failure, Level, Section, fmt, link},
 };

@@ -20,11 +20,12 @@ use super::{
     command::Command,
     form::Field,
     offsets,
-    plan::{Back, Plan, counted, finding, invalid, table},
+    plan::{Back, Plan, counted, invalid, table},
     topics::{ANY_PARTITION, TOPIC, back_to},
 };
 use crate::{
     context::{Cx, Params},
+    pages::words::finding,
     ui::{self, Failure, Level, Section, link},
 };
 

@@ -11,6 +11,7 @@ use security::sasl::Secret;
 use super::command::Command;
 use crate::{
     context::Cx,
+    pages::words::finding,
     ui::{self, Failure, Finding, Level},
 };
 
@@ -107,10 +108,6 @@ impl Back {
         let url = ui::url(path, params);
         Self { label, url }
     }
-}
-
-pub(super) fn finding(level: Level, sentence: Markup) -> Finding {
-    Finding { level, sentence }
 }
 
 pub(super) fn invalid(why: impl Display) -> Failure {

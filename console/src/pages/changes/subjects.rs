@@ -8,7 +8,7 @@ use super::{
     Action,
     command::Command,
     form::{self, Field},
-    plan::{Back, Plan, counted, finding, invalid},
+    plan::{Back, Plan, counted, invalid},
 };
 use crate::{
     context::{Cx, Params},
@@ -16,6 +16,7 @@ use crate::{
         diff,
         subjects::{self, Version, found, path},
     },
+    pages::words::finding,
     ui::{self, Failure, Level, Section, link},
 };
 

@@ -19,11 +19,12 @@ use super::{
     command::Command,
     form::{self, Field},
     offsets::{self, Offsets},
-    plan::{Back, Plan, counted, finding, invalid, table},
+    plan::{Back, Plan, counted, invalid, table},
 };
 use crate::{
     context::{Cx, Params},
     pages::topics::refuse_internal,
+    pages::words::finding,
     ui::{self, Failure, Finding, Level, Section, link},
 };
 

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     context::{Cx, Params},
+    pages::words::finding,
     pages::{groups, topics::is_internal},
     reports::records::{Data, Detail, Hit, Outcome},
     ui::{self, Failure, Finding, Level, Page, Section},
@@ -25,10 +26,10 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let topic = cx.params.get("topic");
     let hit = read(&cx, &cx.params, Detail::Preview).await?;
     let mut findings = Vec::from_iter(outcome(&hit));
-    findings.push(Finding {
-        level: Level::Info,
-        sentence: groups::passed(&cx, topic, hit.partition, hit.offset).await,
-    });
+    findings.push(finding(
+        Level::Info,
+        groups::passed(&cx, topic, hit.partition, hit.offset).await,
+    ));
     let (partition, offset) = (hit.partition.to_string(), hit.offset.to_string());
     let onward = [
         ("name", topic),
@@ -118,8 +119,5 @@ pub(super) fn outcome(hit: &Hit) -> Option<Finding> {
             "The transaction of this record is still open. Consumers with read_committed get the record only if it commits."
         }
     };
-    Some(Finding {
-        level: Level::Warning,
-        sentence: html! { (sentence) },
-    })
+    Some(finding(Level::Warning, html! { (sentence) }))
 }

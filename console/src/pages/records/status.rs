@@ -11,7 +11,7 @@ use super::{
 use crate::{
     pages::{
         groups,
-        words::{count, counted},
+        words::{count, counted, finding},
     },
     ui::{self, Failure, Finding, Level},
 };
@@ -217,8 +217,4 @@ fn scope(search: &Search) -> Markup {
             _ => {}
         }
     }
-}
-
-fn finding(level: Level, sentence: Markup) -> Finding {
-    Finding { level, sentence }
 }
