@@ -15,8 +15,6 @@ pub mod telemetry;
 pub mod topics;
 pub mod transactions;
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// A question to one broker. `src/api/console.rs` has the table of their handlers.
@@ -28,18 +26,11 @@ pub trait Query: Serialize + DeserializeOwned + Send + Sync + 'static {
 }
 
 /// Why a broker gives no report. The text is for the user.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The user lacks a permission, such as `DESCRIBE on the cluster`.
+    #[error("This needs {0}.")]
     Forbidden(String),
+    #[error("{0}")]
     Failed(String),
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Forbidden(permission) => write!(f, "This needs {permission}."),
-            Self::Failed(why) => f.write_str(why),
-        }
-    }
 }

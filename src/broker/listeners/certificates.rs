@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt,
     sync::{Arc, Mutex},
 };
 
@@ -28,20 +27,11 @@ pub(crate) struct Certificates {
 type Servers = BTreeMap<String, Arc<tls::Server>>;
 
 /// Why the TLS settings of a listener cannot be used, to serve or to connect.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the listener {listener} has no TLS: {cause}")]
 pub struct Unusable {
     listener: String,
-    source: tls::Error,
-}
-
-impl fmt::Display for Unusable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "the listener {} has no TLS: {}",
-            self.listener, self.source
-        )
-    }
+    cause: tls::Error,
 }
 
 impl Certificates {
@@ -104,9 +94,9 @@ impl Certificates {
             let settings = config.tls.get(listener);
             if let Some(settings) = settings.filter(|it| **it != server.settings()) {
                 let checked = server.check(settings.clone(), now());
-                checked.map_err(|source| Unusable {
+                checked.map_err(|cause| Unusable {
                     listener: listener.clone(),
-                    source,
+                    cause,
                 })?;
             }
         }
@@ -178,9 +168,9 @@ fn open<'a, C: tls::Side>(
 ) -> Result<BTreeMap<String, Arc<tls::Endpoint<C>>>, Unusable> {
     let encrypted = listeners.filter_map(|name| Some((name, config.tls.get(name)?)));
     let opened = encrypted.map(|(name, settings)| {
-        let endpoint = tls::Endpoint::open(settings.clone()).map_err(|source| Unusable {
+        let endpoint = tls::Endpoint::open(settings.clone()).map_err(|cause| Unusable {
             listener: name.to_owned(),
-            source,
+            cause,
         })?;
         Ok((name.to_owned(), Arc::new(endpoint)))
     });
