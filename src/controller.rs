@@ -96,7 +96,6 @@ impl ActiveController {
     /// `security` is that of connections to the inter-broker listener.
     pub(crate) fn new(config: &Config, controller: Controller, security: Security) -> Self {
         let session_timeout = config.broker_session_timeout;
-        let timeout_ms = i64::try_from(session_timeout.as_millis()).unwrap_or(i64::MAX);
         Self {
             node_id: config.node_id,
             fixed_config: config.clone(),
@@ -106,7 +105,7 @@ impl ActiveController {
             reports: config.uses_witnesses.then(Reports::default),
             addresses: Addresses::new(config),
             fencings: Mutex::default(),
-            sessions: Mutex::new(Sessions::new(timeout_ms)),
+            sessions: Mutex::new(Sessions::new(clock::millis(session_timeout))),
             searches: Mutex::default(),
             observers: Mutex::default(),
             loads: Loads::default(),

@@ -17,6 +17,7 @@ use kafka_protocol::messages::{
     BrokerId, DescribeQuorumRequest, DescribeQuorumResponse,
     describe_quorum_response::{Listener, Node, PartitionData, ReplicaState, TopicData},
 };
+use network::clock;
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 use tracing::error;
@@ -94,10 +95,7 @@ fn partition(
     voters: &[VoterState],
     mut observers: BTreeMap<i32, Observer>,
 ) -> PartitionData {
-    let time = |ago: Duration| {
-        ctx.now
-            .saturating_sub(i64::try_from(ago.as_millis()).unwrap_or(i64::MAX))
-    };
+    let time = |ago: Duration| ctx.now.saturating_sub(clock::millis(ago));
     let state = |id: i32, progress: Observer| {
         let has_directory = ADDRESSES <= ctx.version;
         ReplicaState::default()

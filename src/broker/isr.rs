@@ -102,7 +102,7 @@ pub(crate) async fn keep(broker: &Broker) {
 }
 
 fn look_for_laggards(broker: &Broker, lag_max: Duration) {
-    let lag_max_ms = i64::try_from(lag_max.as_millis()).unwrap_or(i64::MAX);
+    let lag_max_ms = clock::millis(lag_max);
     let now = clock::now();
     for partition in broker.partitions().all() {
         if partition.look_for_laggards(lag_max_ms, now) {

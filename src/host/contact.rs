@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use network::clock;
 use replication::lease::Lease;
 
 use crate::process::lock;
@@ -30,7 +31,7 @@ pub(crate) struct Contact {
 
 impl Contact {
     pub(crate) fn new(session: Duration) -> Self {
-        let session_ms = i64::try_from(session.as_millis()).unwrap_or(i64::MAX);
+        let session_ms = clock::millis(session);
         Self {
             session_ms,
             lease: Mutex::new(Lease::new(session_ms)),

@@ -65,8 +65,7 @@ pub(super) async fn log_in(
         _ => return Err(refused(format!("error {}", response.error_code))),
     }
     login.prepare().await;
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+    let now_ms = crate::clock::now();
     let (own, host) = (Arc::clone(login), host.to_owned());
     // Kerberos may block while it requests a ticket.
     let begun = tokio::task::spawn_blocking(move || own.begin(&host, now_ms)).await;

@@ -25,6 +25,7 @@ use kafka_protocol::messages::{
     BrokerId, FetchRequest, FetchResponse, fetch_request::ReplicaState,
 };
 use network::{
+    clock,
     mutex::lock,
     peer::{self, Peer},
     stream::Caller,
@@ -586,8 +587,12 @@ impl Fetcher {
 
     fn note(&mut self, key: Key, partition: &Partition, progress: &Progress, error: FetchError) {
         let (name, broker) = (partition.name(), self.broker);
-        let max = i64::try_from(self.shared.settings.backoff_max.as_millis()).unwrap_or(i64::MAX);
-        let errors = error.settle(&mut self.source, key, max, self.shared.now());
+        let errors = error.settle(
+            &mut self.source,
+            key,
+            clock::millis(self.shared.settings.backoff_max),
+            self.shared.now(),
+        );
         match error {
             // Most of these errors end when both brokers know the new leader.
             FetchError::Later(why) => {

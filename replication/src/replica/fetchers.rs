@@ -22,7 +22,7 @@ use std::{
 use arc_swap::ArcSwap;
 use cluster::NO_LEADER;
 pub use cluster::settings::Limits;
-use network::{mutex::lock, stream::Security};
+use network::{clock, mutex::lock, stream::Security};
 use storage::error::Kind;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::error;
@@ -125,7 +125,7 @@ impl Shared {
 
     /// Milliseconds on a clock that never goes back.
     pub(super) fn now(&self) -> i64 {
-        i64::try_from(self.began.elapsed().as_millis()).unwrap_or(i64::MAX)
+        clock::millis(self.began.elapsed())
     }
 
     /// The instant of a time that [`Shared::now`] counts in.
@@ -292,11 +292,10 @@ impl Fetchers {
 
     pub fn new(settings: Settings, limits: Limits) -> Self {
         let (span, spans_max) = settings.quota_window;
-        let span_ms = i64::try_from(span.as_millis()).unwrap_or(i64::MAX);
         let shared = Shared {
             settings,
             limits: ArcSwap::from_pointee(limits),
-            throttle: Mutex::new(Throttle::new(span_ms, spans_max)),
+            throttle: Mutex::new(Throttle::new(clock::millis(span), spans_max)),
             received_bytes: AtomicU64::new(0),
             losses: Mutex::default(),
             began: Instant::now(),

@@ -3,6 +3,7 @@
 use std::{mem, time::Duration};
 
 use config::{Offer, Sasl, Users};
+use network::clock;
 use security::{
     principal::Principal,
     sasl::{
@@ -247,9 +248,6 @@ enum Step {
 
 /// The earlier end of a session's longest time and of the credentials themselves.
 fn ends_at(now_ms: i64, session_max: Option<Duration>, expires_at: Option<i64>) -> Option<i64> {
-    let session = session_max.map(|max| {
-        let max = i64::try_from(max.as_millis()).unwrap_or(i64::MAX);
-        now_ms.saturating_add(max)
-    });
+    let session = session_max.map(|max| now_ms.saturating_add(clock::millis(max)));
     session.into_iter().chain(expires_at).min()
 }

@@ -73,8 +73,10 @@ pub(super) struct Quota(Mutex<Throttle>);
 
 impl Quota {
     fn new(quota: RemoteQuota) -> Self {
-        let window_ms = i64::try_from(quota.window.as_millis()).unwrap_or(i64::MAX);
-        Self(Mutex::new(Throttle::new(window_ms, quota.window_count)))
+        Self(Mutex::new(Throttle::new(
+            clock::millis(quota.window),
+            quota.window_count,
+        )))
     }
 
     /// Waits until the quota allows these bytes. They are charged one second's worth at a time, because a segment can exceed the total of
