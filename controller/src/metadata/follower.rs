@@ -563,20 +563,10 @@ fn refusal(address: &str, response: &FetchResponse) -> String {
     format!("{address} responds with {}", explain(code))
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
 enum FetchError {
     /// Another controller may respond.
-    Network(peer::Error),
-    Metadata(Error),
-}
-
-impl From<peer::Error> for FetchError {
-    fn from(err: peer::Error) -> FetchError {
-        FetchError::Network(err)
-    }
-}
-
-impl From<Error> for FetchError {
-    fn from(err: Error) -> FetchError {
-        FetchError::Metadata(err)
-    }
+    Network(#[from] peer::Error),
+    Metadata(#[from] Error),
 }

@@ -587,12 +587,8 @@ impl Fetcher {
 
     fn note(&mut self, key: Key, partition: &Partition, progress: &Progress, error: FetchError) {
         let (name, broker) = (partition.name(), self.broker);
-        let errors = error.settle(
-            &mut self.source,
-            key,
-            clock::millis(self.shared.settings.backoff_max),
-            self.shared.now(),
-        );
+        let max = clock::millis(self.shared.settings.backoff_max);
+        let errors = error.settle(&mut self.source, key, max, self.shared.now());
         match error {
             // Most of these errors end when both brokers know the new leader.
             FetchError::Later(why) => {

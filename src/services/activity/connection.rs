@@ -168,13 +168,10 @@ impl Activity {
     }
 
     pub(crate) fn count_throttling(&self, api_key: ApiKey, delay: Duration) {
+        let delay_ms = clock::millis(delay);
         let throttling = &mut lock(&self.state).throttling;
         let before_ms = throttling.map_or(0, |(_, _, total_ms)| total_ms);
-        *throttling = Some((
-            clock::now(),
-            api_key,
-            before_ms.saturating_add(clock::millis(delay)),
-        ));
+        *throttling = Some((clock::now(), api_key, before_ms.saturating_add(delay_ms)));
     }
 
     /// `None` before the first request, when the client may not have authenticated yet. `topic_name` resolves a [`topic_key`].

@@ -73,10 +73,8 @@ pub(super) struct Quota(Mutex<Throttle>);
 
 impl Quota {
     fn new(quota: RemoteQuota) -> Self {
-        Self(Mutex::new(Throttle::new(
-            clock::millis(quota.window),
-            quota.window_count,
-        )))
+        let window_ms = clock::millis(quota.window);
+        Self(Mutex::new(Throttle::new(window_ms, quota.window_count)))
     }
 
     /// Waits until the quota allows these bytes. They are charged one second's worth at a time, because a segment can exceed the total of

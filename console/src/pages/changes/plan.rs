@@ -11,7 +11,7 @@ use security::sasl::Secret;
 use super::command::Command;
 use crate::{
     context::Cx,
-    pages::words::finding,
+    pages::words::{self, finding},
     ui::{self, Failure, Finding, Level},
 };
 
@@ -116,9 +116,7 @@ pub(super) fn invalid(why: impl Display) -> Failure {
 
 /// `1 record`, `1,234 records`.
 pub(super) fn counted(count: impl TryInto<i64>, noun: &str) -> String {
-    let count = count.try_into().unwrap_or(i64::MAX);
-    let plural = if count == 1 { "" } else { "s" };
-    format!("{} {noun}{plural}", ui::fmt::count(count))
+    words::counted(count, noun, &format!("{noun}s"))
 }
 
 /// A table without links for sorting and paging, because no URL leads to a preview.
