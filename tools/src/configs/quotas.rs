@@ -105,15 +105,15 @@ fn check(parts: &[Part], options: &Options) -> Result<(), Failure> {
         && options.others_named() == 0
         && parts.iter().all(|part| part.kind != Kind::Ip);
     if !is_alone && !are_both {
-        return refuse("Only 'users' and 'clients' entity types may be specified together".into());
+        return refuse("Only 'users' and 'clients' entity types may be specified together");
     }
     if options.alter && parts.iter().all(|part| part.name.is_none()) {
         return refuse(
-            "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips".into(),
+            "An entity-name or default entity must be specified with --alter of users, clients, brokers or ips",
         );
     }
     if options.alter && parts.iter().any(|part| part.name.is_none()) {
-        return refuse("An entity name must be specified for every entity type".into());
+        return refuse("An entity name must be specified for every entity type");
     }
     for part in parts.iter().filter(|part| part.kind == Kind::Ip) {
         if let Some(name) = part.name.as_ref().filter(|name| !name.is_empty())
