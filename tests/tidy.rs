@@ -1,5 +1,7 @@
 //! What a reviewer would otherwise have to repeat.
 
+#[path = "tidy/alerts.rs"]
+mod alerts;
 #[path = "tidy/direction.rs"]
 mod direction;
 #[path = "tidy/words.rs"]
@@ -504,9 +506,7 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
         .map(|metric| metric.name)
         .collect();
     let dashboard = read(&root().join("grafana/dashboards/sordini.json"));
-    let alerts =
-        ["disk", "tiered"].map(|it| read(&root().join(format!("prometheus/{it}-alerts.yml"))));
-    let queries = dashboard + &alerts.concat();
+    let queries = dashboard + &alerts::rules();
     let words = queries.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let asked = words.filter(|word| {
         let mut prefixes = ["kafka_", "sordini_", "process_"].iter();

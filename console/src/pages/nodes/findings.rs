@@ -1,4 +1,4 @@
-//! The verdicts on nodes and on the controller quorum (pure). They follow the alerts of `docs/monitoring.md`.
+//! The verdicts on nodes and on the controller quorum (pure). They follow the alerts of `docs/alerts.md`.
 
 use maud::html;
 
