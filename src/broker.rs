@@ -65,7 +65,7 @@ pub struct Broker {
     membership: Membership,
     /// The dynamic part of the configuration.
     overrides: Mutex<Overrides>,
-    pub(crate) certificates: Certificates,
+    pub(crate) certificates: Arc<Certificates>,
     /// The keys of the issuers of OAuth tokens.
     keys: jwks::Readers,
     pub(crate) listeners: Listeners,

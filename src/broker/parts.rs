@@ -43,7 +43,7 @@ pub(crate) struct Parts {
     pub(crate) directories: Vec<Arc<Directory>>,
     /// The log directories that could not be opened.
     pub(crate) unusable: Vec<PathBuf>,
-    pub(crate) certificates: Certificates,
+    pub(crate) certificates: Arc<Certificates>,
     pub(crate) keys: jwks::Readers,
     pub(crate) outgoing: Outgoing,
     pub(crate) listeners: Listeners,

@@ -32,9 +32,6 @@ const LOG: &str = "sordini::upkeep";
 /// The interval between checks for an expired `flush.ms` and for deleted files that may be removed.
 const TICK: Duration = Duration::from_secs(1);
 
-/// The interval between checks for replaced certificates.
-const CERTIFICATES: Duration = Duration::from_secs(5);
-
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Applies the image there is, and starts the tasks that go on until the broker stops.
@@ -92,9 +89,6 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
             config.log_flush_start_offset_checkpoint_interval,
             |broker| checkpoint(broker, Directory::checkpoint_start_offsets),
         ),
-        every(broker, CERTIFICATES, |broker| {
-            broker.certificates.follow(&broker.config());
-        }),
     ]
 }
 

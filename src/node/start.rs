@@ -105,7 +105,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     metadata_dir::stay_in_log_dirs(&*disk, &mut config);
     let spaces = space::open(disk, &config);
     let disk: Arc<dyn Disk> = spaces.clone();
-    let certificates = Certificates::open(&config)?;
+    let certificates = Arc::new(Certificates::open(&config)?);
     let bound = async {
         Ok((
             bind(&config, &certificates).await?,
@@ -123,6 +123,10 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let metrics_address = endpoint.as_ref().and_then(|it| it.address().ok());
     let access = metrics_access(&config, &certificates);
     let scrapes = endpoint.map(|it| serve_metrics(it, access, &metrics, &health, &stopping));
+    let shared_config = Arc::new(ArcSwap::from_pointee(config.clone()));
+    let reloads = Arc::clone(&certificates);
+    let reloads =
+        task::spawn(reloads.keep_current(Arc::clone(&shared_config), stopping.subscribe()));
 
     let address_limits = address_limits(&config).await?;
     check_keys(&config)?;
@@ -191,7 +195,6 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         .map_err(|err| StartError::Tiering(err.to_string()))?;
 
     let (open, added) = Listeners::new(addresses);
-    let shared_config = Arc::new(ArcSwap::from_pointee(config.clone()));
     let brokers_endpoints = open.endpoints(&config.advertised_listeners);
     let mut followed = None;
     let (controller, images, active) = if let Some(voters) = voters {
@@ -253,7 +256,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         None => listen(controllers, broker.fixed_config())?,
     };
     let mut tasks = serve(&broker, controllers);
-    tasks.extend(scrapes);
+    tasks.extend(scrapes.into_iter().chain([reloads]));
     collectors::register_quorum(&broker, followed.as_ref());
     tasks.extend(followed.map(|task| fail_with_metadata(&broker, task)));
     if let Some(controller) = broker.link().own() {

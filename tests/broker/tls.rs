@@ -154,6 +154,19 @@ fn a_certificate_is_exchanged_while_the_broker_runs() {
 }
 
 #[test]
+fn a_node_that_waits_in_its_start_reads_renewed_stores() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let trust = format!("ssl.truststore.location={}", put(&dir, "ec.pem"));
+    let mut cluster = Nodes::new();
+    cluster.is_encrypted = true;
+    cluster.start_but(1, &[&trust]);
+    [2, 3].into_iter().for_each(|id| cluster.start(id));
+    cluster.until_told(&[1], "no chain leads");
+    put(&dir, "ca.pem");
+    assert!(brokers(&mut cluster.client(1)).contains(&1));
+}
+
+#[test]
 fn a_revocation_list_is_reloaded_and_holds_for_its_listener() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = put(&dir, "crl-empty.pem");

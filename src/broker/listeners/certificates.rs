@@ -3,17 +3,22 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use arc_swap::ArcSwap;
 use config::{Config, METRICS};
-use network::clock;
+use network::{clock, task};
 use security::tls;
+use tokio::{sync::watch, time::timeout};
 use tracing::{error, info, warn};
 
 use crate::process::lock;
 
 const LOG: &str = "sordini::certificates";
+
+/// The interval between checks for replaced files.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The TLS endpoints by listener name: servers for this node's listeners, and clients for its outgoing connections.
 #[derive(Debug, Default)]
@@ -123,6 +128,26 @@ impl Certificates {
             exchange(config, listener, client);
         }
         self.warn_of_expired_lists();
+    }
+
+    /// Reloads replaced files until the node stops, or its start fails. This begins with the start, which may wait for a renewed certificate.
+    pub(crate) async fn keep_current(
+        self: Arc<Self>,
+        config: Arc<ArcSwap<Config>>,
+        mut stopping: watch::Receiver<bool>,
+    ) {
+        while timeout(RELOAD_INTERVAL, stopping.wait_for(|it| *it))
+            .await
+            .is_err()
+        {
+            let (certificates, config) = (Arc::clone(&self), Arc::clone(&config));
+            let reload = task::spawn_blocking(move || certificates.follow(&config.load_full()));
+            // A file system that hangs must not hold up the stop.
+            tokio::select! {
+                _ = reload => (),
+                _ = stopping.wait_for(|it| *it) => return,
+            }
+        }
     }
 
     /// When the first revocation list of each listener expires, in seconds since the epoch.
