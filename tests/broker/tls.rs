@@ -167,6 +167,32 @@ fn a_node_that_waits_in_its_start_reads_renewed_stores() {
 }
 
 #[test]
+fn a_directory_is_read_and_reloaded_as_a_tls_secret_of_kubernetes() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let write = |name: &str| {
+        for (from, to) in [("key", "tls.key"), ("pem", "tls.crt")] {
+            let from = store(&format!("{name}.{from}"));
+            fs::copy(from, dir.path().join(to)).expect("it is there");
+        }
+    };
+    write("server");
+    let location = dir.path().display().to_string();
+    let broker = serve(&[
+        ("listener.name.ssl.ssl.keystore.location", &location),
+        ("ssl.keystore.password", ""),
+        ("ssl.allow.dn.changes", "true"),
+        ("ssl.allow.san.changes", "true"),
+    ]);
+    connect(&broker, "SSL", &[]).expect("its authority is known");
+    write("ec");
+    let renewed = [
+        ("ssl.truststore.location", store("ec.pem")),
+        ("ssl.endpoint.identification.algorithm", String::new()),
+    ];
+    until(|| connect(&broker, "SSL", &renewed).is_ok());
+}
+
+#[test]
 fn a_revocation_list_is_reloaded_and_holds_for_its_listener() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = put(&dir, "crl-empty.pem");

@@ -431,7 +431,8 @@ fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
     match &settings.keystore {
         Source::None => Ok(Vec::new()),
         Source::File { path, password } => {
-            let bytes = read(path, KEYSTORE)?;
+            let files = key_files(path).into_iter().map(|it| read(&it, KEYSTORE));
+            let bytes = files.collect::<Result<Vec<_>, _>>()?.join(&b'\n');
             let password = password.as_ref().map(Secret::reveal);
             if password.is_some() && store::Format::of(&bytes) == store::Format::Pem {
                 return Err(Error::of(
@@ -456,6 +457,14 @@ fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
                 chain: store::pem::certificates(chain).map_err(flaw)?,
             }])
         }
+    }
+}
+
+/// The files of a key store. A directory is a TLS secret of Kubernetes.
+fn key_files(path: &Path) -> Vec<PathBuf> {
+    match path.is_dir() {
+        true => vec![path.join("tls.key"), path.join("tls.crt")],
+        false => vec![path.to_owned()],
     }
 }
 
@@ -586,19 +595,18 @@ fn flawed(source: &Source, keywords: Keywords, flaw: Flaw) -> Error {
 }
 
 fn look_at(settings: &Settings) -> Vec<Seen> {
-    let stores = [
-        &settings.keystore,
-        &settings.truststore,
-        &settings.default_trust.source,
-    ];
-    let stores = stores.into_iter().filter_map(|source| match source {
-        Source::File { path, .. } => Some(path),
+    let path = |source: &Source| match source {
+        Source::File { path, .. } => Some(path.clone()),
         _ => None,
-    });
-    let seen = stores.chain(&settings.crl_files).map(|path| {
-        let state = fs::metadata(path).ok();
+    };
+    let keys = path(&settings.keystore).map_or(Vec::new(), |it| key_files(&it));
+    let trusted = [&settings.truststore, &settings.default_trust.source];
+    let trusted = trusted.into_iter().filter_map(path);
+    let files = trusted.chain(keys).chain(settings.crl_files.clone());
+    let seen = files.map(|path| {
+        let state = fs::metadata(&path).ok();
         let state = state.map(|it| (it.ctime(), it.ctime_nsec(), it.ino(), it.size()));
-        (path.clone(), state)
+        (path, state)
     });
     seen.collect()
 }
