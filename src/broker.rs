@@ -2,6 +2,7 @@
 
 pub(crate) mod accounts;
 pub(crate) mod budget;
+pub(crate) mod call_back;
 pub(crate) mod cleaner;
 pub(crate) mod fetch_sessions;
 mod first_topics;
@@ -14,6 +15,7 @@ pub(crate) mod membership;
 mod parts;
 mod reconfigure;
 mod refusals;
+mod rollout;
 mod subnet;
 
 use std::{

@@ -95,7 +95,7 @@ impl Endpoint {
 
     /// Serves scrapes until it is dropped. There is no node behind it, so it is always ready.
     pub async fn serve(self, metrics: Arc<Metrics>, access: Access) {
-        let routes = monitoring::routes(metrics, access.readers, || Ok(()));
+        let routes = monitoring::routes(metrics, access.readers, |_| async { Ok(()) });
         self.serve_routes(routes, access.tls, Limits::MONITORING)
             .await;
     }
@@ -240,7 +240,8 @@ mod tests {
     #[tokio::test]
     async fn only_a_get_of_a_probe_needs_no_credentials() {
         let readers = Allowed::new(None, Some("t0ken"));
-        let address = start(monitoring::routes(Arc::default(), readers, || Err("late"))).await;
+        let late = |_| async { Err("late".to_owned()) };
+        let address = start(monitoring::routes(Arc::default(), readers, late)).await;
         let token = "Authorization: Bearer t0ken\r\n";
         for (target, header, status, text) in [
             ("GET /metrics", token, 200, "process_threads "),
@@ -251,6 +252,8 @@ mod tests {
             ("POST /", token, 405, "only GET"),
             ("GET /health/live", "", 200, "live\n"),
             ("GET /health/ready", "", 503, "late\n"),
+            ("GET /health/rollout", "", 503, "late\n"),
+            ("GET /health/restart", "", 503, "late\n"),
             ("GET /metrics", "", 401, "Basic realm=\"metrics\""),
             ("GET /metrics", "Authorization: Bearer x\r\n", 401, "token"),
             ("GET /", "", 401, "token"),

@@ -39,6 +39,8 @@ tags! {
     UNCLEAN_ELECTION = 20_006 in ElectLeaders;
     /// In a partition of the request: the leader epoch to exceed. Its ISR is empty, so any other controller refuses it.
     RAISE_LEADER_EPOCH = 20_007 in AlterPartition;
+    /// In the request: the node to call back, if any. In the response: the outcome, and the state of the node that responds.
+    CALL_BACK = 20_008 in DescribeCluster;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.

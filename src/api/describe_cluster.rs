@@ -5,6 +5,7 @@
 //! - To clients of brokers `controller_id` is a broker, this one: they cannot reach the controller, and any broker passes
 //!   their changes on. A controller's listener names the active controller.
 //! - A controller's listener describes controllers, all others brokers. Who asks for the other has come to the wrong one.
+//! - Another node can request a [call back](crate::broker::call_back) in a tagged field.
 //!
 //! Versions: v1 endpoint types (KIP-919), v2 fenced brokers (KIP-1073).
 
@@ -18,20 +19,20 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 use security::acl::Operation;
 
 use super::common::operations;
 use crate::{
-    broker::Broker,
+    broker::{
+        Broker,
+        call_back::{BROKERS, CONTROLLERS},
+    },
     controller::ActiveController,
     request::{Context, Error, Role},
 };
 
-const BROKERS: i8 = 1;
-const CONTROLLERS: i8 = 2;
-
-pub(crate) fn handle(
+pub(crate) async fn handle(
     broker: &Broker,
     ctx: &Context,
     req: DescribeClusterRequest,
@@ -76,11 +77,15 @@ pub(crate) fn handle(
         (Role::Controller, Some(own)) => (controllers(own, ctx), own.decisions().quorum().leader),
         (Role::Controller, None) => (Vec::new(), -1),
     };
-    let response = response
+    let mut response = response
         .with_endpoint_type(req.endpoint_type)
         .with_cluster_id(image.cluster_id.to_string().into())
         .with_controller_id(BrokerId(controller))
         .with_brokers(brokers);
+    if let Some(field) = req.unknown_tagged_fields.get(&tag::CALL_BACK) {
+        let field = broker.call_back(ctx, field).await;
+        response.unknown_tagged_fields.insert(tag::CALL_BACK, field);
+    }
     if req.include_cluster_authorized_operations {
         return response.with_cluster_authorized_operations(operations::of_cluster(ctx));
     }

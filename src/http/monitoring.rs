@@ -1,4 +1,4 @@
-//! The routes for monitoring: `/metrics` for Prometheus, and two probes, which need no credentials.
+//! The routes for monitoring: `/metrics` for Prometheus, and the probes, which need no credentials.
 
 use std::{convert::Infallible, sync::Arc, time::Instant};
 
@@ -21,27 +21,51 @@ use super::with_permit;
 use crate::metrics::Metrics;
 
 const LIVE: &str = "/health/live";
-const READY: &str = "/health/ready";
+
+/// A probe that can fail, its path, and its response if it passes.
+const PROBES: [(Probe, &str, &str); 3] = [
+    (Probe::Ready, "/health/ready", "ready\n"),
+    (Probe::Rollout, "/health/rollout", "the rollout may go on\n"),
+    (
+        Probe::Restart,
+        "/health/restart",
+        "the node may be restarted\n",
+    ),
+];
 
 /// Each scrape holds its whole response in memory. Further scrapes wait.
 const SCRAPES_MAX: usize = 8;
 
 const TEXT: HeaderValue = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
 
-/// The error of `readiness` is one line that says why the node does not serve.
-pub(crate) fn routes(
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Probe {
+    /// Clients can use the node.
+    Ready,
+    /// The node is back after a restart.
+    Rollout,
+    /// The cluster can do without the node.
+    Restart,
+}
+
+/// The error of `check` is one line that says why the probe fails.
+pub(crate) fn routes<F: Future<Output = Result<(), String>> + Send>(
     metrics: Arc<Metrics>,
     readers: Allowed,
-    readiness: impl Fn() -> Result<(), &'static str> + Clone + Send + Sync + 'static,
+    check: impl Fn(Probe) -> F + Clone + Send + Sync + 'static,
 ) -> Router {
-    let ready = move || async move {
-        let unavailable = |why| (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"));
-        readiness().map(|()| "ready\n").map_err(unavailable)
-    };
-    Router::new()
+    let mut router = Router::new();
+    for (probe, path, passed) in PROBES {
+        let check = check.clone();
+        let respond = move || async move {
+            let unavailable = |why| (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n"));
+            check(probe).await.map(|()| passed).map_err(unavailable)
+        };
+        router = router.route(path, get(respond));
+    }
+    router
         .route("/metrics", get(scrape))
         .route(LIVE, get("live\n"))
-        .route(READY, get(ready))
         .fallback((StatusCode::NOT_FOUND, "metrics are at /metrics\n"))
         .layer(from_fn_with_state(Arc::new(readers), authenticate))
         .with_state((metrics, Arc::new(Semaphore::new(SCRAPES_MAX))))
@@ -50,7 +74,8 @@ pub(crate) fn routes(
 /// Passes on only GET requests, and without credentials only those for a probe.
 async fn authenticate(readers: State<Arc<Allowed>>, request: Request, next: Next) -> Response {
     let is_get = request.method() == Method::GET;
-    let is_probe = is_get && [LIVE, READY].contains(&request.uri().path());
+    let path = request.uri().path();
+    let is_probe = is_get && (path == LIVE || PROBES.iter().any(|(_, it, _)| path == *it));
     let credentials = request.headers().get(header::AUTHORIZATION);
     let credentials = credentials.map_or(&[][..], HeaderValue::as_bytes);
     let mut response = if !is_probe && !readers.admits(&[b"Authorization:", credentials].concat()) {

@@ -1,14 +1,34 @@
 //! The health of a node, as probes and `kafka_server_kafkaserver_brokerstate` show it from the first moment of a start.
 
-use std::sync::{Arc, Weak};
+use std::{
+    sync::{Arc, Weak},
+    time::{Duration, Instant},
+};
 
 use arc_swap::ArcSwap;
+use tokio::sync::Mutex;
+use tracing::info;
 
-use crate::broker::{Broker, STOPPING};
-use crate::metrics::{Metrics, list};
+use crate::{
+    broker::{Broker, STOPPING},
+    http::monitoring::Probe,
+    metrics::{Metrics, list},
+    process::log_throttle::LogThrottle,
+};
+
+/// How long the result of a probe holds if it calls other nodes. Probes need no credentials, so this bounds what they can cause.
+const RESULT_TTL: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-pub(super) struct Health(ArcSwap<Phase>);
+pub(super) struct Health {
+    phase: ArcSwap<Phase>,
+    rollout: LastResult,
+    restart: LastResult,
+    log_throttle: LogThrottle,
+}
+
+#[derive(Default)]
+struct LastResult(Mutex<Option<(Instant, Result<(), String>)>>);
 
 /// The steps of a start, in their order.
 #[derive(Default)]
@@ -31,12 +51,32 @@ impl Health {
     }
 
     pub(super) fn enter(&self, phase: Phase) {
-        self.0.store(Arc::new(phase));
+        self.phase.store(Arc::new(phase));
     }
 
-    /// Should clients be sent to this node? The error says why not.
-    pub(super) fn readiness(&self) -> Result<(), &'static str> {
-        match &**self.0.load() {
+    /// The error says why the probe fails.
+    pub(super) async fn check(self: Arc<Self>, probe: Probe) -> Result<(), String> {
+        let broker = self.broker()?;
+        broker.readiness()?;
+        match probe {
+            Probe::Ready => Ok(()),
+            Probe::Restart => self.restart.or_else(broker.check_restart()).await,
+            Probe::Rollout => {
+                let result = self.rollout.or_else(broker.check_rollout()).await;
+                // Kubernetes shows only the status of a failed probe.
+                if let Err(why) = &result
+                    && self.log_throttle.should_log(why)
+                {
+                    info!("the rollout must wait, because {why}");
+                }
+                result
+            }
+        }
+    }
+
+    /// The broker, once it has started. The error says what the start waits for.
+    fn broker(&self) -> Result<Arc<Broker>, &'static str> {
+        match &**self.phase.load() {
             Phase::Setup => Err("the node is looking up hosts and the keys of token issuers"),
             Phase::Metadata => Err("the node is waiting for the controllers, or loading metadata"),
             Phase::Registration => {
@@ -44,17 +84,30 @@ impl Health {
             }
             Phase::Recovery => Err("the broker is opening and recovering its logs"),
             Phase::Fenced => Err("the broker is waiting for the active controller to unfence it"),
-            Phase::Running(broker) => broker.upgrade().ok_or(STOPPING)?.readiness(),
+            Phase::Running(broker) => broker.upgrade().ok_or(STOPPING),
         }
     }
 
     /// The number of Kafka's `BrokerState`.
     fn state(&self) -> u8 {
-        match &**self.0.load() {
+        match &**self.phase.load() {
             Phase::Setup | Phase::Metadata | Phase::Registration => 1,
             Phase::Recovery | Phase::Fenced => 2,
             Phase::Running(broker) if broker.upgrade().is_some_and(|it| !it.is_stopping()) => 3,
             Phase::Running(_) => 6,
         }
+    }
+}
+
+impl LastResult {
+    /// The last result if it still holds, or else that of `check`.
+    async fn or_else(&self, check: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+        let mut last = self.0.lock().await;
+        if let Some((_, result)) = last.as_ref().filter(|(at, _)| at.elapsed() < RESULT_TTL) {
+            return result.clone();
+        }
+        let result = check.await;
+        *last = Some((Instant::now(), result.clone()));
+        result
     }
 }

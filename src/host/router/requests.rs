@@ -44,6 +44,7 @@ outbound! {
 
     SchemaRegistryRequest: between_brokers::VERSION, 10_000;
     ConsoleRequest: between_brokers::VERSION, 30_000;
+    codec::DescribeClusterRequest: 2, 3_000;
     // The console sends these to brokers of Apache Kafka.
     codec::ConsumerGroupDescribeRequest: 0, 5_000;
     codec::DescribeGroupsRequest: 5, 5_000;

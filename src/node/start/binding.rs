@@ -235,8 +235,8 @@ pub(super) fn serve_metrics(
         "metrics are served"
     );
     let health = Arc::clone(health);
-    let readiness = move || health.readiness();
-    let routes = http::monitoring::routes(Arc::clone(metrics), access.readers, readiness);
+    let check = move |probe| Arc::clone(&health).check(probe);
+    let routes = http::monitoring::routes(Arc::clone(metrics), access.readers, check);
     let scrapes = endpoint.serve_routes(routes, access.tls, http::Limits::MONITORING);
     let mut stopping = stopping.subscribe();
     task::spawn(async move {

@@ -157,17 +157,17 @@ fn start_with_probes(cluster: &mut Nodes, id: i32, settings: &[&str]) -> SocketA
 
 #[track_caller]
 fn until_ready(address: SocketAddr) {
-    until_readiness(address, 200, "ready");
+    until_probe(address, "ready", 200, "ready");
 }
 
 #[track_caller]
 fn until_not_ready(address: SocketAddr, why: &str) {
-    until_readiness(address, 503, why);
+    until_probe(address, "ready", 503, why);
 }
 
 #[track_caller]
-fn until_readiness(address: SocketAddr, status: u16, text: &str) {
-    let body = until_ok(|| match get(address, "/health/ready") {
+pub(super) fn until_probe(address: SocketAddr, probe: &str, status: u16, text: &str) {
+    let body = until_ok(|| match get(address, &format!("/health/{probe}")) {
         Ok((got, body)) if got == status && body.contains(text) => Ok(body),
         other => Err(format!("{other:?}")),
     });
