@@ -23,7 +23,13 @@ impl ActiveController {
         let prefer = async {
             if config.auto_leader_rebalance_enable {
                 let interval = config.leader_imbalance_check_interval;
-                repeatedly(interval, || decisions.prefer_leaders()).await;
+                let elect = || async {
+                    if decisions.is_active() {
+                        self.until_new_brokers_accept().await;
+                    }
+                    decisions.prefer_leaders().await
+                };
+                repeatedly(interval, elect).await;
             }
         };
         tokio::join!(

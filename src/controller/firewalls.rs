@@ -27,12 +27,17 @@ use crate::process::lock;
 /// The first pause between tries. A broker listens a moment after it was unfenced.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 
+/// For how long after a broker was unfenced its name may still resolve to an old address. Kubernetes caches names for 30 seconds.
+const STALE_NAME_MAX: Duration = Duration::from_secs(60);
+const STALE_NAME_PAUSE: Duration = Duration::from_millis(500);
+
 /// By broker id.
 pub(super) type Searches = BTreeMap<i32, Search>;
 
 /// The search for an address of one process. It begins anew whenever the broker is unfenced, because the network may have changed.
 pub(super) struct Search {
     broker: Arc<Broker>,
+    begun: Instant,
     accepted: Arc<OnceLock<SocketAddr>>,
     /// `None` since the broker was fenced.
     task: Option<AbortHandle>,
@@ -44,6 +49,33 @@ impl ActiveController {
         let searches = lock(&self.searches);
         let search = searches.get(&broker.id).filter(|it| it.is_of(broker))?;
         search.accepted.get().map(SocketAddr::to_string)
+    }
+
+    /// Returns when each broker that was just unfenced accepts connections at its inter-broker listener, and at most after
+    /// [`STALE_NAME_MAX`]. A broker joins the ISRs by connections of its own, so it can be in sync before clients and followers find it.
+    pub(super) async fn until_new_brokers_accept(&self) {
+        let deadline = Instant::now() + STALE_NAME_MAX;
+        while Instant::now() < deadline {
+            let mut probes: JoinSet<Connection> = {
+                let searches = lock(&self.searches);
+                let new = searches
+                    .values()
+                    .filter(|it| it.task.is_some() && it.begun.elapsed() < STALE_NAME_MAX);
+                let addresses =
+                    new.filter_map(|it| Some(it.broker.endpoint(&self.brokers.0)?.address()));
+                addresses
+                    .map(|it| async move { probe::connect(&it).await })
+                    .collect()
+            };
+            let mut all_accept = true;
+            while let Some(connection) = probes.join_next().await {
+                all_accept &= matches!(connection, Ok(Connection::Accepted(_)));
+            }
+            if all_accept {
+                return;
+            }
+            tokio::time::sleep(STALE_NAME_PAUSE).await;
+        }
     }
 
     /// Searches an address of each unfenced broker, for as long as it is polled.
@@ -86,6 +118,7 @@ impl ActiveController {
                 });
                 Search {
                     broker: Arc::clone(broker),
+                    begun: Instant::now(),
                     accepted,
                     task: Some(task),
                 }

@@ -1,13 +1,17 @@
 //! The probes of a rolling restart.
 
-use std::net::{SocketAddr, TcpListener};
+use std::{
+    net::{SocketAddr, TcpListener},
+    time::Duration,
+};
 
 use super::starting::until_probe;
 use crate::{
     common::{
         batch,
-        nodes::{Nodes, brokers},
+        nodes::{BROKER, Nodes, brokers},
         roaming::{are_in_sync, leader},
+        wait::{becomes_true, until},
     },
     metrics::prometheus::free_port,
 };
@@ -93,6 +97,34 @@ fn a_rollout_waits_for_the_isr_and_a_restart_for_the_other_replicas() {
     until_probe(start(&mut nodes, 2, &[]), "rollout", 200, "may go on");
     nodes.until("all replicas are in sync", 1, are_in_sync);
     until_probe(first, "restart", 200, "may be restarted");
+}
+
+#[test]
+fn a_preferred_leader_is_not_elected_while_its_address_is_out_of_date() {
+    let mut nodes = Nodes::new();
+    nodes
+        .ids()
+        .for_each(|id| nodes.start_but(id, &["leader.imbalance.check.interval.seconds=1"]));
+    nodes.start(BROKER);
+    nodes.until("all brokers serve", 1, |it| brokers(it).len() == 4);
+    nodes
+        .client(1)
+        .create_topic_replicated("t", &[BROKER, 1], &[]);
+    nodes.stop(BROKER);
+    let stale = free_port(nodes.addresses(BROKER)[0]);
+    nodes.start_but(
+        BROKER,
+        &[&format!("advertised.listeners=PLAINTEXT://{stale}")],
+    );
+    nodes.until("the broker is in sync", 1, |it| {
+        leader(it, "t") == Some(1) && are_in_sync(it)
+    });
+    let mut client = nodes.client(1);
+    let mut leads = || leader(&mut client, "t") == Some(BROKER);
+    // No event shows that an election is left out, so three intervals must pass.
+    assert!(!becomes_true(Duration::from_secs(3), &mut leads));
+    let _accepts = TcpListener::bind(stale).unwrap();
+    until(leads);
 }
 
 #[test]
