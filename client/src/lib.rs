@@ -15,6 +15,8 @@
 #[doc(hidden)]
 pub mod balancing;
 pub mod consumer;
+#[doc(hidden)]
+pub mod kubernetes;
 pub mod producer;
 pub mod registry;
 #[doc(hidden)]

@@ -26,6 +26,7 @@ mod get_offsets;
 mod groups;
 mod json_file;
 mod kinds_of_groups;
+mod kubernetes;
 mod leader_election;
 mod log_dirs;
 mod metadata;
@@ -123,6 +124,8 @@ pub enum Command {
     Metadata(metadata::Options),
     /// Verify tiered storage, rebuild its metadata, restore a topic from the bucket, and delete unknown objects
     Tiered(Box<tiered::Options>),
+    /// In a pod: print a field of an object of Kubernetes
+    Kubernetes(kubernetes::Options),
 }
 
 /// Where the cluster is and how to talk to it.
@@ -295,6 +298,7 @@ async fn dispatch(tool: Command, console: &mut Console) -> Result<(), Failure> {
         Command::ClientMetrics(options) => client_metrics::run(*options, console).await,
         Command::Balance(options) => balance::run(options, console).await,
         Command::Metadata(options) => metadata::run(options, console),
+        Command::Kubernetes(options) => kubernetes::run(options, console).await,
         Command::Tiered(options) => tiered::run(*options, console).await,
     }
 }
