@@ -1,4 +1,4 @@
-# Three nodes, each a broker and a controller. docs/kubernetes.md says how to run them. It needs Kubernetes 1.28 or newer.
+# Three nodes without Helm, each a broker and a controller. docs/kubernetes.md says how to run them.
 ---
 # Gives each pod its DNS name.
 apiVersion: v1
@@ -147,25 +147,15 @@ spec:
               containerPort: 9093
             - name: metrics
               containerPort: 9404
-          # Passes when the broker serves and is in the ISR of each of its partitions that has a leader. Until then the pod is
-          # not ready, so neither an update nor a drain takes the next one. minReadySeconds cannot do that: a disruption budget
-          # ignores it, and so do updates of a Parallel StatefulSet in some versions of Kubernetes.
+          # Until this passes the pod is not ready, so neither an update nor a drain takes the next one.
           startupProbe:
-            exec:
-              command:
-                - bash
-                - -c
-                - |
-                  set -o pipefail
-                  sordini topics --bootstrap-server localhost:9092 --describe --under-replicated-partitions |
-                    awk -v id="$KAFKA_NODE_ID" '
-                      function has(list) { return index("," list ",", "," id ",") }
-                      $6 != "none" && has($8) && !has($10) { print "not in sync yet: " $2 "-" $4; behind = 1 }
-                      END { exit behind }'
-            periodSeconds: 5
-            timeoutSeconds: 30
+            httpGet:
+              path: /health/rollout
+              port: metrics
+            periodSeconds: 2
+            timeoutSeconds: 10
             # A day, because an empty volume can take hours to fill. Then the container is restarted and goes on copying.
-            failureThreshold: 17280
+            failureThreshold: 43200
           livenessProbe:
             httpGet:
               path: /health/live
