@@ -1,4 +1,4 @@
-"""Hosts for the tests `pages` and `kubernetes`, made of Linux namespaces.
+"""Hosts for the test `pages`, made of Linux namespaces.
 
 Each test runs in a network of its own, which has no way out. It can therefore use fixed ports and names. A host sees the machine's
 programs read-only and writes only to temporary directories. All processes of a test end with the test.
@@ -7,7 +7,6 @@ programs read-only and writes only to temporary directories. All processes of a 
 import json
 import os
 import pathlib
-import re
 import shutil
 import subprocess
 import sys
@@ -24,10 +23,6 @@ PATIENCE_S = 60
 
 UNSHARE = ["unshare", "--map-root-user", "--net", "--mount", "--pid", "--kill-child", "--mount-proc"]
 BWRAP = ["bwrap", "--unshare-user", "--uid", "1000", "--gid", "1000", "--cap-drop", "ALL", "--unshare-uts", "--unshare-pid", "--as-pid-1"]
-
-LAST_STAGE = (ROOT / "Dockerfile").read_text().replace("\\\n", "").split("\nFROM ")[-1]
-# The directories that belong to the image's user.
-OWNED = re.findall(r" (/\S+)", re.findall(r"install -d -o appuser .*", LAST_STAGE)[0])
 
 T = TypeVar("T")
 
@@ -116,20 +111,6 @@ class Host:
         self.mount(source, path, "--bind")
         return source
 
-    def lay_out_image(self) -> None:
-        """Gives the host the paths and variables of the Dockerfile."""
-        root = self.directory("/")
-        for path in OWNED:
-            (root / path[1:]).mkdir(parents=True, exist_ok=True)
-        for line in instructions("COPY"):
-            *options, source, path = line.split()
-            self.mount(SORDINI if "--from=build" in options else ROOT / source, path)
-        for line in instructions("ENV"):
-            name, value = line.split("=", 1)
-            self.environment[name] = value.replace("$PATH", self.environment["PATH"])
-        for path in json.loads(instructions("VOLUME")[0]):
-            self.directory(path)
-
     def command(self, *command: str, options: Iterable[str] = ()) -> list[str]:
         mounts = [word for path in sorted(self.mounts) for word in self.mounts[path]]
         variables = [word for pair in self.environment.items() for word in ("--setenv", *pair)]
@@ -165,10 +146,6 @@ class Host:
         """Sends the main program a signal, and returns its exit code."""
         os.kill(self.pid, how)
         return self.process.wait(PATIENCE_S)
-
-
-def instructions(name: str) -> list[str]:
-    return re.findall(rf"^{name} (.*)", LAST_STAGE, re.MULTILINE)
 
 
 def run(*command: str, input: str = "") -> str:

@@ -117,8 +117,9 @@ def isolate() -> None:
     links = ["link set lo up", "link add node0 up type bridge", f"address add {ADDRESS}/24 dev node0"]
     run("ip", "-batch", "-", input="\n".join([*links, *routes, ""]))
     pathlib.Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
-    for directory in ("/run", "/var/lib", "/var/log", str(CGROUPS)):
-        run("mount", "-t", "tmpfs", "tmpfs", directory)
+    # The volumes are in memory, because the balancer moves nothing to a file system that is nearly full.
+    for directory in ("/run", "/var/lib", "/var/log", str(CGROUPS), "disks"):
+        run("mount", "--mkdir", "-t", "tmpfs", "tmpfs", directory)
     for name in CONTROLLERS:
         run("mount", "--mkdir", "-t", "cgroup", "-o", name, "cgroup", str(CGROUPS / name.removeprefix("name=")))
     for name in SHARED_SETTINGS:

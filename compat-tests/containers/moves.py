@@ -11,7 +11,7 @@ from containers import cluster
 from containers.cluster import Object
 from containers.engine import wait_for
 from containers.helm import MANIFEST, TIMEOUT_S
-from containers.release import Release
+from containers.release import SMALL, Release
 from hosts import ROOT, SORDINI, holds, run, same
 
 USER_1001 = {"runAsUser": 1001, "runAsGroup": 1001, "fsGroup": 1001}
@@ -22,7 +22,7 @@ def from_manifest(release: Release) -> None:
     objects: list[Object] = list(yaml.safe_load_all(MANIFEST.read_text()))
     pod = objects[-1]["spec"]["template"]["spec"]
     del pod["affinity"]
-    pod["containers"][0]["resources"]["requests"]["cpu"] = "10m"
+    pod["containers"][0]["resources"]["requests"] = SMALL
     cluster.apply(*objects, further_broker(objects[-1]), options=("--namespace", release.namespace))
     release.wait_for_pods()
     release.kubectl("rollout", "status", "statefulset/sordini-brokers")

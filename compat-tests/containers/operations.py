@@ -24,7 +24,7 @@ def development(release: Release) -> None:
     holds(refusal(lambda: release.shell("touch /tmp/file")), "Read-only file system")
     release.create_topic()
     with release.writing():
-        holds(release.shell("wget -qO- localhost:9480"), "sordini")
+        holds(release.shell("wget -qO- 127.0.0.1:9480"), "sordini")
     same(len(release.kcat("-G", "readers", "orders", "-obeginning", "-c1", "-q").splitlines()), 1)
     release.helm("uninstall", "sordini", "--wait", "--cascade=foreground")
     release.upgrade()
@@ -77,7 +77,7 @@ def lost_volume(release: Release) -> None:
         eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "sordini-1"}})
         path = f"/api/v1/namespaces/{release.namespace}/pods/sordini-1/eviction"
         holds(refusal(lambda: release.kubectl("create", "--raw", path, "-f", "-", input=eviction)), "disruption budget")
-        holds(refusal(lambda: release.shell("wget -qO- localhost:9404/health/restart", 1)), "503")
+        holds(refusal(lambda: release.shell("wget -qO- 127.0.0.1:9404/health/restart", 1)), "503")
         release.tool("configs --topic bulk --alter --delete-config follower.replication.throttled.replicas")
         release.wait_for_pods()
         same(30_000_000 < int(release.shell("cat /var/lib/kafka/data/logs/bulk-0/*.log | wc -c")), True)
@@ -171,7 +171,7 @@ def tiered_storage(release: Release) -> None:
         release.upgrade(tieredStorage={"enabled": True, "config": store, "secretName": "bucket"},
                         config={"remote.log.manager.task.interval.ms": 1000, "log.retention.check.interval.ms": 1000})
         release.wait_for_pods()
-        release.create_topic(options="--partitions 1 --config remote.storage.enable=true --config local.retention.ms=1000")
+        release.create_topic(options="--config remote.storage.enable=true --config local.retention.ms=1000 --config segment.ms=1000")
         with release.writing():
             wait_for(lambda: same(release.tool("get-offsets --topic orders --time earliest-local") == "orders:0:0\n", False), TIMEOUT_S)
         release.check_records()

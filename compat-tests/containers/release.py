@@ -12,7 +12,8 @@ from containers.helm import CHART, TIMEOUT_S, helm, run_long
 from hosts import ROOT, Failure, holds, run, same
 
 # All pods share one machine with two cores.
-ONE_MACHINE: Object = {"image": {"repository": REPOSITORY}, "onePodPerNode": False, "resources": {"requests": {"cpu": "10m"}}}
+SMALL = {"cpu": "10m", "memory": "64Mi"}
+ONE_MACHINE: Object = {"image": {"repository": REPOSITORY}, "onePodPerNode": False, "resources": {"requests": SMALL}}
 LEDGER = (f"{CACHE}/python/bin/python", f"{ROOT}/compat-tests/containers/clients/ledger.py")
 
 

@@ -33,14 +33,13 @@ def accounts(release: Release) -> None:
     holds(refusal(lambda: release.kcat("-t", "payroll", "-P", input="a\n")), "authorization failed")
     holds(refusal(lambda: release.kcat("-L", "-m2", "-Xsasl.password=wrong")), "Authentication failed")
 
-    controller = f"sordini-1.sordini-nodes.{release.namespace}.svc.cluster.local:9093"
-    describe = f"sordini metadata-quorum --bootstrap-controller {controller} -c /dev/stdin describe --status"
     properties = release.shell("cat /etc/sordini/client.properties")
-    holds(release.shell(describe, input=properties), "LeaderId")
-    holds(refusal(lambda: release.shell(describe, input=properties.replace("${env:NODE_PASSWORD}", "wrong"))), "Authentication failed")
+    holds(describe_quorum(release, properties), "LeaderId")
+    holds(refusal(lambda: describe_quorum(release, properties.replace("${env:NODE_PASSWORD}", "wrong"))), "Authentication failed")
 
     def curl(service: str, target: str, *options: str) -> str:
-        return run("curl", "-fsSL", "--noproxy", "*", "--cacert", authority, *options, f"https://{service}.{release.namespace}.svc.cluster.local:{target}")
+        url = f"https://{service}.{release.namespace}.svc.cluster.local:{target}"
+        return run("curl", "-fsSL", "--noproxy", "*", "--cacert", authority, *options, url)
 
     holds(refusal(lambda: curl("sordini", "8081/subjects")), "401")
     schema = json.dumps({"schema": '"string"'})
@@ -68,7 +67,9 @@ def expired_authority(release: Release) -> None:
     release.create_topic()
     release.client = {"security.protocol": "SSL", "ssl.ca.location": authority}
     with release.writing():
-        holds(release.tool("configs --describe --all --broker 0"), "listener.name.controller.ssl.client.auth=required")
+        properties = release.shell("cat /etc/sordini/client.properties")
+        holds(refusal(lambda: describe_quorum(release, properties)), "ertificate")
+        holds(describe_quorum(release, f"{properties}\nssl.keystore.location=/run/sordini/tls"), "LeaderId")
 
     issue_certificate(release, "expired", days=-1)
     release.kubectl("delete", "pod", "sordini-2")
@@ -77,6 +78,12 @@ def expired_authority(release: Release) -> None:
     release.wait_for_pods()
     same(release.get("pod", "sordini-2")["status"]["containerStatuses"][0]["restartCount"], 0)
     release.check_records()
+
+
+def describe_quorum(release: Release, properties: str) -> str:
+    """Calls a controller with these client properties."""
+    controller = f"sordini-1.sordini-nodes.{release.namespace}.svc.cluster.local:9093"
+    return release.shell(f"sordini metadata-quorum --bootstrap-controller {controller} -c /dev/stdin describe --status", input=properties)
 
 
 def issue_certificate(release: Release, name: str, days: int = 30) -> str:
