@@ -123,7 +123,9 @@ impl Stream {
         let resolved = lookup::addresses_of(address)
             .await
             .map_err(Failure::Address)?;
-        let socket = dial::any(resolved).await.map_err(Failure::Connect)?;
+        let again = || async { lookup::addresses_of(address).await.unwrap_or_default() };
+        let socket = Box::pin(dial::any(resolved, again)).await;
+        let socket = socket.map_err(Failure::Connect)?;
         socket.set_nodelay(true).map_err(Failure::Io)?;
         let Some(tls) = &security.tls else {
             return Ok(Self::Plain(socket));
