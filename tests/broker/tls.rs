@@ -160,6 +160,8 @@ fn a_node_that_waits_in_its_start_reads_renewed_stores() {
     let mut cluster = Nodes::new();
     cluster.is_encrypted = true;
     cluster.start_but(1, &[&trust]);
+    // The first cause must not hide the second.
+    cluster.until_told(&[1], "Connection refused");
     [2, 3].into_iter().for_each(|id| cluster.start(id));
     cluster.until_told(&[1], "no chain leads");
     put(&dir, "ca.pem");

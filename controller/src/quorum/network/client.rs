@@ -9,7 +9,7 @@ use super::{
     message::{
         Description, Request, RequestBody, RequestHeader, Response, ResponseBody, VoterStatus,
     },
-    peers::{PeerConnection, Peers, Software},
+    peers::{PeerConnection, Peers, Reachability, Software},
     validation,
 };
 use crate::quorum::{
@@ -112,7 +112,8 @@ impl Client {
         }
     }
 
-    /// Sends a request on a pooled connection. Logs when the node stops responding, and when it responds again.
+    /// Sends a request on a pooled connection. Logs when the node stops responding, when the cause turns out to be its configuration,
+    /// and when it responds again.
     pub(crate) async fn send(
         &self,
         id: NodeId,
@@ -138,7 +139,12 @@ impl Client {
             }
             Err(_) => peer.set_program(None),
         }
-        if peer.set_unreachable(response.is_err()) {
+        let outcome = match response.as_ref().map_err(io::Error::kind) {
+            Ok(_) => Reachability::Responds,
+            Err(io::ErrorKind::Other | io::ErrorKind::InvalidData) => Reachability::Misconfigured,
+            Err(_) => Reachability::Unreachable,
+        };
+        if peer.note_reachability(outcome) {
             match &response {
                 Ok(_) => info!(target: LOG, "the controller {id} responds again"),
                 Err(err) => {

@@ -58,9 +58,20 @@ struct RemoteState {
     /// Of the Raft log that has responded last.
     identity: Option<Identity>,
     progress: Progress,
-    is_unreachable: bool,
+    reachability: Reachability,
     /// The cluster ids of the requests that have come with this node's id. A misconfigured node of another cluster can have that id too.
     cluster_ids: Vec<String>,
+}
+
+/// The outcome of the requests to a node since its last response, in ascending order of what it tells an operator.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reachability {
+    #[default]
+    Responds,
+    /// The node is down, or the network is.
+    Unreachable,
+    /// A process is at the address, but TLS or authentication fails, or it is not the expected node.
+    Misconfigured,
 }
 
 #[derive(Clone, Copy)]
@@ -215,9 +226,14 @@ impl RemoteNode {
         lock(&self.state).program = program.map(|it| (it, Instant::now()));
     }
 
-    /// Returns whether that is a change.
-    pub(super) fn set_unreachable(&self, is_unreachable: bool) -> bool {
-        std::mem::replace(&mut lock(&self.state).is_unreachable, is_unreachable) != is_unreachable
+    /// Returns whether the outcome is news. A misconfigured node that restarts is not.
+    pub(super) fn note_reachability(&self, outcome: Reachability) -> bool {
+        let known = &mut lock(&self.state).reachability;
+        let is_news = *known < outcome || outcome == Reachability::Responds && *known != outcome;
+        if is_news {
+            *known = outcome;
+        }
+        is_news
     }
 
     pub(super) fn is_kafka(&self) -> bool {
