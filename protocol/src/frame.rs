@@ -17,6 +17,9 @@ pub const USUAL_SIZE: usize = 256;
 const AHEAD_MIN: usize = 16 << 10;
 const AHEAD_MAX: usize = 64 << 10;
 
+/// The size of [`Inbox::frugal_room`] before the first frame, in bytes.
+const FIRST_READ: usize = 256;
+
 /// A frame that is larger than any before gets room for so many times what has arrived of it, and for so many bytes at most.
 const GROWTH: usize = 3;
 const GROWTH_MAX: usize = 1 << 20;
@@ -141,6 +144,17 @@ impl Inbox {
     /// A prefix is only a claim: four bytes from a stranger must not cost megabytes. It is believed as far as the peer has sent
     /// such a frame before. That frame then arrives in its place, and is not copied while it grows.
     pub fn room(&mut self) -> impl BufMut {
+        self.room_with(AHEAD_MIN)
+    }
+
+    /// As [`Self::room`], but the first read is small. Many connections to a server send one small request and are then idle.
+    #[doc(hidden)]
+    pub fn frugal_room(&mut self) -> impl BufMut {
+        let is_first = self.largest == 0 && self.is_empty();
+        self.room_with(if is_first { FIRST_READ } else { AHEAD_MIN })
+    }
+
+    fn room_with(&mut self, ahead_min: usize) -> impl BufMut {
         let believed = match self.reserved {
             0 => self
                 .largest
@@ -148,7 +162,7 @@ impl Inbox {
             reserved if self.announced().is_some_and(|size| size <= reserved) => reserved,
             _ => 0,
         };
-        let size = self.missing().min(believed) + (2 * self.largest).clamp(AHEAD_MIN, AHEAD_MAX);
+        let size = self.missing().min(believed) + (2 * self.largest).clamp(ahead_min, AHEAD_MAX);
         if 0 < self.reserved && !self.bytes.try_reclaim(size) {
             // An earlier frame still refers to the buffer.
             self.reserve(self.reserved);
@@ -220,6 +234,16 @@ mod tests {
         let mut inbox = inbox_with(&(100u32 << 20).to_be_bytes());
         assert!(inbox.room().has_remaining_mut());
         assert!(inbox.bytes.capacity() <= AHEAD_MAX);
+    }
+
+    #[test]
+    fn only_the_first_read_is_frugal() {
+        let mut inbox = Inbox::default();
+        inbox.frugal_room().put_slice(b"\0\0\0\x01x");
+        assert!(inbox.bytes.capacity() <= FIRST_READ);
+        assert_eq!(inbox.frugal_room().remaining_mut(), AHEAD_MIN);
+        assert_eq!(inbox.next(1).unwrap().unwrap(), "x");
+        assert_eq!(inbox.frugal_room().remaining_mut(), AHEAD_MIN);
     }
 
     #[test]

@@ -132,15 +132,16 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    /// On the heap, because each future that took it by value would keep room for copies of it.
     pub(super) fn new(
         broker: Arc<Broker>,
         guest: Guest,
         activity: Arc<Activity>,
         role: Role,
-    ) -> Self {
+    ) -> Box<Self> {
         activity.set_principal(&guest.principal);
         let config = broker.config();
-        Self {
+        Box::new(Self {
             idle_max: config.connections_max_idle,
             frame_max: config.socket_request_max_bytes,
             broker,
@@ -162,7 +163,7 @@ impl Connection {
             is_witness: false,
             has_share_sessions: false,
             muted_until: None,
-        }
+        })
     }
 
     /// Is the peer another controller? The caller then uses [`Self::serve_voter`] in place of [`Self::serve`].
@@ -171,7 +172,7 @@ impl Connection {
     }
 
     /// Serves another controller, for as long as its session lasts and the ACLs allow it.
-    pub(super) async fn serve_voter(self, voters: &Voters) {
+    pub(super) async fn serve_voter(self: Box<Self>, voters: &Voters) {
         let (broker, principal) = (&self.broker, &self.principal);
         let is_authorized = || {
             let access = broker.access(principal, self.peer.ip(), ApiKey::Vote);
@@ -284,15 +285,15 @@ impl Connection {
     }
 
     /// Serves the client until it disconnects, breaks the protocol or times out. The reason is logged once, with the peer's address.
-    pub(super) async fn serve(mut self) {
+    pub(super) async fn serve(mut self: Box<Self>) {
         let ended = self.run().await;
         match ended {
             Ok(()) if self.is_witness => probes::serve(Box::pin(self.serve_witness())).await,
-            _ => self.close(ended).await,
+            _ => Box::pin(self.close(ended)).await,
         }
     }
 
-    async fn serve_witness(mut self) {
+    async fn serve_witness(mut self: Box<Self>) {
         let ended = match self.stream.move_to_current_runtime() {
             Ok(()) => self.run().await,
             Err(err) => Err(err.into()),
@@ -300,7 +301,7 @@ impl Connection {
         self.close(ended).await;
     }
 
-    async fn close(mut self, ended: Result<(), Close>) {
+    async fn close(mut self: Box<Self>, ended: Result<(), Close>) {
         match ended {
             Ok(()) | Err(Close::Gone) => {
                 debug!(peer = %self.peer, "the client closed the connection")
@@ -406,6 +407,7 @@ impl Connection {
                     if BUFFER_TIMEOUT <= idle_for && self.inbox.is_empty() {
                         self.memory.free_buffer(&mut self.inbox);
                         self.inbox = Inbox::default();
+                        self.outbox.shrink();
                     }
                     let mut next = next_idle_check(active_at, idle_for, self.idle_max);
                     if !self.memory.is_empty() {
@@ -433,7 +435,7 @@ impl Connection {
 
     /// Reads the available bytes, as far as the buffer has room. Returns `false` when the client has closed the connection.
     async fn read(&mut self) -> Result<bool, Close> {
-        let mut room = self.inbox.room();
+        let mut room = self.inbox.frugal_room();
         // The read is polled only once, because no response is sent while this waits. Unlike `try_read_buf`, it infers from a short read
         // that the socket is drained, which saves a system call for each request.
         let mut read = pin!(self.stream.read_buf(&mut room));
@@ -508,7 +510,7 @@ impl Connection {
             };
             drop((request, forwardable, grant));
             self.memory.finish(&mut self.inbox);
-            return self.reauthenticate(&header, met).await;
+            return Box::pin(self.reauthenticate(&header, met)).await;
         }
         self.note_client_id(&mut request.header);
         if let Body::ApiVersions(body) = &request.body {
@@ -675,5 +677,15 @@ mod tests {
             let next = next_idle_check(now, idle_for, Duration::MAX);
             assert!(now + idle_for + day <= next, "{idle_for:?}");
         }
+    }
+
+    #[test]
+    fn the_task_of_a_connection_is_small() {
+        fn size_of_future<F>(_: fn(Box<Connection>) -> F) -> usize {
+            size_of::<F>()
+        }
+        // Every idle connection has one. A rare step with a large future belongs in `Box::pin`.
+        let size = size_of_future(Connection::serve);
+        assert!(size <= 3200, "{size} bytes");
     }
 }

@@ -230,7 +230,7 @@ impl Listener {
             }
             match voters {
                 Some(voters) if connection.is_voter().await => {
-                    connection.serve_voter(&voters).await;
+                    Box::pin(connection.serve_voter(&voters)).await;
                 }
                 _ => connection.serve().await,
             }

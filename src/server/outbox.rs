@@ -87,6 +87,11 @@ impl Outbox {
         self.slots.is_empty()
     }
 
+    /// Frees the memory of the slots that are not in use.
+    pub(super) fn shrink(&mut self) {
+        self.slots.shrink_to_fit();
+    }
+
     /// Takes the oldest response once it is ready. It is cancel safe: a response that is not returned stays queued.
     ///
     /// Never completes while the outbox is empty.

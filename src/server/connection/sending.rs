@@ -123,7 +123,8 @@ impl Connection {
             match reply {
                 Reply::Bytes(bytes) => files::send_bytes(stream, bytes, progress).await,
                 Reply::Files(encoded, slices) => {
-                    files::send(stream, encoded, slices, progress).await
+                    // Such a response is large, so an allocation costs it less than this future would cost each idle connection.
+                    Box::pin(files::send(stream, encoded, slices, progress)).await
                 }
                 Reply::None | Reply::Close(_) | Reply::Charged(..) => Ok(()),
             }
