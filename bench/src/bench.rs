@@ -51,7 +51,7 @@ impl Sizes {
     fn of(size: Size) -> Sizes {
         match size {
             Size::Full => Sizes {
-                window: Duration::from_secs(5),
+                window: Duration::from_secs(30),
                 kafka_warm_up: Duration::from_secs(90),
                 spread_partitions: 1_000,
                 bulk_bytes: 500 * MB,

@@ -49,8 +49,8 @@ impl Generator {
         Ok(Generator(program))
     }
 
-    /// Loads the topic of that shape, which has a replica on each node. The window follows a warm-up of a quarter of
-    /// its length. Fails if a record is lost.
+    /// Loads the topic of that shape, which has a replica on each node. The window follows a [`warm_up`].
+    /// Fails if a record is lost.
     pub(crate) fn run(
         &self,
         subject: &impl Subject,
@@ -71,7 +71,7 @@ impl Generator {
             format!("-partitions={}", shape.partitions),
             format!("-replicas={}", nodes.len()),
             format!("-rate={}", shape.rate),
-            format!("-warm-up={}ms", window.as_millis() / 4),
+            format!("-warm-up={}ms", warm_up(window).as_millis()),
             format!("-duration={}ms", window.as_millis()),
             format!("-pids={}", pids.join(",")),
         ]))?;
@@ -87,6 +87,11 @@ impl Generator {
             cores: field("cores")?,
         })
     }
+}
+
+/// How long the load runs before a measured window.
+pub(crate) fn warm_up(window: Duration) -> Duration {
+    (window / 4).min(Duration::from_secs(2))
 }
 
 /// The version of the generator's client library.

@@ -41,8 +41,7 @@ fn warm_up(bench: &Bench, subjects: &BySide<impl Subject>, shapes: &[Shape]) -> 
         return Ok(());
     };
     eprintln!("warming up Apache Kafka");
-    // The generator adds a quarter to each window.
-    let window = bench.sizes.kafka_warm_up * 4 / 5 / u32::try_from(shapes.len())?;
+    let window = bench.sizes.kafka_warm_up / u32::try_from(shapes.len())?;
     shapes
         .iter()
         .try_for_each(|&shape| bench.generator.run(kafka, shape, window).map(drop))

@@ -78,8 +78,17 @@ pub(crate) fn kafka_once<T>(
     mut work: impl FnMut(Side) -> Result<T>,
 ) -> Result<BySide<Vec<T>>> {
     let mut subjects = BySide::try_new(sides, Ok)?;
+    in_turns_with_kafka_once(&mut subjects, runs, |side, _| work(side))
+}
+
+/// As [`in_turns`], but Kafka has only its first turn.
+pub(crate) fn in_turns_with_kafka_once<S, T>(
+    subjects: &mut BySide<S>,
+    runs: u32,
+    work: impl FnMut(Side, &mut S) -> Result<T>,
+) -> Result<BySide<Vec<T>>> {
     let runs_of = |side| if side == Side::Kafka { 1 } else { runs };
-    turns(&mut subjects, runs_of, |side, _| work(side))
+    turns(subjects, runs_of, work)
 }
 
 pub(crate) fn sordini_alone<T>(

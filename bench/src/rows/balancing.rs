@@ -11,7 +11,7 @@ use crate::{
     broker::{Broker, Side, Subject},
     client,
     cluster::Cluster,
-    load::{Generator, Shape},
+    load::{self, Generator, Shape},
     report::Measured,
     turns::sordini_alone,
 };
@@ -105,8 +105,7 @@ fn grow(bench: &Bench, generator: &Generator) -> Result<Run> {
                 .run(&cluster, LOAD, window)
                 .map_err(|err| err.to_string())
         });
-        // The generator's warm-up.
-        thread::sleep(window / 4);
+        thread::sleep(load::warm_up(window));
         let joined = join(bench, &cluster);
         (load.join(), joined)
     });

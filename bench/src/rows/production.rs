@@ -8,7 +8,7 @@ use crate::{
     load::{Shape, Window},
     report::{Measured, Row},
     shared,
-    turns::{BySide, in_turns},
+    turns::{BySide, in_turns, in_turns_with_kafka_once},
 };
 
 pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
@@ -24,9 +24,10 @@ pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Resu
     with_released(bench, clusters, shared::cluster, &[Shape::MODERATE])
 }
 
-/// Each turn of a broker loads a topic without `flush.messages=1`, and then one with it.
+/// Each turn of a broker loads a topic without `flush.messages=1`, and then one with it. Kafka has one turn, because it falls
+/// seconds behind with the syncs, and the other tables have its figures without them.
 pub(super) fn synced<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Result<Measured> {
-    let runs = in_turns(subjects, bench.runs, |_, subject| {
+    let runs = in_turns_with_kafka_once(subjects, bench.runs, |_, subject| {
         let run = |synced| {
             let shape = Shape {
                 synced,
@@ -40,7 +41,11 @@ pub(super) fn synced<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Res
     let synced = rows(&format!("{}, flush.messages=1", S::LABEL), &runs, |run| {
         run.1
     });
-    Ok(measured(bench, default.into_iter().chain(synced).collect()))
+    let mut measured = measured(bench, default.into_iter().chain(synced).collect());
+    if bench.sides.contains(&Side::Kafka) {
+        measured.note += " It has one run.";
+    }
+    Ok(measured)
 }
 
 /// The last release takes turns too, if `--released` names it. It is gone before the next table.
