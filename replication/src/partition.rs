@@ -214,6 +214,8 @@ pub struct Partition {
     /// When such a leader has first told this follower to truncate (ms), or 0.
     disputed_at: AtomicI64,
     doubt: resuming::Doubt,
+    /// The leader and its epoch, once this replica has been reassigned to another broker.
+    successor: OnceLock<(i32, i32)>,
     /// See [`ending`].
     ended_transactions: OnceLock<Vec<EndedTransaction>>,
     /// See [`suspending`].
@@ -243,6 +245,7 @@ impl Partition {
             has_provisional_leader: AtomicBool::new(false),
             disputed_at: AtomicI64::new(0),
             doubt: resuming::Doubt::default(),
+            successor: OnceLock::new(),
             ended_transactions: OnceLock::new(),
             is_suspended: AtomicBool::new(false),
             suspension: Notify::new(),
@@ -285,6 +288,12 @@ impl Partition {
         }));
         drop(role);
         self.wake();
+    }
+
+    /// Closes a replica that was reassigned. Its errors name the leader (KIP-951), so that clients go there without a back-off.
+    pub(crate) fn close_reassigned(&self, leader: i32, epoch: i32) {
+        self.successor.get_or_init(|| (leader, epoch));
+        self.close();
     }
 
     pub fn leadership(&self) -> Guard<Arc<Leadership>> {
@@ -549,7 +558,9 @@ impl Partition {
         let leadership = self.leadership();
         let current = leadership.leader_epoch;
         match epoch {
-            _ if 0 <= epoch && epoch < current => Err(Error::FencedLeaderEpoch),
+            _ if 0 <= epoch && epoch < current && current != CLOSED => {
+                Err(Error::FencedLeaderEpoch)
+            }
             _ if current < epoch => Err(Error::UnknownLeaderEpoch),
             _ => self.check_source(leadership, source).map(|_| current),
         }
@@ -583,10 +594,12 @@ impl Partition {
             false if !may_follower_serve => leadership.leader,
             _ => return Ok(leadership),
         };
-        Err(Error::NotLeader {
-            leader,
-            epoch: leadership.leader_epoch,
-        })
+        Err(self.not_leader(leader, leadership.leader_epoch))
+    }
+
+    fn not_leader(&self, leader: i32, epoch: i32) -> Error {
+        let (leader, epoch) = self.successor.get().copied().unwrap_or((leader, epoch));
+        Error::NotLeader { leader, epoch }
     }
 
     /// Gives this broker the role that `leadership` assigns. A new epoch in which it leads begins at its log end offset.

@@ -533,6 +533,39 @@ mod tests {
         assert!(partitions.fetchers().followed().is_empty());
     }
 
+    /// Without a leader in the response, a producer backs off, and holds back its other partitions of this broker too.
+    #[tokio::test]
+    async fn waiting_requests_are_told_the_new_leader_of_a_reassigned_partition() {
+        let dir = tempfile::tempdir().unwrap();
+        let partitions = partitions(dir.path());
+        let mut image = with_leader(&followed_topic(), 0, NODE);
+        partitions.apply(&Arc::new(image.clone()), 0);
+        let partition = partitions.partition("t", 0).expect("it is here");
+        let appended = partition.append_marker(&crate::partition::tests::MARKER, 0);
+        let appended = appended.expect("it leads");
+
+        let reassigned = MetadataRecord::Partition(PartitionRecord {
+            replicas: vec![2, 3],
+            isr: vec![2, 3],
+            leader: 3,
+            leader_epoch: 9,
+            partition_epoch: 9,
+            ..followed_partition(0)
+        });
+        image.replay(image.offset + 1, &reassigned).unwrap();
+        partitions.apply(&Arc::new(image), 0);
+
+        let deadline = std::time::Instant::now() + Duration::from_secs(60);
+        let produced = partition.committed(&appended, true, deadline).await;
+        let fetched = partition.check_epoch(appended.leader_epoch);
+        for err in [produced.unwrap_err(), fetched.unwrap_err()] {
+            let crate::partition::Error::NotLeader { leader, epoch } = err else {
+                panic!("{err:?}");
+            };
+            assert_eq!((leader, epoch), (3, 9));
+        }
+    }
+
     #[tokio::test]
     async fn an_election_leaves_the_other_partitions_of_the_topic_alone() {
         let dir = tempfile::tempdir().unwrap();

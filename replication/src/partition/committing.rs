@@ -225,10 +225,7 @@ impl Partition {
             };
         }
         let leadership = self.leadership();
-        Err(Error::NotLeader {
-            leader: leadership.leader,
-            epoch: leadership.leader_epoch,
-        })
+        Err(self.not_leader(leadership.leader, leadership.leader_epoch))
     }
 
     /// Checks the size of the ISR again, after the append has been replicated.

@@ -308,7 +308,12 @@ impl Partitions {
             .iter()
             .filter(|partition| !is_replica(partition.name().index));
         let gone: Vec<Arc<Partition>> = gone.cloned().collect();
-        gone.iter().for_each(|partition| partition.close());
+        for partition in &gone {
+            // `is_replica` holds for a partition that the topic lacks.
+            if let Some(info) = topic.partitions.get(&partition.name().index) {
+                partition.close_reassigned(info.leader, info.leader_epoch);
+            }
+        }
         self.fetchers.follow(&gone);
         for partition in gone {
             info!(partition = %partition.name(), "the replica is on other brokers now: it is deleted here");
@@ -318,6 +323,8 @@ impl Partitions {
         offline.for_each(|(_, name)| self.give_up(&name));
         let mut left = TopicPartitions::clone(known);
         left.slots.retain(|at, _| is_replica(*at));
+        // Requests for the removed partitions are told the new leaders, also while the checkpoints are rewritten.
+        left.topic = Arc::clone(topic);
         index.insert(left);
         true
     }
