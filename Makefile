@@ -15,8 +15,9 @@ RELEASED ?= 2d15cd5
 # For `make run`: cargo features besides the default ones, `tiered` and `gssapi`.
 FEATURES =
 
-# For `make package` and `make bench`: the cargo profile. `release` builds sooner, and makes a larger binary.
+# For `make package` and `make bench`: how the binary is compiled. `release` builds sooner, and `pgo` needs the least CPU time.
 PROFILE = dist
+bench: PROFILE = pgo
 
 # For `make package`: the directory of the result.
 PACKAGES = packages
@@ -101,7 +102,7 @@ binary: tiered-prerequisites
 	$(cargo) build $(PRODUCT) --release --bin sordini
 
 packaged-binary: tiered-prerequisites
-	$(cargo) build $(PRODUCT) --profile $(PROFILE) --bin sordini
+	$(if $(filter pgo,$(PROFILE)),scripts/pgo $(PRODUCT),$(cargo) build $(PRODUCT) --profile $(PROFILE) --bin sordini)
 
 tiered-prerequisites:
 	@scripts/prerequisites tiered
