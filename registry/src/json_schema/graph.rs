@@ -41,6 +41,9 @@ pub(super) struct Node {
     pub(super) has_default: bool,
     /// Whether `connect.type` is `bytes`.
     pub(super) is_connect_bytes: bool,
+    /// Decides what `format` means.
+    #[get_size(ignore)]
+    pub(super) format_draft: Draft,
     /// The keywords that constrain a value.
     pub(super) keywords: Vec<(&'static str, Operand)>,
 }
@@ -331,6 +334,7 @@ impl<'a> Reader<'a> {
             literal: at.json.as_bool(),
             has_default: at.json.get("default").is_some(),
             is_connect_bytes: at.json.get("connect.type").and_then(Json::as_str) == Some("bytes"),
+            format_draft: self.resolver.format_draft(at),
             keywords: Vec::new(),
         };
         if node.literal.is_some() {

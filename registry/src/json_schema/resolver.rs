@@ -96,6 +96,16 @@ impl<'a> Resolver<'a> {
         self.resources[at.resource].draft
     }
 
+    /// The draft whose formats hold at a location. Confluent's serializer chooses its validator by the root, so a reference adds no
+    /// format to those of the root's draft.
+    pub(super) fn format_draft(&self, at: Location<'a>) -> Draft {
+        match [self.draft(self.root()), self.draft(at)] {
+            [Draft::Modern, _] | [_, Draft::Modern] => Draft::Modern,
+            [Draft::Unnumbered, _] | [_, Draft::Unnumbered] => Draft::Four,
+            [root, own] => root.min(own),
+        }
+    }
+
     /// The location of `json`, which lies within `parent`.
     pub(super) fn child(&self, parent: Location<'a>, json: &'a Json) -> Location<'a> {
         let own = self.by_address.get(&ptr::from_ref(json));

@@ -2,6 +2,9 @@
 //!
 //! Of two members with one name the last holds, as in Jackson. Looking for such twins is costly, so every member is checked, and a fault
 //! is dropped if a later member has the same name.
+//!
+//! A string that passes a `format` here may fail it in Confluent's serializer: `1.2.3.4` is no `hostname` there. Such a pass is therefore
+//! never the reason for a refusal by `oneOf`, `not` or `if`.
 
 use std::{
     fmt,
@@ -34,6 +37,17 @@ pub(super) struct Evaluation<'a> {
     rules: &'a Rules,
     steps: Steps,
     depth: usize,
+    /// How often a string has passed a `format`.
+    format_passes: usize,
+}
+
+/// Whether a value fits a subschema.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    No,
+    /// It fits, and has passed a `format` on the way.
+    Probably,
+    Yes,
 }
 
 /// Why a check has not passed. `{}` names the path but not the value, since the reason goes into logs.
@@ -64,6 +78,7 @@ impl<'a> Evaluation<'a> {
             rules,
             steps,
             depth: 0,
+            format_passes: 0,
         }
     }
 
@@ -129,10 +144,12 @@ impl<'a> Evaluation<'a> {
         Ok(())
     }
 
-    fn fits(&mut self, id: Id, value: Value<'a>, marks: Evaluated<'_>) -> Result<bool, Stop<'a>> {
+    fn fit(&mut self, id: Id, value: Value<'a>, marks: Evaluated<'_>) -> Result<Fit, Stop<'a>> {
+        let format_passes = self.format_passes;
         match self.check(id, value, marks) {
-            Ok(()) => Ok(true),
-            Err(Stop::Mistyped(..) | Stop::Breaks(..) | Stop::Lacks(..)) => Ok(false),
+            Ok(()) if self.format_passes == format_passes => Ok(Fit::Yes),
+            Ok(()) => Ok(Fit::Probably),
+            Err(Stop::Mistyped(..) | Stop::Breaks(..) | Stop::Lacks(..)) => Ok(Fit::No),
             Err(stop) => Err(stop),
         }
     }
@@ -169,18 +186,10 @@ impl<'a> Evaluation<'a> {
                     otherwise,
                 },
                 _,
-            ) => {
-                let fits = self.fits(*condition, value, marks.as_deref_mut())?;
-                let branch = if fits { then } else { otherwise };
-                return branch.map_or(Ok(()), |id| self.check(id, value, marks));
-            }
-            (Rule::AnyOf(ids), _) => {
-                let enough = if marks.is_some() { ids.len() } else { 1 };
-                self.count_branches(ids, enough, value, marks)
-                    .map(|it| 0 < it)
-            }
-            (Rule::OneOf(ids), _) => self.count_branches(ids, 2, value, marks).map(|it| it == 1),
-            (Rule::Not(id), _) => self.fits(*id, value, None).map(|fits| !fits),
+            ) => return self.conditional(*condition, *then, *otherwise, value, marks),
+            (Rule::AnyOf(ids), _) => self.any_of(ids, value, marks),
+            (Rule::OneOf(ids), _) => self.one_of(ids, value, marks),
+            (Rule::Not(id), _) => self.fit(*id, value, None).map(|it| it != Fit::Yes),
             (Rule::Contains { schema, min, max }, View::Array(items)) => {
                 let count = self.count_items(*schema, items, marks);
                 count.map(|count| (*min..=*max).contains(&count))
@@ -223,7 +232,9 @@ impl<'a> Evaluation<'a> {
             (Rule::Format(format), View::String(text)) => {
                 let text = text.decoded();
                 self.steps.spend(FORMAT_STEPS + text.len())?;
-                format.allows(&text)
+                let passes = format.allows(&text);
+                self.format_passes += usize::from(passes);
+                passes
             }
             (Rule::Pattern(index), View::String(text)) => {
                 self.rules.patterns[*index].is_match(&text.decoded(), &mut self.steps)?
@@ -374,22 +385,58 @@ impl<'a> Evaluation<'a> {
         Ok(())
     }
 
-    /// The branches that fit, up to `enough`.
-    fn count_branches(
+    fn conditional(
         &mut self,
-        ids: &[Id],
-        enough: usize,
+        condition: Id,
+        then: Option<Id>,
+        otherwise: Option<Id>,
         value: Value<'a>,
         mut marks: Evaluated<'_>,
-    ) -> Result<usize, Stop<'a>> {
-        let mut count = 0;
+    ) -> Verdict<'a> {
+        let fit = self.fit(condition, value, marks.as_deref_mut())?;
+        let Some(branch) = (if fit == Fit::No { otherwise } else { then }) else {
+            return Ok(());
+        };
+        match self.check(branch, value, marks.as_deref_mut()) {
+            Err(Stop::Mistyped(..) | Stop::Breaks(..) | Stop::Lacks(..))
+                if fit == Fit::Probably =>
+            {
+                otherwise.map_or(Ok(()), |id| self.check(id, value, marks))
+            }
+            verdict => verdict,
+        }
+    }
+
+    fn any_of(
+        &mut self,
+        ids: &[Id],
+        value: Value<'a>,
+        mut marks: Evaluated<'_>,
+    ) -> Result<bool, Stop<'a>> {
+        let mut fits = false;
         for id in ids {
-            count += usize::from(self.fits(*id, value, marks.as_deref_mut())?);
-            if count == enough {
+            fits |= self.fit(*id, value, marks.as_deref_mut())? != Fit::No;
+            if fits && marks.is_none() {
                 break;
             }
         }
-        Ok(count)
+        Ok(fits)
+    }
+
+    fn one_of(
+        &mut self,
+        ids: &[Id],
+        value: Value<'a>,
+        mut marks: Evaluated<'_>,
+    ) -> Result<bool, Stop<'a>> {
+        let mut best = Fit::No;
+        for id in ids {
+            match self.fit(*id, value, marks.as_deref_mut())? {
+                Fit::Yes if best == Fit::Yes => return Ok(false),
+                fit => best = best.max(fit),
+            }
+        }
+        Ok(best != Fit::No)
     }
 
     /// The items that fit.
@@ -401,7 +448,7 @@ impl<'a> Evaluation<'a> {
     ) -> Result<usize, Stop<'a>> {
         let mut count = 0;
         for (index, item) in items.enumerate() {
-            if self.fits(id, item, None)? {
+            if self.fit(id, item, None)? != Fit::No {
                 count += 1;
                 if let Some(marks) = &mut marks {
                     marks.insert(index);

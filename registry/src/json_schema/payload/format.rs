@@ -1,67 +1,72 @@
 //! The values of `format` that are checked. Each check takes linear time.
+//!
+//! Confluent's Java serializer validates with everit-org/json-schema, which is laxer than the RFCs in places: it takes February 30 in a
+//! `date-time`, and `[` or `ö` in a `uri`. A check here passes what that library passes, and what the format's RFC does. A refusal is
+//! therefore certain, and a pass is not.
 
-use std::{
-    net::{Ipv4Addr, Ipv6Addr},
-    sync::LazyLock,
-};
+use std::{net::Ipv4Addr, sync::LazyLock};
 
-use chrono::{DateTime, Timelike};
-use email_address::EmailAddress;
-use fluent_uri::{Iri, IriRef, Uri, UriRef};
+use chrono::NaiveDate;
 use get_size2::GetSize;
 use regex::Regex;
-use uuid::fmt::Hyphenated;
+
+use crate::json_schema::resolver::Draft;
 
 type Check = fn(&str) -> bool;
 
-/// `regex` is missing, because it would compile each such string of a payload. `idn-email` and `idn-hostname` would need the
-/// tables of IDNA.
+/// Each format with the first draft that checks it so. A later row replaces an earlier one.
+///
+/// The library knows no `duration`, `uuid`, `iri`, `iri-reference`, `idn-email` and `idn-hostname`, and takes almost any
+/// `uri-template`. `regex` is missing, because it would compile each such string of a payload.
 #[rustfmt::skip]
-const FORMATS: [(&str, Check); 16] = [
-    ("date",                  |text| is_date_time(&format!("{text}T00:00:00Z"))),
-    ("date-time",             is_date_time),
-    ("duration",              |text| DURATION.is_match(text)),
-    ("email",                 is_email),
-    ("hostname",              is_hostname),
-    ("ipv4",                  |text| text.parse::<Ipv4Addr>().is_ok()),
-    ("ipv6",                  |text| text.parse::<Ipv6Addr>().is_ok()),
-    ("iri",                   |text| Iri::parse(text).is_ok()),
-    ("iri-reference",         |text| IriRef::parse(text).is_ok()),
-    ("json-pointer",          is_pointer),
-    ("relative-json-pointer", is_relative_pointer),
-    ("time",                  |text| is_date_time(&format!("2000-01-01T{text}"))),
-    ("uri",                   |text| Uri::parse(text).is_ok()),
-    ("uri-reference",         |text| UriRef::parse(text).is_ok()),
-    ("uri-template",          |text| URI_TEMPLATE.is_match(text)),
-    ("uuid",                  |text| text.parse::<Hyphenated>().is_ok()),
+const FORMATS: [(&str, Draft, Check); 12] = [
+    ("date",                  Draft::Seven, is_date),
+    ("date-time",             Draft::Four,  |text| DATE_TIME.is_match(text)),
+    ("email",                 Draft::Four,  is_email),
+    ("hostname",              Draft::Four,  is_hostname),
+    ("ipv4",                  Draft::Four,  |text| text.parse::<Ipv4Addr>().is_ok()),
+    ("ipv6",                  Draft::Four,  is_ipv6),
+    ("json-pointer",          Draft::Six,   is_pointer),
+    ("relative-json-pointer", Draft::Seven, is_relative_pointer),
+    ("time",                  Draft::Seven, |text| TIME.is_match(text)),
+    ("uri",                   Draft::Four,  |text| URI_REFERENCE.is_match(text)),
+    ("uri",                   Draft::Six,   |text| URI_REFERENCE.is_match(text) && is_absolute(text)),
+    ("uri-reference",         Draft::Six,   |text| URI_REFERENCE.is_match(text)),
 ];
 
-/// RFC 3339, appendix A.
-static DURATION: LazyLock<Regex> = LazyLock::new(|| {
-    let date = r"(\d+Y(\d+M(\d+D)?)?|\d+M(\d+D)?|\d+D)";
-    let time = r"T(\d+H(\d+M(\d+S)?)?|\d+M(\d+S)?|\d+S)";
-    Regex::new(&format!(r"(?-u)^P({date}({time})?|{time}|\d+W)$")).expect("a valid pattern")
+/// RFC 3339, section 5.6, with Java's signed years and its `24:00:00`.
+const DATE_SYNTAX: &str = r"(\d{4}|[+-]\d{4,})-(0[1-9]|1[0-2])-(0[1-9]|[12]\d|3[01])";
+const TIME_SYNTAX: &str =
+    r"(([01]\d|2[0-3]):[0-5]\d:([0-5]\d|60)|24:00:00)(\.\d+)?([Zz]|[+-][0-5]\d:[0-5]\d)";
+
+static DATE: LazyLock<Regex> = LazyLock::new(|| whole(&format!("(?-u){DATE_SYNTAX}")));
+static TIME: LazyLock<Regex> = LazyLock::new(|| whole(&format!("(?-u){TIME_SYNTAX}")));
+static DATE_TIME: LazyLock<Regex> =
+    LazyLock::new(|| whole(&format!("(?-u){DATE_SYNTAX}[Tt]{TIME_SYNTAX}")));
+
+/// The characters of `java.net.URI`. A `%` begins an escape, or the zone of an IPv6 address.
+static URI_REFERENCE: LazyLock<Regex> = LazyLock::new(|| {
+    let plain = r##"[^\x00-\x20\x7F"#%<>\\^`{|}]"##;
+    let part = format!(r"({plain}|%[[:xdigit:]]{{2}}|\[[[:xdigit:]:.]+%[[:word:].]+\])*");
+    whole(&format!("{part}(#{part})?"))
 });
 
-/// RFC 6570, section 2.
-static URI_TEMPLATE: LazyLock<Regex> = LazyLock::new(|| {
-    let encoded = "%[[:xdigit:]]{2}";
-    let literal = r#"[^\x00-\x20\x7F"%<>\\^`{|}]"#;
-    let word = format!("([[:word:]]|{encoded})+");
-    let variable = format!(r"{word}(\.{word})*(:[1-9][0-9]{{0,3}}|\*)?");
-    let expression = format!(r"\{{[+#./;?&=,!@|]?{variable}(,{variable})*\}}");
-    Regex::new(&format!("^({literal}|{encoded}|{expression})*$")).expect("a valid pattern")
+/// Words with dots between them. A word is in quotes, or has backslashes before its special characters.
+static LOCAL_PART: LazyLock<Regex> = LazyLock::new(|| {
+    let word = r#"(([^\x00-\x20\x7F()<>@,;:\\".\[\]]|\\.)+|"(\\"|[^"])*")"#;
+    whole(&format!(r"{word}(\.{word})*"))
 });
 
 #[derive(Debug, Clone, Copy, GetSize)]
 pub(super) struct Format(usize);
 
 impl Format {
-    /// `None` for a name that is only an annotation.
-    pub(super) fn named(name: &str) -> Option<Format> {
-        let format = Format(FORMATS.iter().position(|(it, _)| *it == name)?);
+    /// `None` for a name that is only an annotation in this draft.
+    pub(super) fn named(name: &str, draft: Draft) -> Option<Format> {
+        let row = FORMATS.iter().rposition(|it| it.0 == name && it.1 <= draft);
+        let format = Format(row.filter(|_| draft < Draft::Modern)?);
         // Compiles the format's pattern. The first real check may run where there is no time for that.
-        format.allows("");
+        format.allows("a@b");
         Some(format)
     }
 
@@ -70,42 +75,32 @@ impl Format {
     }
 
     pub(super) fn allows(self, text: &str) -> bool {
-        FORMATS[self.0].1(text)
+        FORMATS[self.0].2(text)
     }
 }
 
-/// RFC 3339, section 5.6. chrono alone would also take a space for the `T`, Unicode's minus, and a leap second in any minute.
-fn is_date_time(text: &str) -> bool {
-    let Ok(time) = DateTime::parse_from_rfc3339(text).map(|it| it.naive_utc()) else {
-        return false;
-    };
-    let is_leap_second = 1_000_000_000 <= time.nanosecond();
-    let ends_the_day = (time.hour(), time.minute()) == (23, 59);
-    text.is_ascii() && !text.contains(' ') && (!is_leap_second || ends_the_day)
+fn whole(pattern: &str) -> Regex {
+    Regex::new(&format!("^({pattern})$")).expect("a valid pattern")
 }
 
-/// RFC 5321, section 4.1.2.
+/// chrono's years end long before Java's, so the day of a signed year is not looked up.
+fn is_date(text: &str) -> bool {
+    DATE.is_match(text) && (text.starts_with(['+', '-']) || text.parse::<NaiveDate>().is_ok())
+}
+
 fn is_email(text: &str) -> bool {
-    // The library refuses this local part, which the RFC allows.
-    if let Some(domain) = text.strip_prefix(r#"""@"#) {
-        return is_email_domain(domain);
-    }
-    let address = text.parse::<EmailAddress>();
-    address.is_ok_and(|it| it.local_part().is_ascii() && is_email_domain(it.domain()))
+    text.rsplit_once('@').is_some_and(|(local_part, domain)| {
+        let is_address = domain.starts_with('[') && domain.ends_with(']');
+        LOCAL_PART.is_match(local_part) && (is_address || is_hostname(domain))
+    })
 }
 
-fn is_email_domain(text: &str) -> bool {
-    let Some(address) = text.strip_prefix('[').and_then(|it| it.strip_suffix(']')) else {
-        return is_hostname(text);
-    };
-    match address.split_once(':') {
-        Some((tag, ip)) => tag.eq_ignore_ascii_case("IPv6") && ip.parse::<Ipv6Addr>().is_ok(),
-        None => address.parse::<Ipv4Addr>().is_ok(),
-    }
-}
-
-/// RFC 1123, section 2.1.
+/// RFC 1123, section 2.1, with or without the root's dot. A name beyond ASCII would need the tables of IDNA, so it only must not have
+/// the separators of a URL.
 fn is_hostname(text: &str) -> bool {
+    if !text.is_ascii() {
+        return !text.contains([' ', '/', ':', '@']);
+    }
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.trim_matches('-') == label
@@ -113,7 +108,15 @@ fn is_hostname(text: &str) -> bool {
                 .bytes()
                 .all(|it| it.is_ascii_alphanumeric() || it == b'-')
     };
-    text.len() <= 253 && text.split('.').all(is_label)
+    let name = text.strip_suffix('.').unwrap_or(text);
+    name.len() <= 253 && name.split('.').all(is_label)
+}
+
+/// The library takes a zone and a prefix length. It reads a group as Java reads any number, with a sign and with Unicode's digits.
+fn is_ipv6(text: &str) -> bool {
+    let address = text.split(['%', '/']).next().unwrap_or_default();
+    let is_inside = |it: char| it.is_ascii_hexdigit() || ":.+-".contains(it) || !it.is_ascii();
+    address.chars().all(is_inside) && (address.contains("::") || 6 <= address.matches(':').count())
 }
 
 /// RFC 6901.
@@ -122,9 +125,17 @@ fn is_pointer(text: &str) -> bool {
     text.is_empty() || text.starts_with('/') && escapes.all(|it| it.starts_with(['0', '1']))
 }
 
+/// The library does not check the escapes of this kind of pointer.
 fn is_relative_pointer(text: &str) -> bool {
     let rest = text.trim_start_matches(|it: char| it.is_ascii_digit());
     let levels = &text[..text.len() - rest.len()];
     let is_number = levels == "0" || !levels.is_empty() && !levels.starts_with('0');
-    is_number && (rest == "#" || is_pointer(rest))
+    is_number && (matches!(rest, "" | "#") || rest.starts_with('/'))
+}
+
+/// Whether a URI reference begins with a scheme or with a host.
+fn is_absolute(text: &str) -> bool {
+    let rest = text.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || "+-.".contains(it));
+    text.starts_with("//")
+        || text.starts_with(|it: char| it.is_ascii_alphabetic()) && rest.starts_with(':')
 }

@@ -295,7 +295,9 @@ fn rule(schema: Subschema<'_>, keyword: &str, operand: &Operand) -> Option<Rule>
         ("maxItems", _) => Rule::MaxCount(Type::Array, count(keyword)?),
         ("minProperties", _) => Rule::MinCount(Type::Object, count(keyword)?),
         ("maxProperties", _) => Rule::MaxCount(Type::Object, count(keyword)?),
-        ("format", Operand::Scalar(name)) => Rule::Format(Format::named(name.as_str()?)?),
+        ("format", Operand::Scalar(name)) => {
+            Rule::Format(Format::named(name.as_str()?, schema.format_draft)?)
+        }
         ("contains", Operand::Schema(id)) => Rule::Contains {
             schema: *id,
             min: count("minContains").unwrap_or(1),
