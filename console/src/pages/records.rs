@@ -169,7 +169,11 @@ fn form(cx: &Cx) -> Markup {
                     code { "value.order.id = 4711" } ", " code { "value.items[0].price >= 9.5" } ", "
                     code { "key = \"a b\"" } ", " code { "header.trace-id ~ /^7f/" } ", " code { "value = null" }
                 }),
-                ("Operators", html! { code { "= != < <= > >= ~" } ", and " code { "and" } " or " code { "or" } " between conditions. " code { "and" } " binds more tightly." }),
+                ("Operators", html! { code { "= != < <= > >= ~" } " compare a field with a value." }),
+                ("Logic", html! {
+                    code { "(4711 or 4712) and not web" } ". " code { "not" } " binds most tightly, then " code { "and" } ". "
+                    "A text with one of these words needs quotes."
+                }),
             ]))
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! filter      all { "or" all }
-//! all         term { "and" term }
+//! all         condition { "and" condition }
+//! condition   "not" condition | "(" filter ")" | term
 //! term        text | "text" | /regex/ | field operator literal
 //! field       key path | value path | header.NAME
 //! path        { .name | ."name" | [index] }
@@ -28,8 +29,17 @@ use super::{
 /// The empty filter matches every record.
 #[derive(Debug)]
 pub struct Filter {
-    /// A record matches all terms of any one. There is at least one.
-    alternatives: Vec<Vec<Term>>,
+    condition: Condition,
+    syntax: Syntax,
+}
+
+/// How much of the grammar a filter uses. A broker of a release that has less of it would take the rest for text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Syntax {
+    And,
+    Or,
+    /// Parentheses or `not`.
+    Nested,
 }
 
 /// Why a text is no filter.
@@ -38,6 +48,15 @@ pub struct Mistake {
     /// The wrong bytes of the text, on boundaries of characters. Empty where something is missing.
     pub place: Range<usize>,
     pub message: String,
+}
+
+/// The parser bounds its depth.
+#[derive(Debug)]
+enum Condition {
+    Any(Vec<Condition>),
+    All(Vec<Condition>),
+    Not(Box<Condition>),
+    Term(Term),
 }
 
 #[derive(Debug)]
@@ -62,31 +81,20 @@ impl Filter {
     /// # Errors
     /// The first mistake in `text`.
     pub fn parse(text: &str) -> Result<Self, Mistake> {
-        parser::parse(text).map(|alternatives| Self { alternatives })
+        parser::parse(text)
     }
 
-    pub(crate) fn has_or(&self) -> bool {
-        1 < self.alternatives.len()
+    pub(crate) fn syntax(&self) -> Syntax {
+        self.syntax
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.alternatives.iter().all(Vec::is_empty)
+        matches!(&self.condition, Condition::All(all) if all.is_empty())
     }
 
     /// The partitions among `count` to which the Java client and librdkafka send the key that the filter requires.
     pub(crate) fn likely_partitions(&self, count: i32) -> Vec<i32> {
-        let keys = self
-            .alternatives
-            .iter()
-            .flatten()
-            .filter_map(|term| match term {
-                Term::Field(Part::Key, path, Test::Compare(accepted, literal))
-                    if path.is_empty() && *accepted == EQUAL =>
-                {
-                    Some(literal.text.as_bytes())
-                }
-                _ => None,
-            });
+        let keys = self.condition.keys().into_iter();
         let by_crc = |key| (crc32(key) % count.max(1).cast_unsigned()).cast_signed();
         keys.flat_map(|key| [partitioner::of_key(key, count), by_crc(key)])
             .collect()
@@ -94,30 +102,63 @@ impl Filter {
 
     /// False if none of these encoded records can match, unless it is decoded.
     pub(super) fn may_match_within(&self, records: &[u8]) -> bool {
-        self.holds(|term| match term {
-            Term::Text(spellings) => contains(spellings, records) || has_optional_escape(records),
-            _ => true,
-        })
+        self.condition.may_hold_within(records)
     }
 
     pub(super) fn matches(&self, candidate: &Candidate<'_>) -> bool {
-        self.holds(|term| match term {
-            Term::Text(spellings) => candidate.has_text(|text| contains(spellings, text)),
-            Term::Regex(regex) => {
-                candidate.has_text(|text| regex.is_match(text, &candidate.budget))
-            }
-            Term::Field(Part::Key, path, test) => {
-                test.holds(candidate.key.as_ref(), path, &candidate.budget)
-            }
-            Term::Field(Part::Value, path, test) => {
-                test.holds(candidate.value.as_ref(), path, &candidate.budget)
-            }
-            Term::Header(name, test) => candidate.has_header(name, test),
-        })
+        self.condition.holds(candidate)
+    }
+}
+
+impl Condition {
+    fn holds(&self, candidate: &Candidate<'_>) -> bool {
+        match self {
+            Self::Any(any) => any.iter().any(|it| it.holds(candidate)),
+            Self::All(all) => all.iter().all(|it| it.holds(candidate)),
+            // A regex that was given up may match.
+            Self::Not(inner) => !inner.holds(candidate) && !candidate.budget.has_failed(),
+            Self::Term(term) => term.holds(candidate),
+        }
     }
 
-    fn holds(&self, is_true: impl Fn(&Term) -> bool) -> bool {
-        (self.alternatives.iter()).any(|terms| terms.iter().all(&is_true))
+    fn may_hold_within(&self, records: &[u8]) -> bool {
+        match self {
+            Self::Any(any) => any.iter().any(|it| it.may_hold_within(records)),
+            Self::All(all) => all.iter().all(|it| it.may_hold_within(records)),
+            Self::Term(Term::Text(spellings)) => {
+                contains(spellings, records) || has_optional_escape(records)
+            }
+            // A text that one of the records has may be missing in another.
+            Self::Not(_) | Self::Term(_) => true,
+        }
+    }
+
+    /// The exact keys that it looks for.
+    fn keys(&self) -> Vec<&[u8]> {
+        match self {
+            Self::Any(inner) | Self::All(inner) => inner.iter().flat_map(Self::keys).collect(),
+            Self::Term(Term::Field(Part::Key, path, Test::Compare(accepted, literal)))
+                if path.is_empty() && *accepted == EQUAL =>
+            {
+                vec![literal.text.as_bytes()]
+            }
+            Self::Not(_) | Self::Term(_) => Vec::new(),
+        }
+    }
+}
+
+impl Term {
+    fn holds(&self, candidate: &Candidate<'_>) -> bool {
+        let budget = &candidate.budget;
+        match self {
+            Self::Text(spellings) => candidate.has_text(|text| contains(spellings, text)),
+            Self::Regex(regex) => candidate.has_text(|text| regex.is_match(text, budget)),
+            Self::Field(Part::Key, path, test) => test.holds(candidate.key.as_ref(), path, budget),
+            Self::Field(Part::Value, path, test) => {
+                test.holds(candidate.value.as_ref(), path, budget)
+            }
+            Self::Header(name, test) => candidate.has_header(name, test),
+        }
     }
 }
 

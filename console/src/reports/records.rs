@@ -47,6 +47,11 @@ pub struct ScanAs {
     pub decoders: Decoders,
 }
 
+/// A [`ScanAs`] whose filter has parentheses or `not`. A leader that would take them for text does not know this query.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct ScanNested(pub ScanAs);
+
 #[doc(hidden)]
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Decoders {
@@ -219,6 +224,11 @@ impl Query for ScanAs {
     type Report = Scanned;
 }
 
+impl Query for ScanNested {
+    const NAME: &'static str = "record-scan-nested";
+    type Report = Scanned;
+}
+
 impl Query for Encode {
     const NAME: &'static str = "record-encode";
     type Report = Encoded;
@@ -228,6 +238,12 @@ impl From<Scan> for ScanAs {
     fn from(scan: Scan) -> Self {
         let decoders = Decoders::default();
         Self { scan, decoders }
+    }
+}
+
+impl From<ScanNested> for ScanAs {
+    fn from(nested: ScanNested) -> Self {
+        nested.0
     }
 }
 

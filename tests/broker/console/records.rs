@@ -307,6 +307,7 @@ fn escapes_and_numeric_keys_are_found_and_the_user_can_choose_the_decoder() {
             "its bytes are no such number",
         ),
         ("filter=4711+or+plain", "2 records match"),
+        ("filter=(4711+or+plain)+and+not+plain", "One record matches"),
     ] {
         let text = broker
             .console()

@@ -14,11 +14,12 @@ use security::acl::Operation;
 use super::progress::{Place, Progress};
 use crate::{
     context::{Cx, Params},
-    records::filter::{Filter, Mistake},
+    records::filter::{Filter, Mistake, Syntax},
     reports::{
         Query, Refusal,
         records::{
-            Bounds, Decoder, Decoders, Detail, Hit, Order, Scan, ScanAs, Scanned, Span, Surplus,
+            Bounds, Decoder, Decoders, Detail, Hit, Order, Scan, ScanAs, ScanNested, Scanned, Span,
+            Surplus,
         },
     },
     ui::{self, Failure},
@@ -56,7 +57,7 @@ pub(super) struct Search {
     pub(super) topic: String,
     pub(super) filter: String,
     pub(super) is_filtered: bool,
-    has_or: bool,
+    syntax: Syntax,
     pub(super) start: Start,
     pub(super) progress: Progress,
     /// The partitions that this request has given up, with the reasons. Their spans stay in the progress.
@@ -104,7 +105,7 @@ impl Search {
         let mut search = Self {
             filter: text.trim().to_owned(),
             is_filtered: !filter.is_empty(),
-            has_or: filter.has_or(),
+            syntax: filter.syntax(),
             start: Start::parse(&cx.params)?,
             likely_partitions: filter.likely_partitions(partition_count),
             ..Self::new(cx, topic, detail)
@@ -265,7 +266,7 @@ impl Search {
             topic: topic.to_owned(),
             filter: String::new(),
             is_filtered: false,
-            has_or: false,
+            syntax: Syntax::And,
             start: Start::Oldest,
             progress: Progress::default(),
             failed: BTreeMap::new(),
@@ -346,14 +347,20 @@ impl Search {
             key: chosen("key_as"),
             value: chosen("value_as"),
         };
-        // An older leader would take `or` for text and find nothing. It refuses the newer query.
-        if decoders == Decoders::default() && !self.has_or {
-            return self.query(queries).await;
+        // An older leader would take newer syntax for text and find nothing. It refuses the newer query.
+        match self.syntax {
+            Syntax::And if decoders == Decoders::default() => self.query(queries).await,
+            Syntax::And | Syntax::Or => {
+                self.query(wrapped(queries, |scan| ScanAs { scan, decoders }))
+                    .await
+            }
+            Syntax::Nested => {
+                self.query(wrapped(queries, |scan| {
+                    ScanNested(ScanAs { scan, decoders })
+                }))
+                .await
+            }
         }
-        let queries = queries
-            .into_iter()
-            .map(|(leader, partitions, scan)| (leader, partitions, ScanAs { scan, decoders }));
-        self.query(queries.collect()).await
     }
 
     /// Sends each query to its leader, all at once. The partitions of a silent leader fail.
@@ -377,6 +384,16 @@ impl Search {
         }
         Ok(reports)
     }
+}
+
+fn wrapped<Q>(
+    queries: Vec<(i32, Vec<i32>, Scan)>,
+    wrap: impl Fn(Scan) -> Q,
+) -> Vec<(i32, Vec<i32>, Q)> {
+    let queries = queries.into_iter();
+    queries
+        .map(|(leader, partitions, scan)| (leader, partitions, wrap(scan)))
+        .collect()
 }
 
 impl Start {

@@ -1,6 +1,7 @@
 //! The syntax of filters (pure).
 //!
-//! People paste log lines, paths and pieces of JSON. A term that is not clearly a field, a quotation or a regex is therefore a text.
+//! People paste log lines, paths and pieces of JSON. A term that is not clearly a field, a quotation or a regex is therefore a text,
+//! with the pairs of parentheses in it. A text that looks like a mistyped filter is refused, because it would silently find nothing.
 
 use std::{
     cmp::Ordering::{self, Equal, Greater, Less},
@@ -10,7 +11,7 @@ use std::{
 use memchr::memmem::Finder;
 use registry::{framing::Part, json::Quoted};
 
-use super::{Mistake, Term};
+use super::{Condition, Filter, Mistake, Syntax, Term};
 use crate::records::{
     decoding::cut,
     field::{EQUAL, Literal, Step, Test, UNEQUAL},
@@ -20,6 +21,9 @@ use crate::records::{
 
 const SIZE_MAX: usize = 2000;
 const TERMS_MAX: usize = 16;
+
+/// The most parentheses and `not`s around a term. Parsing and matching recurse.
+const DEPTH_MAX: usize = 16;
 
 /// An operator comes before those that it begins with.
 const COMPARISONS: [(&str, &[Ordering]); 7] = [
@@ -39,43 +43,86 @@ struct Parser<'a> {
     text: &'a str,
     /// Invariant: on a boundary of characters.
     at: usize,
+    term_count: usize,
+    syntax: Syntax,
 }
 
-pub(super) fn parse(text: &str) -> Result<Vec<Vec<Term>>, Mistake> {
+pub(super) fn parse(text: &str) -> Result<Filter, Mistake> {
     if SIZE_MAX < text.len() {
         return Err(Mistake {
             place: cut(text, SIZE_MAX).len()..text.len(),
             message: format!("A filter has at most {SIZE_MAX} bytes."),
         });
     }
-    let (mut parser, mut alternatives, mut terms) =
-        (Parser { text, at: 0 }, Vec::new(), Vec::new());
-    for count in 0.. {
-        if parser.skip_spaces().is_empty() {
-            break;
-        }
-        if 0 < count && parser.take_word("or") {
-            alternatives.push(std::mem::take(&mut terms));
-        } else if 0 < count && !parser.take_word("and") {
-            return Err(parser.mistake(
-                "Expected \"and\", \"or\" or the end. A value with spaces needs quotes.",
-            ));
-        }
-        if parser.skip_spaces().is_empty() {
-            return Err(parser.mistake(
-                "Expected a condition. To find the word before, put the text in quotes.",
-            ));
-        }
-        if count == TERMS_MAX {
-            return Err(parser.mistake(&format!("A filter has at most {TERMS_MAX} conditions.")));
-        }
-        terms.push(parser.term()?);
+    let mut parser = Parser {
+        text,
+        at: 0,
+        term_count: 0,
+        syntax: Syntax::And,
+    };
+    let condition = match parser.skip_spaces() {
+        "" => Condition::All(Vec::new()),
+        _ => parser.alternatives(0)?,
+    };
+    if !parser.rest().is_empty() {
+        return Err(
+            parser.mistake("This ) has no opening one. To find it, put the text in quotes.")
+        );
     }
-    alternatives.push(terms);
-    Ok(alternatives)
+    let syntax = parser.syntax;
+    Ok(Filter { condition, syntax })
 }
 
 impl<'a> Parser<'a> {
+    /// Reads up to a `)` or the end.
+    fn alternatives(&mut self, depth: usize) -> Result<Condition, Mistake> {
+        let (mut any, mut all) = (Vec::new(), Vec::new());
+        loop {
+            all.push(self.condition(depth)?);
+            if self.is_at_end_of_group() {
+                any.push(Condition::All(all));
+                return Ok(Condition::Any(any));
+            } else if self.take_word("or") {
+                self.syntax = self.syntax.max(Syntax::Or);
+                any.push(Condition::All(std::mem::take(&mut all)));
+            } else if !self.take_word("and") {
+                return Err(self.mistake(
+                    "Expected \"and\", \"or\" or the end. A value with spaces needs quotes.",
+                ));
+            }
+        }
+    }
+
+    fn condition(&mut self, depth: usize) -> Result<Condition, Mistake> {
+        self.skip_spaces();
+        if self.is_at_end_of_term() {
+            return Err(self.mistake(
+                "Expected a condition. To find \"and\", \"or\", \"not\" or a parenthesis, put the text in quotes.",
+            ));
+        }
+        if DEPTH_MAX < depth {
+            return Err(self.mistake(&format!("A filter nests at most {DEPTH_MAX} deep.")));
+        }
+        let before = *self;
+        if self.take_word("not") {
+            self.syntax = Syntax::Nested;
+            return Ok(Condition::Not(self.condition(depth + 1)?.into()));
+        }
+        if self.take("(") {
+            self.syntax = Syntax::Nested;
+            let group = self.alternatives(depth + 1)?;
+            return self
+                .take(")")
+                .then_some(group)
+                .ok_or_else(|| before.mistake("The closing ) is missing."));
+        }
+        if self.term_count == TERMS_MAX {
+            return Err(self.mistake(&format!("A filter has at most {TERMS_MAX} conditions.")));
+        }
+        self.term_count += 1;
+        self.term().map(Condition::Term)
+    }
+
     fn term(&mut self) -> Result<Term, Mistake> {
         if let Some(field) = self.field()? {
             return Ok(field);
@@ -93,23 +140,60 @@ impl<'a> Parser<'a> {
                 };
             }
         }
-        let mut ahead = *self;
-        let word = ahead.take_while(|c| !c.is_whitespace());
-        let next = ahead.skip_spaces().split(' ').next().unwrap_or_default();
-        if word.chars().all(|c| is_in_name(c) || c == '.')
-            && (next == "~" || COMPARISONS.iter().any(|(name, _)| *name == next))
-        {
+        if let Some(name) = self.compared_name() {
             return Err(self.mistake(&format!(
-                "A field begins with key, value or header, as in value.{word}. To find this text, put it in quotes."
+                "A field begins with key, value or header, as in value.{name}. To find this text, put it in quotes."
             )));
         }
+        if self.rest().starts_with('!') {
+            return Err(self.mistake("Write \"not\" for !. To find this text, put it in quotes."));
+        }
+        self.text().map(text_term)
+    }
+
+    /// Words without quotes, up to the end of the term.
+    fn text(&mut self) -> Result<&'a str, Mistake> {
+        let (start, mut open) = (self.at, Vec::new());
         loop {
             self.skip_spaces();
-            self.take_while(|c| !c.is_whitespace());
-            if self.is_at_end_of_term() {
-                return Ok(text_term(&self.text[start..self.at]));
+            if let Some(advice) = self.misplaced_operator() {
+                return Err(self.mistake(&format!("{advice} To find this text, put it in quotes.")));
+            }
+            self.take_within(&mut open);
+            if self.is_at_end_of_term() && open.is_empty() {
+                return Ok(&self.text[start..self.at]);
+            }
+            // The next word may close the parenthesis.
+            let mut ahead = *self;
+            if let Some(&at) = open.last()
+                && !ahead.skip_spaces().starts_with(')')
+                && ahead.is_at_end_of_term()
+            {
+                return Err(Self { at, ..*self }.mistake(
+                    "Expected \"and\" or \"or\" before the parenthesis. To find this text, put it in quotes.",
+                ));
             }
         }
+    }
+
+    /// The advice for a word within a text that was probably meant as an operator or a field.
+    fn misplaced_operator(mut self) -> Option<&'static str> {
+        let part = self.compared_name().and_then(|it| it.split('.').next());
+        if matches!(part, Some("key" | "value" | "header" | "headers")) || self.take_word("not") {
+            Some("Expected \"and\" or \"or\" before this word.")
+        } else if self.take("&&") || self.take("||") {
+            Some("Write \"and\" for &&, and \"or\" for ||.")
+        } else {
+            None
+        }
+    }
+
+    /// The next word, if it is a name and the word after it is an operator.
+    fn compared_name(mut self) -> Option<&'a str> {
+        let word = self.take_while(|c| !c.is_whitespace());
+        let next = self.skip_spaces().split(' ').next().unwrap_or_default();
+        let is_compared = next == "~" || COMPARISONS.iter().any(|(name, _)| *name == next);
+        (is_compared && word.chars().all(|c| is_in_name(c) || c == '.')).then_some(word)
     }
 
     /// `None` if the term is no comparison.
@@ -195,10 +279,19 @@ impl<'a> Parser<'a> {
                 return Ok((text, true));
             }
         }
-        if self.rest().is_empty() || self.rest().starts_with(OPERATOR_STARTS) {
+        if self.is_at_end_of_group() || self.rest().starts_with(OPERATOR_STARTS) {
             return Err(self.mistake("Expected a value after the operator."));
         }
-        Ok((self.take_while(|c| !c.is_whitespace()).to_owned(), false))
+        let mut open = Vec::new();
+        let word = self.take_within(&mut open);
+        match open.last() {
+            None => Ok((word.to_owned(), false)),
+            Some(_) => Err(Self {
+                at: self.at - word.len(),
+                ..*self
+            }
+            .mistake("A value with spaces or with a single parenthesis needs quotes.")),
+        }
     }
 
     /// `None` if the rest does not begin with the delimiter.
@@ -239,12 +332,33 @@ impl<'a> Parser<'a> {
     }
 
     fn is_at_end_of_term(mut self) -> bool {
-        self.skip_spaces().is_empty() || self.take_word("and") || self.take_word("or")
+        self.is_at_end_of_group() || self.take_word("and") || self.take_word("or")
+    }
+
+    /// It skips spaces.
+    fn is_at_end_of_group(&mut self) -> bool {
+        matches!(self.skip_spaces().chars().next(), None | Some(')'))
+    }
+
+    /// Takes all up to a space, or up to a `)` that closes a group. `open` has the places of the term's own `(` that are not closed yet.
+    fn take_within(&mut self, open: &mut Vec<usize>) -> &'a str {
+        let start = self.at;
+        for c in self.rest().chars() {
+            match c {
+                '(' => open.push(self.at),
+                ')' if open.pop().is_none() => break,
+                _ if c.is_whitespace() => break,
+                _ => {}
+            }
+            self.at += c.len_utf8();
+        }
+        &self.text[start..self.at]
     }
 
     fn take_word(&mut self, word: &str) -> bool {
         let mut ahead = *self;
-        let is_there = (ahead.take_while(|c| !c.is_whitespace())).eq_ignore_ascii_case(word);
+        let next = ahead.take_while(|c| !c.is_whitespace() && !matches!(c, '(' | ')'));
+        let is_there = next.eq_ignore_ascii_case(word);
         if is_there {
             *self = ahead;
         }

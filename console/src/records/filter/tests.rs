@@ -114,6 +114,73 @@ fn and_binds_more_tightly_than_or() {
 }
 
 #[test]
+fn parentheses_group_and_not_binds_most_tightly() {
+    let matching = [
+        "(4711 or 4712) and web",
+        "4712 and not app",
+        "NOT app and not(4711 or x)and(web)",
+        "not web or 4712",
+        "not not web",
+        "( (key = \"k 1\" or x) and (value ~ (a|b)) )",
+        "(header.trace.id = 7f) and (/web/) and (\"web\")",
+        "not value.absent = 1",
+    ];
+    let others = [
+        "(4712 or 4711) and app",
+        "4712 and not web",
+        "not (web or 4711)",
+        "not web and 4711",
+        "not (value != null)",
+    ];
+    check(Some(b"order 4712 by web"), &matching, &others);
+}
+
+#[test]
+fn a_pasted_text_keeps_its_parentheses_and_quotes_keep_anything() {
+    let matching = [
+        "run(Job.java:7)",
+        "(x or failed (code 5 ) in run(Job.java:7))",
+        "nothing",
+        "\"not found :)\"",
+    ];
+    let value = b"failed (code 5 ) in run(Job.java:7): nothing, not found :)";
+    check(Some(value), &matching, &["run()"]);
+}
+
+#[test]
+fn a_batch_that_has_a_text_may_have_records_without_it() {
+    let may_match = |text| {
+        Filter::parse(text)
+            .unwrap()
+            .may_match_within(b"4712 web 4712 app")
+    };
+    assert!(may_match("4712 and not web") && may_match("not (web or app)"));
+    assert!(!may_match("(4711 or 4713) and not x"));
+}
+
+#[test]
+fn a_regex_that_was_given_up_is_not_negated() {
+    let text = (0..900_000_u32).map(|at| b'a' + u8::from(at.count_ones() % 2 == 0));
+    check(
+        Some(&Vec::from_iter(text)),
+        &["not /z/"],
+        &["not /a[ab]{12000}c/"],
+    );
+}
+
+#[test]
+fn a_filter_knows_how_much_of_the_grammar_it_uses() {
+    for (text, syntax) in [
+        ("f(x) and \"not (a or b)\"", Syntax::And),
+        ("a or b", Syntax::Or),
+        ("(a) or b", Syntax::Nested),
+        ("not a", Syntax::Nested),
+    ] {
+        assert_eq!(Filter::parse(text).unwrap().syntax(), syntax, "{text}");
+    }
+}
+
+#[test]
 fn a_record_with_a_schema_is_searched_as_it_is_decoded() {
     let avro = encoded(
         1,
@@ -221,6 +288,22 @@ fn a_mistake_has_its_place() {
         ("x and /a(/", "/a(/", "unclosed group"),
         ("value.items[x] = 1", "x]", "Expected an index"),
         ("order.id = 4711", "order.id", "as in value.order.id"),
+        ("(order.id = 4711)", "order.id", "as in value.order.id"),
+        ("or a", "or", "Expected a condition"),
+        ("a and not", "", "Expected a condition"),
+        ("(a or) and b", ")", "Expected a condition"),
+        ("(a or b and c", "(a", "The closing )"),
+        ("a or b) and c", ")", "no opening one"),
+        ("(a or b) c", "c", "Expected \"and\""),
+        ("web (a or b)", "(a", "before the parenthesis"),
+        ("4712 not web", "not", "before this word"),
+        ("web value.id = 1", "value.id", "before this word"),
+        ("a && b", "&&", "Write \"and\""),
+        ("a and !b", "!b", "Write \"not\""),
+        ("key = (a or b)", "(a", "needs quotes"),
+        ("(key =)", ")", "Expected a value"),
+        (&*"not ".repeat(500), "not", "nests at most"),
+        (&*["(a)"; 17].join(" or "), "a)", "at most 16 conditions"),
     ] {
         let mistake = Filter::parse(text).unwrap_err();
         assert_eq!(&text[mistake.place.clone()], wrong, "{text}");
@@ -234,12 +317,13 @@ fn an_exact_key_has_the_partitions_of_both_partitioners() {
     // The check value of CRC-32 is 3,421,780,262.
     let by_murmur2 = partitioner::of_key(b"123456789", 1000);
     assert_eq!(likely("key = 123456789"), [by_murmur2, 262]);
-    assert!(likely("key != 1 and key.id = 1").is_empty());
+    assert_eq!(likely("a and (b or key = 123456789)"), [by_murmur2, 262]);
+    assert!(likely("key != 1 and key.id = 1 and not key = 1").is_empty());
 }
 
 proptest! {
     #[test]
-    fn any_text_is_a_filter_or_has_a_mistake(text in r#"(key|value|header|and|or|null|[ .\[\]"'/\\=!<~ä1e-]){0,12}"#) {
+    fn any_text_is_a_filter_or_has_a_mistake(text in r#"(key|value|header|and|or|not|null|[() .\[\]"'/\\=!<~ä1e-]){0,12}"#) {
         match Filter::parse(&text) {
             Ok(filter) => { with_record(Some(b"[{}]"), |it| filter.matches(it)); }
             Err(mistake) => assert!(text.get(mistake.place).is_some()),
