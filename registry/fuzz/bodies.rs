@@ -93,6 +93,7 @@ fn schemas(format: Format, data: &[u8]) {
         let _ = (compare(&schema, other), compare(other, &schema));
     }
 
+    let _ = schema.sample(&[0]);
     payload(&schema, next());
 }
 

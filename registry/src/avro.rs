@@ -13,6 +13,7 @@ mod model;
 mod number;
 mod parser;
 mod printer;
+mod sample;
 
 use get_size2::GetSize;
 
@@ -118,6 +119,11 @@ impl Schema {
     )]
     pub(crate) fn from_readable_json(&self, json: &str) -> Result<Vec<u8>, Invalid> {
         encoder::from_json(&self.model, json, Style::Readable)
+    }
+
+    pub(crate) fn sample(&self) -> Option<String> {
+        let payload = self.from_readable_json(&sample::of(&self.model)?.to_string());
+        self.to_readable_json(&payload.ok()?).ok()
     }
 
     /// In bytes.

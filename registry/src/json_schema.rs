@@ -10,6 +10,7 @@ mod graph;
 mod pattern;
 mod payload;
 mod resolver;
+mod sample;
 mod steps;
 
 use std::sync::OnceLock;
@@ -120,6 +121,10 @@ impl Schema {
         let payload = Json::parse(json)?.to_string().into_bytes();
         self.validate(&payload)?;
         Ok(payload)
+    }
+
+    pub(crate) fn sample(&self) -> Option<String> {
+        sample::of(self.graph.root()).map(|it| it.to_string())
     }
 
     fn validator(&self) -> Result<&Validator, &Invalid> {

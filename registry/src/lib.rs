@@ -20,6 +20,7 @@ pub mod json_schema;
 pub mod protobuf;
 pub mod record;
 pub mod rest;
+mod sample;
 pub mod schema;
 pub mod source;
 pub mod state;

@@ -15,6 +15,7 @@ mod options;
 mod parse;
 mod print;
 mod rules;
+mod sample;
 mod syntax;
 mod types;
 mod validate;
@@ -127,6 +128,11 @@ impl Schema {
         let payload = mapping::from_json(self.descriptor(indexes)?, json)?;
         self.validate(indexes, &payload)?;
         Ok(payload)
+    }
+
+    pub(crate) fn sample(&self, indexes: &[u32]) -> Option<String> {
+        let payload = sample::of(&self.descriptor(indexes).ok()?)?.encode_to_vec();
+        self.to_json_in(Style::Readable, indexes, &payload).ok()
     }
 
     /// Fails for a file that protoc refuses.

@@ -218,6 +218,17 @@ impl Schema {
         }
     }
 
+    /// A value in readable JSON that shows the schema's fields, for a person to edit. That of a JSON Schema may not be valid. `None` if
+    /// it would be endless or very large.
+    #[doc(hidden)]
+    pub fn sample(&self, indexes: &[u32]) -> Option<String> {
+        match self {
+            Self::Avro(schema) => schema.sample(),
+            Self::Protobuf(schema) => schema.sample(indexes),
+            Self::Json(schema) => schema.sample(),
+        }
+    }
+
     /// Prepares the check of payloads. Fails with the reason if the schema can check none.
     pub(crate) fn compile(&self) -> Result<(), Invalid> {
         match self {

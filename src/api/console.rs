@@ -57,6 +57,7 @@ pub(crate) async fn handle(
             reports::records::ScanAs => records::scan,
             reports::records::ScanNested => records::scan,
             reports::records::Encode => encode::handle,
+            reports::records::Sample => encode::sample,
             reports::connections::Connections => connections::handle,
             reports::events::Events => events::handle,
             reports::history::Sampling => history::sampling,

@@ -82,8 +82,10 @@ struct Action {
 }
 
 pub(crate) fn routes() -> Router {
-    let edit = Router::new().route("/change/edit-record", get(records::edit));
-    ACTIONS.into_iter().fold(edit, |router, action| {
+    let filled_forms = Router::new()
+        .route("/change/new-record", get(records::new))
+        .route("/change/edit-record", get(records::edit));
+    ACTIONS.into_iter().fold(filled_forms, |router, action| {
         let show = move |cx: Cx| async move { action.show(&cx) };
         let submit = move |cx: Cx, body: Bytes| action.submit(cx, body);
         router.route(&action.path(), get(show).post(submit))

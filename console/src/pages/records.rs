@@ -84,7 +84,7 @@ async fn page(cx: Cx) -> Result<Response, Failure> {
 
 /// Nothing for an internal topic.
 pub(super) fn write_button(cx: &Cx, topic: &str) -> Markup {
-    html! { @if !super::topics::is_internal(&cx.config(), topic) { (ui::action(cx, "Write a record", "write-record", &[("topic", topic)])) } }
+    html! { @if !super::topics::is_internal(&cx.config(), topic) { (ui::action(cx, "Write a record", "new-record", &[("topic", topic)])) } }
 }
 
 async fn results(cx: &Cx, mut search: Search, deadline: Instant) -> Result<Markup, Failure> {

@@ -221,17 +221,9 @@ fn references(references: &[Reference]) -> Markup {
 async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     let topic = cx.params.get("name");
     let page = ui::topic_page(&cx, topic)?;
-    let overrides = cx.image().config(ResourceKind::Topic, topic).cloned();
-    let validation = cx
-        .config()
-        .topic(&overrides.unwrap_or_default())
-        .schema_validation;
     let sees_configs = cx.access().sees_configs(topic);
     let mut cards = Vec::new();
-    for (title, part, check) in [
-        ("Values", "value", validation.value),
-        ("Keys", "key", validation.key),
-    ] {
+    for (title, part, demand) in demands(&cx, topic) {
         let subject = format!("{topic}-{part}");
         let latest = match has_registry(&cx) {
             true => found(Version::read(&cx, &subject, None).await)?,
@@ -244,7 +236,9 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
                 @else { span.muted { "There is no subject " (subject) "." } }
             },
         )];
-        facts.extend(sees_configs.then(|| ("Validation", validated(topic, part, check))));
+        let is_validated = demand.is_some();
+        let demand = demand.unwrap_or_else(|| html! { "Off. The broker accepts any " (part) "." });
+        facts.extend(sees_configs.then_some(("Validation", demand)));
         let key = format!("confluent.{part}.schema.validation");
         let setting = [
             ("type", "topics"),
@@ -258,7 +252,7 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
             @if let Some(latest) = &latest { (ui::code(latest.pretty())) }
             div.actions {
                 (action(&cx, "Register schema", "register-schema", &[("subject", &subject), ("format", format)]))
-                @if sees_configs && check.is_none() && latest.is_some() { (ui::action(&cx, "Turn validation on", "set-config", &setting)) }
+                @if sees_configs && !is_validated && latest.is_some() { (ui::action(&cx, "Turn validation on", "set-config", &setting)) }
             }
         }));
     }
@@ -268,11 +262,37 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     }))
 }
 
-/// What the broker demands of keys, or of values.
-fn validated(topic: &str, part: &str, check: Option<Check>) -> Markup {
-    let Some(check) = check else {
-        return html! { "Off. The broker accepts any " (part) "." };
-    };
+/// What the broker demands of a topic's values and of its keys, each with a title and the name of the part. `None` where it checks
+/// nothing. It reveals the topic's settings.
+pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Option<Markup>); 2] {
+    let (config, image) = (cx.config(), cx.image());
+    let overrides = image
+        .config(ResourceKind::Topic, topic)
+        .cloned()
+        .unwrap_or_default();
+    let validation = config.topic(&overrides).schema_validation;
+    let [of_keys, of_values] = config.schema_contracts(&overrides);
+    [
+        ("Values", "value", validation.value, of_values),
+        ("Keys", "key", validation.key, of_keys),
+    ]
+    .map(|(title, part, check, is_contract)| {
+        let demand = check.map(|check| match is_contract {
+            true => contract(topic, part),
+            false => validated(topic, part, check),
+        });
+        (title, part, demand)
+    })
+}
+
+fn contract(topic: &str, part: &str) -> Markup {
+    html! {
+        (link::subject(&format!("{topic}-{part}"))) " is a contract. A " (part) " must be valid by one of its live versions, "
+        "and a new version needs ALTER_CONFIGS on the topic."
+    }
+}
+
+fn validated(topic: &str, part: &str, check: Check) -> Markup {
     html! {
         "A " (part) " must have the id of a schema that is registered under "
         @match check.strategy {

@@ -109,6 +109,16 @@ pub struct Encoded {
     pub payload: Vec<u8>,
 }
 
+/// A sample of a schema in the JSON that pages show, if it has one. Any broker serves it. Needs WRITE on the topic.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Sample {
+    pub topic: String,
+    /// `key` or `value`.
+    pub part: String,
+    pub schema_id: i32,
+}
+
 /// The offsets of a partition that are still to be searched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Span {
@@ -232,6 +242,11 @@ impl Query for ScanNested {
 impl Query for Encode {
     const NAME: &'static str = "record-encode";
     type Report = Encoded;
+}
+
+impl Query for Sample {
+    const NAME: &'static str = "record-sample";
+    type Report = Option<String>;
 }
 
 impl From<Scan> for ScanAs {

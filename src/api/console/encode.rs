@@ -1,10 +1,10 @@
-//! The console's query for the payload of a record that its user has written as JSON.
+//! The console's queries for a record that its user writes as JSON: a sample to begin with, and the payload.
 
 use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    records::{Encode, Encoded},
+    records::{Encode, Encoded, Sample},
 };
 use registry::{
     framing::{SchemaId, prefix},
@@ -25,14 +25,46 @@ pub(super) async fn handle(
     ctx: &Context,
     query: Encode,
 ) -> Result<Encoded, Refusal> {
-    let allowed = ctx.access.topic(Operation::WRITE, &query.topic);
-    allowed.map_err(|_| Refusal::Forbidden(format!("WRITE on the topic {}", query.topic)))?;
-    // If the registry is not available, the schemas that this broker knows are still right.
-    let _ = timeout(WAIT_MAX, broker.services.registry.catch_up()).await;
-    let encoded = blocking(broker, ctx, move |broker, access| {
-        encode(&Readable::new(&broker.services.registry, access), &query)
+    let topic = query.topic.clone();
+    let encoded = with_registry(broker, ctx, &topic, move |registry| {
+        encode(registry, &query)
     });
     encoded.await?.map_err(Refusal::Failed)
+}
+
+/// That of Protobuf is of the first message.
+pub(super) async fn sample(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    Sample {
+        topic,
+        part,
+        schema_id,
+    }: Sample,
+) -> Result<Option<String>, Refusal> {
+    let subject = format!("{topic}-{part}");
+    with_registry(broker, ctx, &topic, move |registry| {
+        let schema = registry.schema(&subject, SchemaId::Id(schema_id)).ok()?;
+        schema.sample(&indexes(&schema, "")?)
+    })
+    .await
+}
+
+/// Runs `work` on a blocking thread, for a user who may write to the topic.
+async fn with_registry<R: Send + 'static>(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    topic: &str,
+    work: impl FnOnce(&Readable) -> R + Send + 'static,
+) -> Result<R, Refusal> {
+    let allowed = ctx.access.topic(Operation::WRITE, topic);
+    allowed.map_err(|_| Refusal::Forbidden(format!("WRITE on the topic {topic}")))?;
+    // If the registry is not available, the schemas that this broker knows are still right.
+    let _ = timeout(WAIT_MAX, broker.services.registry.catch_up()).await;
+    blocking(broker, ctx, move |broker, access| {
+        work(&Readable::new(&broker.services.registry, access))
+    })
+    .await
 }
 
 fn encode(registry: &Readable, query: &Encode) -> Result<Encoded, String> {

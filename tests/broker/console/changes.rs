@@ -358,7 +358,7 @@ fn no_change_is_offered_that_loses_the_state_of_an_internal_topic() {
         for action in [
             "add-partitions",
             "delete-",
-            "write-record",
+            "new-record",
             "key=cleanup.policy",
         ] {
             assert!(

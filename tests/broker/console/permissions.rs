@@ -71,6 +71,7 @@ const ROUTES: &[(&str, &[Acl], &[&str])] = &[
     ("/record?topic=the-topic&partition=0&offset=0", &[READ], &["the-record", "the-group"]),
     ("/record/download?topic=the-topic&partition=0&offset=0&part=value", &[READ], &["the-record"]),
     ("/record/send?topic=the-topic&partition=0&offset=0", &[READ], &[]),
+    ("/change/new-record?topic=the-topic", &[], &[]),
     ("/change/edit-record?topic=the-topic&partition=0&offset=0", &[READ], &["the-record"]),
     ("/record/sent?topic=the-topic&partition=0&offset=0", &[], &[]),
     ("/groups", &[], &["the-group", "the-queue"]),

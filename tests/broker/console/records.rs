@@ -367,6 +367,41 @@ fn the_tails_of_one_user_leave_room_for_those_of_another() {
     drop(tail(&console_of("bob"), "Waiting for new records"));
 }
 
+#[test]
+fn a_topic_names_its_contract_and_a_new_record_begins_with_a_sample_that_fits_it() {
+    let broker = TestBroker::start_with(&[CONSOLE, REGISTRY]);
+    let (console, mut client) = (broker.console(), broker.client());
+    client.create_topic("orders", 1);
+    let form = || {
+        let target = all(
+            &console.get("/topic?name=orders"),
+            r#"href="([^"]*)"[^>]*>Write a record"#,
+        );
+        console.get(&target[0])
+    };
+    assert!(!form().body.contains("<option selected>schema"));
+    broker.registry().register("orders-value", "AVRO", ORDER);
+    assert!(
+        !console
+            .get("/topic?name=orders")
+            .text()
+            .contains("contract")
+    );
+
+    let set = "set-config?name=orders&key=sordini.value.schema.contract&value=true";
+    assert_eq!(confirm(&console, set, &preview(&console, set)).status, 200);
+    for page in ["/topic?name=orders", "/topic/schema?name=orders"] {
+        until_shown(&console, page, "orders-value is a contract");
+    }
+    let preview = console.call("POST", "/change/write-record", &filled(&form()));
+    assert_eq!(confirm(&console, "write-record?", &preview).status, 200);
+    until_shown(
+        &console,
+        "/topic/records?name=orders&filter=value.id+%3D+0",
+        "One record matches",
+    );
+}
+
 /// The values of a form's fields, as a browser would send them.
 fn filled(form: &Response) -> String {
     let fields = [

@@ -14,6 +14,7 @@ use registry::{
     schema,
 };
 use security::escape::is_special;
+use tokio::time::timeout;
 
 use super::{
     Action,
@@ -23,7 +24,7 @@ use super::{
     topics::TOPIC,
 };
 use crate::{
-    context::{Cx, Params},
+    context::{Cx, Params, TIMEOUT},
     pages::{
         records::{
             producing::{Record, Target},
@@ -34,9 +35,10 @@ use crate::{
             subjects::{Version, found},
         },
     },
+    records::decoding::PREVIEW_SIZE_MAX,
     reports::{
         Refusal,
-        records::{Data, Detail, Encode, Format},
+        records::{Data, Detail, Encode, Format, Sample},
     },
     ui::{self, Failure, Section, fmt, link},
 };
@@ -72,6 +74,40 @@ pub(super) const WRITE: Action = Action {
     ],
     plan: |cx, form| Box::pin(write(cx, form)),
 };
+
+/// The form of [`WRITE`], filled with samples of the topic's schemas. It is empty if the registry does not give them in time.
+pub(super) async fn new(cx: Cx) -> Result<Response, Failure> {
+    if cx.is_read_only() {
+        return Err(crate::guard::read_only());
+    }
+    let samples = timeout(TIMEOUT, async {
+        tokio::join!(sample(&cx, Part::Key), sample(&cx, Part::Value))
+    });
+    let (key, value) = samples.await.unwrap_or_default();
+    let values = Params([key, value].into_iter().flatten().flatten().collect());
+    Ok(WRITE.form(&cx, &form::values(WRITE.fields, &values, &cx.params), None))
+}
+
+/// The fields of the key or the value. `None` if the topic has no schema for it.
+async fn sample(cx: &Cx, part: Part) -> Option<[(String, String); 2]> {
+    let topic = cx.params.get("topic");
+    let query = Sample {
+        topic: topic.to_owned(),
+        part: part.to_string(),
+        schema_id: latest(cx, topic, part).await.ok()??.id,
+    };
+    let sample = cx.query(cx.config().node_id, &query).await.ok().flatten();
+    let sample = sample
+        .filter(|it| it.len() <= PREVIEW_SIZE_MAX)
+        .and_then(|it| Json::parse(&it).ok());
+    Some([
+        (
+            part.to_string(),
+            sample.map(|it| format!("{it:#}")).unwrap_or_default(),
+        ),
+        (format!("{part}_format"), "schema".to_owned()),
+    ])
+}
 
 /// The form of [`WRITE`], filled with the record that the URL names.
 pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {

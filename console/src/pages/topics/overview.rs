@@ -12,6 +12,7 @@ use crate::{
     context::Cx,
     pages::{
         nodes::{coverage::Coverage, disk},
+        schemas,
         words::{count, known},
     },
     reports::{
@@ -110,7 +111,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             p.muted { "There are no charts. Every 10 s, each broker samples the topics with the most traffic." }
         }
         @if cx.access().sees_configs(name) {
-            (ui::card("Policy", policy(&config_of(&image, &config, name))))
+            (ui::card("Policy", policy(&cx, name, &config_of(&image, &config, name))))
         }
     };
     let params = [("topic", name)];
@@ -126,9 +127,9 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     Ok(page.actions(actions).live().body(body))
 }
 
-fn policy(config: &TopicConfig) -> Markup {
+fn policy(cx: &Cx, topic: &str, config: &TopicConfig) -> Markup {
     let segment = fmt::bytes(config.log.segment_bytes.into());
-    ui::facts(&[
+    let mut facts = vec![
         ("Retention", html! { (disk::retention(config)) }),
         (
             "Segments",
@@ -139,5 +140,8 @@ fn policy(config: &TopicConfig) -> Markup {
             "Largest batch",
             html! { (fmt::bytes(config.max_message_bytes as u64)) },
         ),
-    ])
+    ];
+    let demands = schemas::demands(cx, topic).into_iter();
+    facts.extend(demands.filter_map(|(title, _, demand)| Some((title, demand?))));
+    ui::facts(&facts)
 }
