@@ -112,10 +112,11 @@ fn is_hostname(text: &str) -> bool {
     name.len() <= 253 && name.split('.').all(is_label)
 }
 
-/// The library takes a zone and a prefix length. It reads a group as Java reads any number, with a sign and with Unicode's digits.
+/// The library takes a zone and a prefix length. A group may be blank, or any number that Java reads, with a sign or Unicode's digits.
 fn is_ipv6(text: &str) -> bool {
     let address = text.split(['%', '/']).next().unwrap_or_default();
-    let is_inside = |it: char| it.is_ascii_hexdigit() || ":.+-".contains(it) || !it.is_ascii();
+    let is_inside =
+        |it: char| it.is_ascii_hexdigit() || ":.+-".contains(it) || !it.is_ascii_graphic();
     address.chars().all(is_inside) && (address.contains("::") || 6 <= address.matches(':').count())
 }
 
