@@ -91,7 +91,7 @@ impl fmt::Display for Goal {
                 f.write_str("Leaders are not in the first of sordini.leader.racks")
             }
             Self::Even => f.write_str("Balancing waits"),
-            Self::Moves => f.write_str("Moves in progress wait"),
+            Self::Moves => f.write_str("Moves that have begun cannot go on"),
         }
     }
 }

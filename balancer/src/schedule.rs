@@ -43,17 +43,17 @@ struct Slots<'a> {
     reloading: BTreeSet<&'a str>,
 }
 
-/// `in_progress` are the balancer's reassignments.
+/// `copying` are the balancer's reassignments that have a leader to copy from.
 ///
 /// A repair helps whenever it starts, so one that must wait is passed over. The other moves are only known to help in the plan's order, so
 /// the first that must wait ends the round.
 pub(crate) fn startable(
     model: &Model<'_>,
     image: &ClusterImage,
-    in_progress: &[(Key, &OwnMove)],
+    copying: &[(Key, &OwnMove)],
 ) -> Vec<Move> {
     let mut slots = Slots::default();
-    for ((topic_id, index), own) in in_progress {
+    for ((topic_id, index), own) in copying {
         let Some(topic) = image.topic_by_id(*topic_id) else {
             continue;
         };

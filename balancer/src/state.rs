@@ -124,10 +124,10 @@ impl Balancer {
     pub fn round(&mut self, input: Input<'_>) -> Round {
         self.observe(input.image, input.settings, input.now);
         let tasks = Tasks::of(input.image);
-        let in_progress = in_progress(input.image, &tasks);
-        self.note_copies(input, &in_progress);
+        let copying = copying(input.image, &tasks);
+        self.note_copies(input, &copying);
         let (model, is_balancing) = self.plan(input, &tasks);
-        let start = schedule::startable(&model, input.image, &in_progress);
+        let start = schedule::startable(&model, input.image, &copying);
         for started in start
             .iter()
             .filter(|it| it.reason.evens_out() && it.added().is_some())
@@ -138,7 +138,7 @@ impl Balancer {
             });
             rest.copies_left = rest.copies_left.saturating_sub(1);
         }
-        let is_idle = in_progress.is_empty() && model.moves.iter().all(|it| it.before == it.after);
+        let is_idle = copying.is_empty() && model.moves.iter().all(|it| it.before == it.after);
         let is_balanced = is_idle && !model.obstacles.blocks(Goal::Even);
         self.has_begun = is_balancing && !is_balanced && input.settings.mode == Mode::Continuous;
 
@@ -148,7 +148,7 @@ impl Balancer {
         let is_gone = |it: &&Broker<'_>| {
             it.is_decommissioned && it.present.replicas == 0 && input.ended.contains(&it.id)
         };
-        let hopeless = in_progress.iter().filter(|(key, own)| {
+        let hopeless = copying.iter().filter(|(key, own)| {
             self.is_hopeless(&model, own, input.now)
                 || self
                     .stalled(*key, input.now)
@@ -186,7 +186,7 @@ impl Balancer {
             Call::Plan { moves_max } => *moves_max,
             _ => DESCRIBED_MAX,
         };
-        let has_moves = !model.moves.is_empty() || !in_progress(input.image, &tasks).is_empty();
+        let has_moves = !model.moves.is_empty() || !copying(input.image, &tasks).is_empty();
         let status = describe::status(
             &model,
             input,
@@ -235,7 +235,7 @@ impl Balancer {
         (model, is_balancing)
     }
 
-    fn note_copies(&mut self, input: Input<'_>, in_progress: &[(Key, &OwnMove)]) {
+    fn note_copies(&mut self, input: Input<'_>, copying: &[(Key, &OwnMove)]) {
         let copy = |(key, own): &(Key, &OwnMove)| {
             let mut reported = input
                 .reports
@@ -256,7 +256,7 @@ impl Balancer {
                 }),
             )
         };
-        self.copies = in_progress.iter().map(copy).collect();
+        self.copies = copying.iter().map(copy).collect();
     }
 
     fn stalled(&self, key: Key, now: i64) -> Option<&Progress> {
@@ -294,6 +294,19 @@ pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Ke
         .iter()
         .filter(|(key, _)| tasks::own_move(image, **key).is_some());
     moves.map(|(key, own)| (*key, own)).collect()
+}
+
+/// Those of them whose partitions have a leader. The others are suspended: they take no slot, and count as no progress. Only an operator
+/// cancels them, because the target's part of the log may be all that is left.
+fn copying<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Key, &'a OwnMove)> {
+    let mut moves = in_progress(image, tasks);
+    moves.retain(|((topic_id, index), _)| {
+        let partition = image
+            .topic_by_id(*topic_id)
+            .and_then(|it| it.partitions.get(index));
+        partition.is_some_and(|it| it.has_leader())
+    });
+    moves
 }
 
 /// Removes the moves, factors and decommissions that are done or have lost their subject.

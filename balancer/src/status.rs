@@ -38,7 +38,7 @@ pub struct Status {
     pub factors: Vec<(String, usize)>,
     /// Ascending by id. It includes unregistered brokers that still have replicas.
     pub brokers: Vec<BrokerStatus>,
-    /// The balancer's reassignments in progress.
+    /// The balancer's reassignments in progress. One whose partition has no leader is among the obstacles instead.
     pub moving: Vec<Moving>,
     /// The first of the moves that have not started, in their order.
     pub planned: Vec<Move>,

@@ -100,7 +100,7 @@ async fn execute(client: &mut Client, waits: bool, console: &mut Console) -> Res
 
 async fn cancel(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
     let status = client.call_balancer(&Call::Cancel).await?;
-    console.line("The moves in progress are cancelled, unless their partitions have no leader. Those that have ended stay.")?;
+    console.line("The moves in progress are cancelled. Those that have ended stay.")?;
     if status
         .brokers
         .iter()

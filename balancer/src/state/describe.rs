@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use super::in_progress;
+use super::copying;
 use crate::{
     Input, Key, LEADER_RACKS, Move, Settings,
     model::Model,
@@ -19,10 +19,10 @@ pub(super) fn status(
     moves_max: usize,
 ) -> Status {
     let moving = moving(model, input, tasks);
-    let copying = moving
+    let uncopied = moving
         .iter()
         .map(|it| it.started.size_bytes - it.copied_bytes);
-    let remaining_bytes = copying
+    let remaining_bytes = uncopied
         .chain(model.moves.iter().map(|it| it.size_bytes))
         .fold(0, u64::saturating_add);
     let brokers = model.brokers.iter().map(|it| BrokerStatus {
@@ -55,7 +55,7 @@ pub(super) fn status(
 }
 
 fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<Moving> {
-    let own: HashMap<Key, _> = in_progress(input.image, tasks).into_iter().collect();
+    let own: HashMap<Key, _> = copying(input.image, tasks).into_iter().collect();
     let partitions = model
         .partitions
         .iter()

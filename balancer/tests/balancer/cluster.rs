@@ -305,10 +305,9 @@ impl Cluster {
             }
             moves.extend(actions.start);
             // Some copies take longer than others.
-            let moving = self
-                .partitions()
-                .into_iter()
-                .filter(|(key, _)| tasks::own_move(&self.image, *key).is_some());
+            let moving = self.partitions().into_iter().filter(|(key, it)| {
+                it.has_leader() && tasks::own_move(&self.image, *key).is_some()
+            });
             for (key, it) in Vec::from_iter(moving.step_by(2)) {
                 let staying = it
                     .replicas
@@ -424,7 +423,8 @@ impl Cluster {
         );
         for id in [target, partition.leader] {
             let is_busy = |it: &PartitionInfo| {
-                it.adding_replicas == [id] || it.leader == id && !it.adding_replicas.is_empty()
+                it.has_leader() && it.adding_replicas == [id]
+                    || it.leader == id && !it.adding_replicas.is_empty()
             };
             let copies = self
                 .partitions()

@@ -469,3 +469,31 @@ fn an_emptied_broker_that_runs_is_no_work() {
             .observe(&cluster.image, &cluster.settings, cluster.now)
     );
 }
+
+#[test]
+fn moves_without_a_leader_hold_no_slot_and_count_as_no_progress() {
+    let mut cluster = Cluster::new(&["", "", ""]);
+    cluster.add_topic("single", vec![(vec![3], 2 * GIB); 8]);
+    cluster.add_topic("t", vec![(vec![1, 3], GIB); 4]);
+    cluster.settings.moves_per_broker = 1;
+    cluster.call(decommission(3)).unwrap();
+    let suspended = cluster.round().actions.start.remove(0);
+    assert_eq!(suspended.topic, "single");
+    cluster.set_fenced(3, true);
+    cluster.settle();
+    assert_eq!(cluster.partition(cluster.key("t", 3)).replicas, [1, 2]);
+
+    cluster.now += 60 * MINUTE_MS;
+    let round = cluster.round();
+    assert!(round.actions.is_empty(), "{round:?}");
+    assert_eq!(
+        (round.status.remaining_count(), round.status.remaining_bytes),
+        (0, 0)
+    );
+    assert_eq!(
+        round.status.obstacles.last().unwrap(),
+        "Moves that have begun cannot go on: partitions have no leader, so nothing can be copied (single-0)."
+    );
+    cluster.call(Call::Recommission { id: 3 }).unwrap();
+    assert_eq!(cluster.partition(suspended.key()).replicas, [3]);
+}

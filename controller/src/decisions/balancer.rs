@@ -42,7 +42,7 @@ fn start(
     planned: &Move,
     reports: &disks::Reports,
 ) -> Option<Vec<MetadataRecord>> {
-    let change = change_of(ctx, planned.key())?;
+    let change = change_of(ctx, planned.key()).filter(|it| it.partition.has_leader())?;
     let partition = change.partition;
     let is_as_planned = partition.partition_epoch == planned.partition_epoch
         && partition.replicas == planned.before;
@@ -80,10 +80,17 @@ fn start(
     )
 }
 
-/// Cancels a move that the balancer started, and restores the old replica order. A target in the ISR would have completed the move.
+/// Cancels a move that the balancer started, and restores the old replica order. A partition without a leader stays so. A target that has
+/// all committed records is never removed.
 fn cancel(ctx: &Context<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
     let own = tasks::own_move(ctx.image, key)?;
-    let change = change_of(ctx, key).filter(|it| !it.isr.contains(&own.target))?;
+    let change = change_of(ctx, key)?;
+    if [&change.isr, &change.eligible, &change.last_known]
+        .iter()
+        .any(|it| it.contains(&own.target))
+    {
+        return None;
+    }
     let change = Change {
         replicas: own.before,
         adding: Vec::new(),
@@ -111,10 +118,10 @@ fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {
     response.ok().map(|()| records)
 }
 
-/// `None` if the partition is gone, or has no leader.
+/// `None` if the partition is gone.
 fn change_of<'a>(ctx: &'a Context<'a>, (topic_id, index): Key) -> Option<Change<'a>> {
     let topic = ctx.image.topic_by_id(topic_id)?;
-    let partition = topic.partitions.get(&index).filter(|it| it.has_leader())?;
+    let partition = topic.partitions.get(&index)?;
     Some(Change::of(ctx, topic, index, partition))
 }
 
@@ -126,4 +133,27 @@ fn is_target(ctx: &Context<'_>, id: i32) -> bool {
 
 fn record_of(update: &Update) -> MetadataRecord {
     update.record().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::decisions::script::check;
+
+    #[test]
+    fn a_move_without_a_leader_is_cancelled_and_the_old_replica_leads_when_it_returns() {
+        check(
+            "broker 1
+             broker 2
+             create orders 0:1 => 1x1
+             balancer orders-0 2
+             fence 1
+             replicas orders-0 => [2, 1]
+             balancer orders-0 cancel
+             replicas orders-0 => [1]
+             leader orders-0 => -1
+             unfence 1
+             leader orders-0 => 1
+             unclean => 0",
+        );
+    }
 }

@@ -30,6 +30,7 @@
 //!                                          the leader proposes this ISR; N is added to the current epoch
 //! move NAME-INDEX 1,3 [fixed]              starts a reassignment; fixed: the replication factor may not change
 //! move NAME-INDEX cancel
+//! balancer NAME-INDEX 1,3|cancel           the balancer starts a move to these replicas, or cancels its move
 //! feature NAME LEVEL upgrade|safe|unsafe [bare]
 //!                                          bare: only the level is written, as by another version
 //! ids BROKER                               allocates a block of producer ids
@@ -41,12 +42,13 @@
 
 use std::collections::BTreeMap;
 
+use ::balancer::{Actions, Move};
 use cluster::{ClusterImage, Resource, ResourceKind};
 use protocol::records::metadata::{FeatureLevelRecord, MetadataRecord};
 use uuid::Uuid;
 
 use super::{
-    Context, Decision,
+    Context, Decision, balancer,
     brokers::{self, Registration, SupportedFeature},
     configs::{self, ConfigRules, Operation, OperationKind},
     directories::{self, Assignment},
@@ -365,6 +367,37 @@ impl Cluster {
                     first(
                         reassignments::alter(ctx, &[wanted], may_change_factor),
                         |()| ok(),
+                    )
+                })
+            }
+            ["balancer", target, to] => {
+                let (topic, index) = partition(target);
+                let topic_id = self.image.topic(&topic).unwrap().id;
+                let info = self.image.partition(&topic, index).unwrap();
+                let mut actions = Actions::default();
+                match to {
+                    "cancel" => actions.cancel.push((topic_id, index)),
+                    _ => actions.start.push(Move {
+                        topic: topic.clone(),
+                        topic_id,
+                        index,
+                        partition_epoch: info.partition_epoch,
+                        before: info.replicas.clone(),
+                        after: list(to),
+                        reason: ::balancer::Reason::Other,
+                        size_bytes: 0,
+                    }),
+                }
+                let reports = self.disks.clone();
+                self.decide(|ctx| {
+                    let (records, done) = balancer::decide(ctx, actions, &reports).into_parts();
+                    (
+                        records,
+                        if done.is_empty() {
+                            "dropped".to_owned()
+                        } else {
+                            ok()
+                        },
                     )
                 })
             }

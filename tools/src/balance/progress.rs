@@ -19,13 +19,10 @@ pub(crate) async fn until(
     console: &mut Console,
     is_done: impl Fn(&Status) -> bool,
 ) -> Result<Status, Failure> {
-    let (mut printed, mut printed_at) = (
-        vec![format!("Left: {}.", report::remaining(&status))],
-        Instant::now(),
-    );
+    let (mut printed, mut printed_at) = (vec![left(&status)], Instant::now());
     let mut is_first = true;
     while !is_done(&status) {
-        let lines: Vec<String> = [format!("Left: {}.", report::remaining(&status))]
+        let lines: Vec<String> = [left(&status)]
             .into_iter()
             .chain(status.obstacles)
             .collect();
@@ -46,6 +43,13 @@ pub(crate) async fn until(
         };
     }
     Ok(status)
+}
+
+fn left(status: &Status) -> String {
+    match status.remaining_count() {
+        0 if !status.obstacles.is_empty() => "No move is possible now.".to_owned(),
+        _ => format!("Left: {}.", report::remaining(status)),
+    }
 }
 
 /// For a command that does not wait.
