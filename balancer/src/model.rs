@@ -22,6 +22,8 @@ pub(crate) struct Model<'a> {
     pub(crate) brokers: Vec<Broker<'a>>,
     pub(crate) topics: Vec<Topic<'a>>,
     pub(crate) partitions: Vec<Partition<'a>>,
+    /// A broker without a rack, while others have one. Dead and decommissioned brokers do not count.
+    pub(crate) rackless_id: Option<i32>,
     /// Whether nearly all writes go to partitions whose rates have settled.
     pub(crate) knows_write_rates: bool,
     pub(crate) moves: Vec<Move>,
@@ -31,7 +33,7 @@ pub(crate) struct Model<'a> {
 #[derive(Clone)]
 pub(crate) struct Broker<'a> {
     pub(crate) id: i32,
-    /// Brokers without a rack share one.
+    /// The position of the rack's first broker. Brokers without a rack share one, unless there is a [`Model::rackless_id`].
     pub(crate) rack: usize,
     pub(crate) rack_name: Option<&'a str>,
     pub(crate) state: BrokerState,

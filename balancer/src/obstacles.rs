@@ -33,6 +33,8 @@ pub(crate) enum Cause {
     Reassigned,
     TooManyDead,
     NoReplicaInRack,
+    /// This broker has no rack, and others have one.
+    NoRack(i32),
     NoProgress,
 }
 
@@ -116,6 +118,9 @@ impl fmt::Display for Cause {
                 return write!(f, "broker {id} has not reported its load");
             }
             Self::Unavailable(id, state) => return write!(f, "broker {id} is {state}"),
+            Self::NoRack(id) => {
+                return write!(f, "the balancer waits until all brokers have broker.rack, which broker {id} lacks");
+            }
             Self::NoLeader => "partitions have no leader, so nothing can be copied",
             Self::OutOfSync => "replicas that would stay are not in sync",
             Self::Reassigned => "an operator's reassignment is in progress",

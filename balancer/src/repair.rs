@@ -126,6 +126,9 @@ pub(crate) fn replace_dead(model: &mut Model<'_>) {
 }
 
 pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
+    if let Some(id) = model.rackless_id {
+        return model.obstacles.note(Goal::Racks, Cause::NoRack(id));
+    }
     let mut racks: Vec<usize> = (0..model.brokers.len())
         .filter(|it| model.brokers[*it].is_target())
         .collect();
@@ -253,6 +256,9 @@ pub(crate) fn return_pinned_leaders(model: &mut Model<'_>) {
 }
 
 fn copy_to_leader_rack(model: &mut Model<'_>, at: usize) {
+    if let Some(id) = model.rackless_id {
+        return model.block(Goal::LeaderRacks, Cause::NoRack(id), at);
+    }
     let is_in_rack = |to: usize| model.rank(at, to) == 0;
     let crowding = |it: &usize| {
         (

@@ -29,10 +29,12 @@ impl<'a> Model<'a> {
             brokers: brokers(input, tasks, is_dead),
             topics: Vec::with_capacity(input.image.topic_count()),
             partitions: Vec::new(),
+            rackless_id: None,
             knows_write_rates: false,
             moves: Vec::new(),
             obstacles: Obstacles::default(),
         };
+        model.assign_racks(input.image);
         for topic in input.image.topics() {
             model.add_topic(input.image, topic, tasks, &is_resting);
         }
@@ -49,6 +51,26 @@ impl<'a> Model<'a> {
             }
         }
         model
+    }
+
+    /// While only some brokers have a rack, nothing says that two of the others share one. If they counted as one rack, the first broker
+    /// that restarts with `broker.rack` would attract every partition.
+    fn assign_racks(&mut self, image: &ClusterImage) {
+        let mut staying = self.brokers.iter().filter(|it| {
+            image.brokers.contains_key(&it.id)
+                && it.state != BrokerState::Dead
+                && !it.is_decommissioned
+        });
+        if staying.clone().any(|it| it.rack_name.is_some()) {
+            self.rackless_id = staying.find(|it| it.rack_name.is_none()).map(|it| it.id);
+        }
+        let mut firsts = HashMap::new();
+        for (at, broker) in self.brokers.iter_mut().enumerate() {
+            broker.rack = match broker.rack_name {
+                None if self.rackless_id.is_some() => at,
+                name => *firsts.entry(name).or_insert(at),
+            };
+        }
     }
 
     fn add_topic(
@@ -150,7 +172,6 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
         .flat_map(|it| &it.replicas)
         .filter(|id| !image.brokers.contains_key(id));
     let ids: BTreeSet<i32> = image.brokers.keys().chain(unregistered).copied().collect();
-    let mut racks = HashMap::new();
     let broker = |id: i32| {
         let registered = image.brokers.get(&id).map(|it| &**it);
         let report = input.reports.get(&id);
@@ -172,12 +193,10 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
                 .total_bytes
                 .min((it.used_bytes() * 100).div_ceil(input.settings.disk_max_percent)),
         };
-        let rack_name = registered.and_then(|it| it.rack.as_deref());
-        let next_rack = racks.len();
         Broker {
             id,
-            rack: *racks.entry(rack_name).or_insert(next_rack),
-            rack_name,
+            rack: 0,
+            rack_name: registered.and_then(|it| it.rack.as_deref()),
             state,
             is_decommissioned: tasks
                 .decommissions

@@ -2,7 +2,7 @@
 
 use balancer::{
     Balancer, Mode, Move, Reason, TopicPattern, check_leader_racks, directories,
-    load::{Disk, Replica, Report, WriteRate},
+    load::{Disk, FEATURE, Replica, Report, WriteRate},
     status::Call,
     tasks::Tasks,
 };
@@ -496,4 +496,39 @@ fn moves_without_a_leader_hold_no_slot_and_count_as_no_progress() {
     );
     cluster.call(Call::Recommission { id: 3 }).unwrap();
     assert_eq!(cluster.partition(suspended.key()).replicas, [3]);
+}
+
+#[test]
+fn racks_that_a_rolling_restart_adds_count_once_all_brokers_have_one() {
+    let mut cluster = Cluster::new(&[""; 4]);
+    cluster.settings.mode = Mode::Heal;
+    cluster.stripe("t", 8, 2, 4, GIB);
+    for (id, rack) in [(1, "a"), (2, "a"), (3, "b")] {
+        cluster.register(id, rack, &[FEATURE]);
+        cluster.configure("t", "sordini.leader.racks", "a");
+        assert!(cluster.settle().iter().all(|it| it.added().is_none()));
+        let waits = format!(
+            "all brokers have broker.rack, which broker {} lacks.",
+            id + 1
+        );
+        assert!(cluster.round().status.obstacles[0].ends_with(&waits));
+    }
+    cluster.register(4, "b", &[FEATURE]);
+    cluster.settle();
+    assert_eq!(replica_counts(&mut cluster), [4; 4]);
+    assert!(
+        cluster
+            .partitions()
+            .iter()
+            .all(|(_, it)| cluster.rack_count(&it.replicas) == 2)
+    );
+}
+
+#[test]
+fn the_only_broker_with_a_rack_attracts_no_repairs() {
+    let mut cluster = loaded(5);
+    cluster.register(5, "a", &[FEATURE]);
+    cluster.call(decommission(3)).unwrap();
+    cluster.settle();
+    assert_eq!(replica_counts(&mut cluster), [8, 8, 0, 4, 4]);
 }
