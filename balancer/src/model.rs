@@ -39,8 +39,9 @@ pub(crate) struct Broker<'a> {
     pub(crate) state: BrokerState,
     pub(crate) is_decommissioned: bool,
     pub(crate) space: Space,
+    /// Its leaders are the preferred ones.
     pub(crate) load: Load,
-    /// By the image alone, in which a moving replica is at both ends.
+    /// By the image alone, in which a moving replica is at both ends. Its leaders are the real ones.
     pub(crate) present: Load,
 }
 
@@ -76,6 +77,8 @@ pub(crate) struct Partition<'a> {
     pub(crate) info: &'a PartitionInfo,
     /// The first is the preferred leader.
     pub(crate) replicas: Vec<usize>,
+    /// The broker that leads. A change of the preferred leader is also an election.
+    pub(crate) leader: Option<usize>,
     /// Of its largest replica. A smaller one may still grow.
     pub(crate) size_bytes: u64,
     pub(crate) write_rate: u64,
@@ -140,6 +143,17 @@ impl Model<'_> {
             .unwrap_or(usize::MAX)
     }
 
+    /// The first replica that is in sync, or will be when it is copied.
+    pub(crate) fn first_in_sync(&self, partition: usize) -> Option<usize> {
+        let Partition { replicas, info, .. } = &self.partitions[partition];
+        replicas.iter().copied().find(|it| {
+            let id = &self.brokers[*it].id;
+            info.isr.contains(id)
+                || info.adding_replicas.contains(id)
+                || !info.replicas.contains(id)
+        })
+    }
+
     /// Whether a broker can take a new replica of the partition, and then uses at most `used_bytes_max` of its total.
     pub(crate) fn fits(
         &self,
@@ -197,6 +211,17 @@ impl Model<'_> {
         self.discharge(at);
         self.partitions[at].replicas = replicas;
         self.charge(at);
+        self.replace_leader(at, !is_copy);
+    }
+
+    /// Elects as the controller does, if the leader is no replica any more or `must_yield`.
+    fn replace_leader(&mut self, at: usize, must_yield: bool) {
+        let Partition {
+            leader, replicas, ..
+        } = &self.partitions[at];
+        if leader.is_some_and(|it| must_yield || !replicas.contains(&it)) {
+            self.partitions[at].leader = self.first_in_sync(at);
+        }
     }
 
     pub(crate) fn block(&mut self, goal: Goal, cause: Cause, partition: usize) {

@@ -8,7 +8,7 @@ use uuid::Uuid;
 /// A topic's id and a partition's index.
 pub type Key = (Uuid, i32);
 
-/// Adds at most one replica. With equal lists it only elects the preferred leader.
+/// Adds at most one replica. Without one it elects the first replica that is in sync, which is all that it does if the lists are equal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
     pub topic: String,

@@ -58,7 +58,7 @@ pub(crate) fn plan(model: &mut Model<'_>, mut balancing: Balancing) -> bool {
             break;
         }
     }
-    repair::return_pinned_leaders(model);
+    repair::return_leaders(model, balancing == Balancing::Yes && awaited.is_none());
     balancing == Balancing::Yes
 }
 

@@ -234,23 +234,23 @@ pub(crate) fn pin_leaders(model: &mut Model<'_>, may_copy: bool) {
     }
 }
 
-/// Elects the preferred leaders that are in sync again, and in a better rack than the leaders that have stood in for them.
-pub(crate) fn return_pinned_leaders(model: &mut Model<'_>) {
+/// Elects the first replica that is in sync, if its rack is better than the leader's. With `is_balancing`, it also elects the preferred
+/// leaders, by which the balancing has counted.
+pub(crate) fn return_leaders(model: &mut Model<'_>, is_balancing: bool) {
     for at in 0..model.partitions.len() {
-        let (replicas, info) = (&model.partitions[at].replicas, model.partitions[at].info);
-        if model.topic_of(at).leader_racks.is_empty() || info.is_reassigning() {
+        let partition = &model.partitions[at];
+        let (Some(leader), Some(first)) = (partition.leader, model.first_in_sync(at)) else {
+            continue;
+        };
+        if first == leader || partition.info.is_reassigning() {
             continue;
         }
-        let is_unmoved = replicas
-            .iter()
-            .map(|it| &model.brokers[*it].id)
-            .eq(&info.replicas);
-        if let (Some(leader), Some(&preferred)) = (model.position_of(info.leader), replicas.first())
-            && is_unmoved
-            && model.rank(at, preferred) < model.rank(at, leader)
-            && info.isr.contains(&info.preferred_leader())
-        {
-            model.assign(at, replicas.clone(), Reason::LeaderRacks);
+        let is_preferred =
+            partition.replicas.first() == Some(&first) && !model.brokers[first].is_decommissioned;
+        if model.rank(at, first) < model.rank(at, leader) {
+            model.assign(at, partition.replicas.clone(), Reason::LeaderRacks);
+        } else if is_balancing && is_preferred {
+            model.assign(at, partition.replicas.clone(), Reason::Leaders);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use cluster::ClusterImage;
 
 use crate::{
-    Actions, Key, Mode, Reason, Settings, checks,
+    Actions, Key, Mode, Move, Reason, Settings, checks,
     load::Reports,
     model::{Broker, Model},
     obstacles::{Cause, Goal},
@@ -41,6 +41,8 @@ pub struct Balancer {
     rests: HashMap<Key, Rest>,
     /// Of the moves in progress.
     copies: HashMap<Key, Progress>,
+    /// The elections of this balancing, with the partition epochs that they were planned on.
+    elections: HashMap<Key, i32>,
     /// The mode `continuous` has begun a balancing, which goes on below the tolerance.
     has_begun: bool,
 }
@@ -126,8 +128,15 @@ impl Balancer {
         let tasks = Tasks::of(input.image);
         let copying = copying(input.image, &tasks);
         self.note_copies(input, &copying);
-        let (model, is_balancing) = self.plan(input, &tasks);
+        let (mut model, is_balancing) = self.plan(input, &tasks);
+        // The controller drops the election of a broker whose disk is full. A repetition would keep the balancing from ending.
+        model.moves.retain(|it| {
+            !is_election(it) || self.elections.get(&it.key()) != Some(&it.partition_epoch)
+        });
         let start = schedule::startable(&model, input.image, &copying);
+        let elections = start.iter().filter(|it| is_election(it));
+        self.elections
+            .extend(elections.map(|it| (it.key(), it.partition_epoch)));
         for started in start
             .iter()
             .filter(|it| it.reason.evens_out() && it.added().is_some())
@@ -138,8 +147,15 @@ impl Balancer {
             });
             rest.copies_left = rest.copies_left.saturating_sub(1);
         }
-        let is_idle = copying.is_empty() && model.moves.iter().all(|it| it.before == it.after);
+        let is_idle = copying.is_empty()
+            && model
+                .moves
+                .iter()
+                .all(|it| it.before == it.after && !is_election(it));
         let is_balanced = is_idle && !model.obstacles.blocks(Goal::Even);
+        if is_balanced || !is_balancing {
+            self.elections.clear();
+        }
         self.has_begun = is_balancing && !is_balanced && input.settings.mode == Mode::Continuous;
 
         let mut updates = finished(&model, input.image, &tasks);
@@ -285,6 +301,11 @@ impl Balancer {
             .get(&id)
             .is_some_and(|since| duration_ms <= now - since)
     }
+}
+
+/// Whether a move only elects the preferred leader, for an even load.
+fn is_election(planned: &Move) -> bool {
+    planned.reason == Reason::Leaders && planned.before == planned.after
 }
 
 /// The balancer's reassignments.

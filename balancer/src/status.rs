@@ -85,7 +85,7 @@ pub enum BrokerState {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
     pub replicas: u64,
-    /// The partitions whose preferred leader the broker is.
+    /// The partitions that the broker leads.
     pub leaders: u64,
     pub size_bytes: u64,
     /// Bytes a second, averaged over five minutes.

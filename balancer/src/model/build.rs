@@ -41,12 +41,13 @@ impl<'a> Model<'a> {
         model.weigh(input.reports);
         for at in 0..model.partitions.len() {
             model.charge(at);
+            model.replace_leader(at, false);
             let partition = &model.partitions[at];
             for id in &partition.info.replicas {
                 if let Some(broker) = model.position_of(*id) {
                     model.brokers[broker]
                         .present
-                        .add(partition, *id == partition.info.preferred_leader());
+                        .add(partition, *id == partition.info.leader);
                 }
             }
         }
@@ -97,6 +98,7 @@ impl<'a> Model<'a> {
                 index,
                 info,
                 replicas: staying.filter_map(|id| self.position_of(*id)).collect(),
+                leader: self.position_of(info.leader),
                 size_bytes: 0,
                 write_rate: 0,
                 is_reassigned: info.is_reassigning() && !is_own(),

@@ -6,7 +6,7 @@ use super::copying;
 use crate::{
     Input, Key, LEADER_RACKS, Move, Settings,
     model::Model,
-    status::{BrokerStatus, Moving, Status},
+    status::{BrokerStatus, Load, Moving, Status},
     tasks::Tasks,
 };
 
@@ -25,16 +25,24 @@ pub(super) fn status(
     let remaining_bytes = uncopied
         .chain(model.moves.iter().map(|it| it.size_bytes))
         .fold(0, u64::saturating_add);
-    let brokers = model.brokers.iter().map(|it| BrokerStatus {
-        id: it.id,
-        rack: it.rack_name.map(str::to_owned),
-        state: it.state,
-        is_decommissioned: it.is_decommissioned,
-        total_bytes: it.space.size_bytes,
-        other_bytes: it.space.other_bytes,
-        now: it.present,
-        after: it.load,
-    });
+    let mut leader_counts = vec![0; model.brokers.len()];
+    for leader in model.partitions.iter().filter_map(|it| it.leader) {
+        leader_counts[leader] += 1;
+    }
+    let brokers = model
+        .brokers
+        .iter()
+        .zip(leader_counts)
+        .map(|(it, leaders)| BrokerStatus {
+            id: it.id,
+            rack: it.rack_name.map(str::to_owned),
+            state: it.state,
+            is_decommissioned: it.is_decommissioned,
+            total_bytes: it.space.size_bytes,
+            other_bytes: it.space.other_bytes,
+            now: it.present,
+            after: Load { leaders, ..it.load },
+        });
     let mut factors: Vec<_> = model
         .topics
         .iter()

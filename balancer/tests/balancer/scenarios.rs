@@ -3,8 +3,8 @@
 use balancer::{
     Balancer, Mode, Move, Reason, TopicPattern, check_leader_racks, directories,
     load::{Disk, FEATURE, Replica, Report, WriteRate},
-    status::Call,
-    tasks::Tasks,
+    status::{Call, Status},
+    tasks::{Tasks, Update},
 };
 use uuid::Uuid;
 
@@ -531,4 +531,64 @@ fn the_only_broker_with_a_rack_attracts_no_repairs() {
     cluster.call(decommission(3)).unwrap();
     cluster.settle();
     assert_eq!(replica_counts(&mut cluster), [8, 8, 0, 4, 4]);
+}
+
+/// More than one round's elections, and those of an internal topic take a round each.
+#[test]
+fn after_a_rolling_restart_the_real_leaders_are_shown_and_a_balancing_elects() {
+    let mut cluster = Cluster::new(&["", "", ""]);
+    cluster.stripe("t", 294, 3, 3, MIB);
+    cluster.stripe("__consumer_offsets", 6, 3, 3, MIB);
+    for id in 1..=3 {
+        cluster.set_fenced(id, true);
+        cluster.set_fenced(id, false);
+    }
+    let leaders = |status: Status| {
+        Vec::from_iter(
+            status
+                .brokers
+                .iter()
+                .map(|it| (it.now.leaders, it.after.leaders)),
+        )
+    };
+    assert_eq!(
+        leaders(cluster.call(Call::Describe).unwrap()),
+        [(200, 200), (100, 100), (0, 0)]
+    );
+    assert_eq!(leaders(cluster.plan()), [(200, 100), (100, 100), (0, 100)]);
+    assert!(cluster.balance().iter().all(|it| it.before == it.after));
+    assert_eq!(leaders(cluster.plan()), [(100, 100); 3]);
+}
+
+#[test]
+fn an_election_that_the_controller_drops_does_not_keep_a_balancing_from_ending() {
+    let mut cluster = Cluster::new(&["", ""]);
+    cluster.stripe("t", 2, 2, 2, MIB);
+    cluster.set(cluster.key("t", 0), vec![1, 2], Vec::new(), Vec::new(), 2);
+    cluster.call(Call::Execute).unwrap();
+    assert_eq!(
+        cluster
+            .with(&cluster.reports(), Balancer::round)
+            .actions
+            .start
+            .len(),
+        1
+    );
+    assert_eq!(cluster.round().actions.updates, [Update::Balance(false)]);
+}
+
+#[test]
+fn another_replica_in_the_leaders_rack_stands_in_for_the_first() {
+    let mut cluster = Cluster::new(&["a", "a", "b"]);
+    cluster.add_topic("t", [(vec![1, 2, 3], GIB)]);
+    cluster.configure("t", "sordini.leader.racks", "a");
+    cluster.set_fenced(1, true);
+    cluster.set_fenced(2, true);
+    cluster.set_fenced(2, false);
+    assert!(are_all(&cluster.settle(), Reason::LeaderRacks));
+    let partition = cluster.partition(cluster.key("t", 0));
+    assert_eq!(
+        (partition.leader, &partition.replicas[..]),
+        (2, &[1, 2, 3][..])
+    );
 }

@@ -15,7 +15,6 @@ use protocol::records::metadata::MetadataRecord;
 use super::{
     Context, Decision, brokers,
     disks::{self, State},
-    leaders::Election,
     partition_change::Change,
 };
 
@@ -50,9 +49,13 @@ fn start(
         return None;
     }
     let removing: Vec<i32> = planned.removed().collect();
-    let may_lead = |id: &i32| disks::state_of(reports, partition, *id) < State::Full;
-    let election = match planned.added() {
-        Some(target) => is_target(ctx, target).then_some(Election::Online)?,
+    let may_lead = |id: &i32| {
+        change.may_lead(*id)
+            && (*id == partition.leader || disks::state_of(reports, partition, *id) < State::Full)
+    };
+    let chosen = match planned.added() {
+        Some(target) if is_target(ctx, target) => None,
+        Some(_) => return None,
         None if !removing.is_empty()
             && !planned
                 .after
@@ -61,14 +64,14 @@ fn start(
         {
             return None;
         }
-        None if planned.after.first().is_some_and(may_lead) => Election::Preferred,
-        None => Election::Online,
+        // The replicas are sorted by `sordini.leader.racks`, so the next one stands in best for a first one that is down.
+        None => planned.after.iter().copied().find(may_lead),
     };
     let change = Change {
         replicas: [&planned.after[..], &removing].concat(),
         adding: planned.added().into_iter().collect(),
         removing,
-        election,
+        chosen,
         ..change
     };
     let marker = OwnMove::of(planned).map(|own| record_of(&Update::Move(planned.key(), Some(own))));
@@ -154,6 +157,20 @@ mod tests {
              unfence 1
              leader orders-0 => 1
              unclean => 0",
+        );
+    }
+
+    #[test]
+    fn the_first_replica_that_is_in_sync_is_elected() {
+        check(
+            "broker 1
+             broker 2
+             broker 3
+             create orders 0:3,1,2 => 1x3
+             fence 1
+             balancer orders-0 1,2,3
+             leader orders-0 => 2
+             balancer orders-0 1,2,3 => dropped",
         );
     }
 }

@@ -38,8 +38,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         (ui::action(&cx, "Plan a balancing", "balance", &[]))
         @if status.is_balancing || !status.factors.is_empty() { (ui::action(&cx, "Cancel", "cancel-balancing", &[])) }
     };
-    let subtitle =
-        html! { "An arrow leads to the load after all moves. Leaders are the preferred ones." };
+    let subtitle = html! { "An arrow leads to the load after all moves." };
     Ok(Page::new(&cx, Section::Nodes, "Balance")
         .subtitle(subtitle)
         .actions(actions)
