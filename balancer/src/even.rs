@@ -8,9 +8,10 @@ mod measure;
 
 use std::collections::BTreeMap;
 
-use self::measure::{Kind, Measure};
+pub(crate) use self::measure::Kind;
+use self::measure::Measure;
 use crate::{
-    Reason,
+    Move, Reason,
     directories::target_bytes,
     model::{Model, Role},
 };
@@ -21,10 +22,11 @@ const SAMPLES: usize = 128;
 /// A source is given up for a rack after so many of its brokers have taken nothing.
 const FAILURES_PER_RACK: u8 = 4;
 
-/// Which partitions may move.
+/// What is evened out.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    All,
+    /// This kind of load, and those that rank below it.
+    From(Kind),
     /// Only the leaders of topics whose replication factor is changed. They would all stay on the old replicas.
     NewReplicas,
 }
@@ -41,9 +43,11 @@ struct Field {
 /// Plans one pass over all goals.
 pub(crate) fn plan(model: &mut Model<'_>, scope: Scope) {
     let field = Field::of(model, scope);
-    if scope == Scope::All {
+    if let Scope::From(first) = scope
+        && first.role() == Role::Replica
+    {
         field.spread_topics(model, Role::Replica);
-        for measure in &field.of_replicas {
+        for measure in field.of_replicas.iter().filter(|it| first <= it.kind) {
             field.level(model, measure, measure.gap_to_end());
         }
     }
@@ -51,21 +55,30 @@ pub(crate) fn plan(model: &mut Model<'_>, scope: Scope) {
     field.level(model, &field.leaders, field.leaders.gap_to_end());
 }
 
-/// Whether two brokers differ by more than the tolerance, and a move would help.
-pub(crate) fn is_due(model: &Model<'_>) -> bool {
-    let field = Field::of(model, Scope::All);
-    field
-        .of_replicas
+/// The kinds of load in which two brokers differ by more than the tolerance, and for which a move would help however the sizes swing.
+pub(crate) fn uneven(model: &Model<'_>) -> Vec<Kind> {
+    let mut field = Field::of(model, Scope::From(Kind::Bytes));
+    field.of_replicas[0].has_margin = true;
+    let measures = field.of_replicas.iter().chain([&field.leaders]);
+    measures
+        .filter(|it| !field.trial(model, it).is_empty())
+        .map(|it| it.kind)
+        .collect()
+}
+
+/// Whether a balancing would fill a broker that has at most half of its share of everything. No swing of the load explains that.
+pub(crate) fn has_broker_to_fill(model: &Model<'_>) -> bool {
+    let field = Field::of(model, Scope::From(Kind::Bytes));
+    let measures = || field.of_replicas.iter();
+    let is_nearly_empty = |broker: &&usize| measures().all(|it| it.is_far_below(model, **broker));
+    let ids: Vec<i32> = field
+        .members
         .iter()
-        .chain([&field.leaders])
-        .any(|measure| {
-            let gap = measure.gap_to_begin();
-            field.exceeds(model, measure, gap) && {
-                let mut trial = model.clone();
-                field.level(&mut trial, measure, gap);
-                model.moves.len() < trial.moves.len()
-            }
-        })
+        .filter(is_nearly_empty)
+        .map(|it| model.brokers[*it].id)
+        .collect();
+    let fills = |planned: &Move| planned.added().is_some_and(|id| ids.contains(&id));
+    !ids.is_empty() && measures().any(|it| field.trial(model, it).iter().any(fills))
 }
 
 impl Field {
@@ -87,6 +100,17 @@ impl Field {
         }
     }
 
+    /// The moves that would bring two brokers within the tolerance of one measure. The model stays as it is.
+    fn trial(&self, model: &Model<'_>, measure: &Measure) -> Vec<Move> {
+        let gap = measure.gap_to_begin();
+        if !self.exceeds(model, measure, gap) {
+            return Vec::new();
+        }
+        let mut trial = model.clone();
+        self.level(&mut trial, measure, gap);
+        trial.moves.split_off(model.moves.len())
+    }
+
     /// Gives each broker the same number of each topic's replicas or leaders, give or take one.
     fn spread_topics(&self, model: &mut Model<'_>, role: Role) {
         let (reason, total) = match role {
@@ -105,11 +129,11 @@ impl Field {
             let partitions = model.topics[topic].partitions.clone();
             let sizes = model.partitions[partitions.clone()]
                 .iter()
-                .map(|it| it.size_bytes);
+                .map(|it| it.peak_bytes);
             let average = sizes.sum::<u64>() / partitions.len() as u64;
             // Partitions of average size keep the bytes in step with the counts.
             let mut held = Held::new(partitions, |model, at| {
-                model.partitions[at].size_bytes.abs_diff(average)
+                model.partitions[at].peak_bytes.abs_diff(average)
             });
             let level = |model: &Model<'_>, broker| {
                 (
@@ -156,7 +180,7 @@ impl Field {
         let order = |model: &Model<'_>, at: usize| {
             (
                 kind.weight(&model.partitions[at]),
-                model.partitions[at].size_bytes,
+                model.partitions[at].peak_bytes,
             )
         };
         // An even count is not worth the copy of a giant.
@@ -172,7 +196,7 @@ impl Field {
                 let is_allowed = self.allows(model, role, at, from, to)
                     && measure.is_improved(model, at, from, to)
                     && (kind != Kind::Replicas
-                        || model.partitions[at].size_bytes as f64 <= counted_bytes_max)
+                        || model.partitions[at].peak_bytes as f64 <= counted_bytes_max)
                     && guards.iter().all(|it| it.tolerates(model, at, from, to));
                 if is_allowed
                     && model.topic_of(at).count(role, to) < model.topic_of(at).count(role, from)
@@ -293,7 +317,7 @@ impl Field {
 
     fn may_move(&self, model: &Model<'_>, at: usize) -> bool {
         let (partition, topic) = (&model.partitions[at], model.topic_of(at));
-        (self.scope == Scope::All || topic.factor.is_some())
+        (self.scope != Scope::NewReplicas || topic.factor.is_some())
             && !topic.is_excluded
             && !partition.is_resting
             && partition.is_healthy

@@ -9,6 +9,7 @@
 //!   topic leaves nothing behind.
 //! - A plan begins from the future: reassignments in progress count as done. A broker's load is the sum over the partitions that the image
 //!   gives it, so an old report cannot make the balancer repeat a move.
+//! - The mode `continuous` acts on what lasts: on each partition's peak size, and on differences that have stayed for a quarter of an hour.
 //! - The goals have an order, and no move harms an earlier goal. Each move improves its own goal, so planning ends.
 //!
 //! | goal | runs | file |
@@ -33,6 +34,7 @@ mod plan;
 mod repair;
 mod schedule;
 mod settings;
+mod sizes;
 mod state;
 
 pub use self::{

@@ -10,7 +10,7 @@ use cluster::PartitionInfo;
 use uuid::Uuid;
 
 use crate::{
-    Move, Reason, Settings,
+    Key, Move, Reason, Settings,
     obstacles::{Cause, Goal, Obstacles},
     status::{BrokerState, Load},
 };
@@ -41,6 +41,10 @@ pub(crate) struct Broker<'a> {
     pub(crate) space: Space,
     /// Its leaders are the preferred ones.
     pub(crate) load: Load,
+    /// The sum of its partitions' [peaks](Partition::peak_bytes). They come from many reports, so 64 bits could overflow.
+    pub(crate) peak_bytes: u128,
+    /// The most by which the size of one of its partitions has varied lately.
+    pub(crate) swing_bytes: u64,
     /// By the image alone, in which a moving replica is at both ends. Its leaders are the real ones.
     pub(crate) present: Load,
 }
@@ -81,6 +85,8 @@ pub(crate) struct Partition<'a> {
     pub(crate) leader: Option<usize>,
     /// Of its largest replica. A smaller one may still grow.
     pub(crate) size_bytes: u64,
+    /// Its greatest [size of late](crate::sizes), by which bytes are evened out.
+    pub(crate) peak_bytes: u64,
     pub(crate) write_rate: u64,
     /// An operator's reassignment is in progress.
     pub(crate) is_reassigned: bool,
@@ -100,6 +106,13 @@ pub(crate) enum Role {
 impl Model<'_> {
     pub(crate) fn position_of(&self, id: i32) -> Option<usize> {
         self.brokers.binary_search_by_key(&id, |it| it.id).ok()
+    }
+
+    pub(crate) fn key_of(&self, partition: usize) -> Key {
+        (
+            self.topic_of(partition).id,
+            self.partitions[partition].index,
+        )
     }
 
     pub(crate) fn topic_of(&self, partition: usize) -> &Topic<'_> {
@@ -234,6 +247,7 @@ impl Model<'_> {
         let partition = &self.partitions[at];
         for (place, broker) in partition.replicas.iter().enumerate() {
             self.brokers[*broker].load.add(partition, place == 0);
+            self.brokers[*broker].peak_bytes += u128::from(partition.peak_bytes);
             for counts in &mut self.topics[partition.topic].counts[..=usize::from(place == 0)] {
                 *counts.entry(*broker).or_default() += 1;
             }
@@ -244,6 +258,7 @@ impl Model<'_> {
         let partition = &self.partitions[at];
         for (place, broker) in partition.replicas.iter().enumerate() {
             self.brokers[*broker].load.remove(partition, place == 0);
+            self.brokers[*broker].peak_bytes -= u128::from(partition.peak_bytes);
             for counts in &mut self.topics[partition.topic].counts[..=usize::from(place == 0)] {
                 counts.entry(*broker).and_modify(|count| *count -= 1);
             }

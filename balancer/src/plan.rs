@@ -2,7 +2,7 @@
 
 use crate::{
     Mode,
-    even::{self, Scope},
+    even::{self, Kind, Scope},
     model::Model,
     obstacles::{Cause, Goal, Obstacles},
     repair,
@@ -16,17 +16,34 @@ const PASSES_MAX: usize = 100;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Balancing {
     No,
-    /// Only if brokers differ by more than the tolerance.
+    /// Only if a broker is nearly empty, or if a difference beyond the tolerance has lasted.
     IfDue,
-    Yes,
+    /// This kind of load, and those that rank below it.
+    From(Kind),
 }
 
-/// Plans all moves to the end. Returns whether the load is evened out, or will be when the brokers are back.
-pub(crate) fn plan(model: &mut Model<'_>, mut balancing: Balancing) -> bool {
-    let heals = Mode::Heal <= model.settings.mode || balancing == Balancing::Yes;
+#[derive(Default)]
+pub(crate) struct Outcome {
+    /// The first kind of load that is evened out, or will be when the brokers are back.
+    pub(crate) balanced: Option<Kind>,
+    /// With [`Balancing::IfDue`]: the kinds that are uneven.
+    pub(crate) uneven: Vec<Kind>,
+}
+
+/// Plans all moves to the end. `has_lasted` says whether a kind of load has been uneven for long enough.
+pub(crate) fn plan(
+    model: &mut Model<'_>,
+    balancing: Balancing,
+    has_lasted: impl Fn(Kind) -> bool,
+) -> Outcome {
+    let mut outcome = Outcome::default();
+    if let Balancing::From(kind) = balancing {
+        outcome.balanced = Some(kind);
+    }
+    let heals = Mode::Heal <= model.settings.mode || outcome.balanced.is_some();
     let has_factors = model.topics.iter().any(|it| it.factor.is_some());
     let awaited = awaited_broker(model);
-    for _ in 0..PASSES_MAX {
+    for pass in 0..PASSES_MAX {
         let count = model.moves.len();
         model.obstacles = Obstacles::default();
         repair::lower_factors(model);
@@ -40,26 +57,25 @@ pub(crate) fn plan(model: &mut Model<'_>, mut balancing: Balancing) -> bool {
             repair::relieve_disks(model);
         }
         repair::pin_leaders(model, heals);
-        if balancing == Balancing::IfDue {
-            let is_due = awaited.is_none() && even::is_due(model);
-            balancing = if is_due {
-                Balancing::Yes
-            } else {
-                Balancing::No
+        if pass == 0 && balancing == Balancing::IfDue && awaited.is_none() {
+            outcome.uneven = even::uneven(model);
+            outcome.balanced = match even::has_broker_to_fill(model) {
+                true => Some(Kind::Bytes),
+                false => outcome.uneven.iter().copied().find(|it| has_lasted(*it)),
             };
         }
-        match (awaited, balancing) {
-            (None, Balancing::Yes) => even::plan(model, Scope::All),
-            (None, _) if has_factors => even::plan(model, Scope::NewReplicas),
-            (Some(cause), Balancing::Yes) => model.obstacles.note(Goal::Even, cause),
+        match (awaited, outcome.balanced) {
+            (None, Some(kind)) => even::plan(model, Scope::From(kind)),
+            (None, None) if has_factors => even::plan(model, Scope::NewReplicas),
+            (Some(cause), Some(_)) => model.obstacles.note(Goal::Even, cause),
             _ => (),
         }
         if model.moves.len() == count {
             break;
         }
     }
-    repair::return_leaders(model, balancing == Balancing::Yes && awaited.is_none());
-    balancing == Balancing::Yes
+    repair::return_leaders(model, outcome.balanced.is_some() && awaited.is_none());
+    outcome
 }
 
 /// The load is not evened out while a broker is away that will probably return, so a rolling restart moves nothing.

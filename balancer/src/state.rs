@@ -1,6 +1,6 @@
 //! The balancer of one active controller: its rounds, and the little that it remembers between them.
 //!
-//! A new controller remembers nothing. It therefore counts the absence of every broker from zero.
+//! A new controller remembers nothing. It therefore counts from zero how long a broker is absent, and how long the load is uneven.
 
 mod describe;
 
@@ -10,11 +10,13 @@ use cluster::ClusterImage;
 
 use crate::{
     Actions, Key, Mode, Move, Reason, Settings, checks,
+    even::Kind,
     load::Reports,
     model::{Broker, Model},
     obstacles::{Cause, Goal},
-    plan::{Balancing, plan},
+    plan::{Balancing, Outcome, plan},
     schedule,
+    sizes::Sizes,
     status::{BrokerState, Call, Status},
     tasks::{self, Decommission, OwnMove, Tasks, Update},
 };
@@ -24,6 +26,10 @@ const REST_MS: i64 = 60 * 60 * 1000;
 
 /// For an even load, a partition is copied at most so often for each of its replicas within [`REST_MS`]. A load that stands still needs fewer.
 const COPIES_PER_REPLICA: usize = 6;
+
+/// The mode `continuous` evens out a difference that has lasted so long. That is longer than a burst stays in a write rate, and than most
+/// swings of a size.
+const UNEVEN_MS: i64 = 15 * 60 * 1000;
 
 /// A move is cancelled when its target has been fenced for so long. A restart takes less, and keeps what was copied.
 const TARGET_TIMEOUT_MS: i64 = 60 * 1000;
@@ -43,8 +49,11 @@ pub struct Balancer {
     copies: HashMap<Key, Progress>,
     /// The elections of this balancing, with the partition epochs that they were planned on.
     elections: HashMap<Key, i32>,
-    /// The mode `continuous` has begun a balancing, which goes on below the tolerance.
-    has_begun: bool,
+    sizes: Sizes,
+    /// In the mode `continuous` (ms).
+    uneven_since: BTreeMap<Kind, i64>,
+    /// The mode `continuous` has begun a balancing from this kind of load on, which goes on below the tolerance.
+    begun: Option<Kind>,
 }
 
 /// What the balancer decides on.
@@ -94,6 +103,10 @@ impl Balancer {
             self.fenced_since.entry(*id).or_insert(now);
         }
         self.rests.retain(|_, rest| now < rest.until);
+        self.sizes.expire(now);
+        if settings.mode != Mode::Continuous {
+            self.uneven_since.clear();
+        }
         let mut tasks = Tasks::of(image);
         tasks
             .decommissions
@@ -128,7 +141,9 @@ impl Balancer {
         let tasks = Tasks::of(input.image);
         let copying = copying(input.image, &tasks);
         self.note_copies(input, &copying);
-        let (mut model, is_balancing) = self.plan(input, &tasks);
+        let (mut model, outcome) = self.plan(input, &tasks, &self.sizes);
+        let is_balancing = outcome.balanced.is_some();
+        self.note_load(input, &model, &outcome);
         // The controller drops the election of a broker whose disk is full. A repetition would keep the balancing from ending.
         model.moves.retain(|it| {
             !is_election(it) || self.elections.get(&it.key()) != Some(&it.partition_epoch)
@@ -156,7 +171,9 @@ impl Balancer {
         if is_balanced || !is_balancing {
             self.elections.clear();
         }
-        self.has_begun = is_balancing && !is_balanced && input.settings.mode == Mode::Continuous;
+        self.begun = outcome
+            .balanced
+            .filter(|_| !is_balanced && input.settings.mode == Mode::Continuous);
 
         let mut updates = finished(&model, input.image, &tasks);
         updates
@@ -196,8 +213,17 @@ impl Balancer {
         self.observe(input.image, input.settings, input.now);
         let mut tasks = Tasks::of(input.image);
         let actions = checks::apply(input, call, &mut tasks)?;
-        let (model, is_balancing) = self.plan(input, &tasks);
+        // An operator who has just deleted records expects a balancing by the sizes that are left.
+        let no_sizes = Sizes::default();
+        let sizes = match call {
+            Call::Plan { .. } | Call::Execute => &no_sizes,
+            _ => &self.sizes,
+        };
+        let (model, outcome) = self.plan(input, &tasks, sizes);
         checks::check_plan(input, call, &model)?;
+        if *call == Call::Execute {
+            self.sizes = no_sizes;
+        }
         let moves_max = match call {
             Call::Plan { moves_max } => *moves_max,
             _ => DESCRIBED_MAX,
@@ -207,7 +233,7 @@ impl Balancer {
             &model,
             input,
             &tasks,
-            is_balancing && has_moves || tasks.is_balance_requested,
+            outcome.balanced.is_some() && has_moves || tasks.is_balance_requested,
             moves_max,
         );
         for key in &actions.cancel {
@@ -216,21 +242,31 @@ impl Balancer {
         Ok(Round { actions, status })
     }
 
-    fn plan<'a>(&self, input: Input<'a>, tasks: &Tasks) -> (Model<'a>, bool) {
+    fn plan<'a>(&self, input: Input<'a>, tasks: &Tasks, sizes: &Sizes) -> (Model<'a>, Outcome) {
         let is_dead = |id: i32| {
             let is_registered = input.image.brokers.contains_key(&id);
             let timeout_ms = input.settings.broker_failure_ms;
             timeout_ms.is_some_and(|it| !is_registered || self.has_been_fenced(id, it, input.now))
         };
         let is_resting = |key| self.rests.get(&key).is_some_and(|it| it.copies_left == 0);
-        let mut model = Model::new(input, tasks, is_dead, is_resting);
+        let mut model = Model::new(input, tasks, sizes, is_dead, is_resting);
         let balancing = match input.settings.mode {
-            _ if tasks.is_balance_requested => Balancing::Yes,
-            Mode::Continuous if self.has_begun => Balancing::Yes,
-            Mode::Continuous => Balancing::IfDue,
+            _ if tasks.is_balance_requested => Balancing::From(Kind::Bytes),
+            Mode::Continuous => {
+                // The last controller may have begun one.
+                let is_inherited = copying(input.image, tasks)
+                    .iter()
+                    .any(|(_, own)| own.reason.evens_out());
+                let begun = self.begun.or(is_inherited.then_some(Kind::Bytes));
+                begun.map_or(Balancing::IfDue, Balancing::From)
+            }
             Mode::Off | Mode::Heal => Balancing::No,
         };
-        let is_balancing = plan(&mut model, balancing);
+        let has_lasted = |kind| {
+            let since = self.uneven_since.get(&kind);
+            since.is_some_and(|it| UNEVEN_MS <= input.now - it)
+        };
+        let outcome = plan(&mut model, balancing, has_lasted);
         for (key, _) in in_progress(input.image, tasks) {
             let Some(topic) = input.image.topic_by_id(key.0) else {
                 continue;
@@ -248,7 +284,20 @@ impl Balancer {
                 .obstacles
                 .note_partition(Goal::Moves, cause, &topic.name, key.1);
         }
-        (model, is_balancing)
+        (model, outcome)
+    }
+
+    fn note_load(&mut self, input: Input<'_>, model: &Model<'_>, outcome: &Outcome) {
+        if input.settings.mode == Mode::Continuous || outcome.balanced.is_some() {
+            for (at, partition) in model.partitions.iter().enumerate() {
+                self.sizes.record(model.key_of(at), partition.size_bytes);
+            }
+        }
+        self.uneven_since
+            .retain(|kind, _| outcome.uneven.contains(kind));
+        for kind in &outcome.uneven {
+            self.uneven_since.entry(*kind).or_insert(input.now);
+        }
     }
 
     fn note_copies(&mut self, input: Input<'_>, copying: &[(Key, &OwnMove)]) {

@@ -6,18 +6,21 @@
 use super::samples;
 use crate::{
     Reason,
-    model::{Model, Partition, Role},
-    status::Load,
+    model::{Broker, Model, Partition, Role},
 };
 
 const MIB: f64 = (1 << 20) as f64;
 
-/// The least and the most that a move shifts, as parts of the difference between two brokers. Other moves cost more than they bring.
-const STEP_MIN: f64 = 1e-6;
+/// A partition is too light to be worth a move if all replicas of its broker, at that weight, would close less than this part of the
+/// difference between two brokers. So idle partitions do not make way for a hot one.
+const STEPS_MIN: f64 = 0.1;
+
+/// The most that a move shifts, as a part of that difference. A heavier one would mostly reverse it.
 const STEP_MAX: f64 = 0.75;
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+/// In the order of their ranks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Kind {
     /// Shares follow the sizes of the disks.
     Bytes,
     WriteRate,
@@ -32,6 +35,8 @@ pub(super) struct Measure {
     average: f64,
     /// `sordini.balancer.tolerance.percent` of the average.
     tolerance: f64,
+    /// A move is judged as if the swings of both brokers' sizes went against it.
+    pub(super) has_margin: bool,
 }
 
 impl Measure {
@@ -44,7 +49,7 @@ impl Measure {
         let average_capacity = members.iter().map(|it| capacity(*it)).sum::<f64>() / count;
         let average = members
             .iter()
-            .map(|it| kind.of(&model.brokers[*it].load) as f64)
+            .map(|it| kind.of(&model.brokers[*it]))
             .sum::<f64>()
             / count;
         Self {
@@ -54,6 +59,7 @@ impl Measure {
                 .collect(),
             average,
             tolerance: average * model.settings.tolerance_percent as f64 / 100.0,
+            has_margin: false,
         }
     }
 
@@ -75,7 +81,12 @@ impl Measure {
     }
 
     pub(super) fn level(&self, model: &Model<'_>, broker: usize) -> f64 {
-        self.kind.of(&model.brokers[broker].load) as f64 * self.scales[broker]
+        self.kind.of(&model.brokers[broker]) * self.scales[broker]
+    }
+
+    /// Whether a broker has half of its share at most.
+    pub(super) fn is_far_below(&self, model: &Model<'_>, broker: usize) -> bool {
+        2.0 * self.level(model, broker) <= self.average
     }
 
     /// How far a broker's level is above the corridor. It is negative below the corridor, and zero within.
@@ -85,13 +96,13 @@ impl Measure {
 
     /// Whether a move of the partition makes this measure no worse.
     pub(super) fn tolerates(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> bool {
-        let weight = self.kind.weight(&model.partitions[at]);
-        self.cost(model, weight, from, to) <= self.cost(model, 0, from, to)
+        self.cost(model, self.shifted(model, at, from, to), from, to)
+            <= self.cost(model, 0.0, from, to)
     }
 
     pub(super) fn is_improved(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> bool {
-        let weight = self.kind.weight(&model.partitions[at]);
-        self.cost(model, weight, from, to) < self.cost(model, 0, from, to)
+        self.cost(model, self.shifted(model, at, from, to), from, to)
+            < self.cost(model, 0.0, from, to)
     }
 
     /// The places in `candidates`, which are sorted by weight, in the order in which they are tried. The heaviest comes first that takes
@@ -119,10 +130,22 @@ impl Measure {
             candidates
                 .partition_point(|at| self.kind.weight(&model.partitions[*at]) as f64 <= weight)
         };
-        let (first, last) = (place_of(closing * STEP_MIN), place_of(closing * STEP_MAX));
+        let lightest = closing * STEPS_MIN / model.brokers[from].load.replicas.max(1) as f64;
+        let (first, last) = (place_of(lightest), place_of(closing * STEP_MAX));
         let middle = place_of(ideal).max(first);
         let lighter = samples(middle - first).map(move |it| middle - 1 - it);
         lighter.chain(samples(last.saturating_sub(middle)).map(move |it| middle + it))
+    }
+
+    /// The weight that a move of the partition is taken to shift.
+    fn shifted(&self, model: &Model<'_>, at: usize, from: usize, to: usize) -> f64 {
+        let weight = self.kind.weight(&model.partitions[at]);
+        match self.has_margin && 0 < weight {
+            true => {
+                (weight + model.brokers[from].swing_bytes + model.brokers[to].swing_bytes) as f64
+            }
+            false => weight as f64,
+        }
     }
 
     fn beyond_corridor(&self, level: f64) -> f64 {
@@ -131,12 +154,12 @@ impl Measure {
     }
 
     /// The cost of two brokers after `weight` has moved.
-    fn cost(&self, model: &Model<'_>, weight: u64, from: usize, to: usize) -> f64 {
-        let of = |broker: usize, load: u64| {
+    fn cost(&self, model: &Model<'_>, weight: f64, from: usize, to: usize) -> f64 {
+        let of = |broker: usize, load: f64| {
             let scale = self.scales[broker];
-            self.beyond_corridor(load as f64 * scale).powi(2) / scale
+            self.beyond_corridor(load * scale).powi(2) / scale
         };
-        let load = |broker: usize| self.kind.of(&model.brokers[broker].load);
+        let load = |broker: usize| self.kind.of(&model.brokers[broker]);
         of(from, load(from) - weight) + of(to, load(to) + weight)
     }
 }
@@ -160,18 +183,18 @@ impl Kind {
 
     pub(super) fn weight(self, partition: &Partition<'_>) -> u64 {
         match self {
-            Self::Bytes => partition.size_bytes,
+            Self::Bytes => partition.peak_bytes,
             Self::WriteRate => partition.write_rate,
             Self::Replicas | Self::Leaders => 1,
         }
     }
 
-    fn of(self, load: &Load) -> u64 {
+    fn of(self, broker: &Broker<'_>) -> f64 {
         match self {
-            Self::Bytes => load.size_bytes,
-            Self::WriteRate => load.write_rate,
-            Self::Replicas => load.replicas,
-            Self::Leaders => load.leaders,
+            Self::Bytes => broker.peak_bytes as f64,
+            Self::WriteRate => broker.load.write_rate as f64,
+            Self::Replicas => broker.load.replicas as f64,
+            Self::Leaders => broker.load.leaders as f64,
         }
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     directories::limit_bytes,
     load::{self, Disk, Reports, WriteRate},
     obstacles::Obstacles,
+    sizes::Sizes,
     status::{BrokerState, Load},
     tasks::Tasks,
 };
@@ -21,6 +22,7 @@ impl<'a> Model<'a> {
     pub(crate) fn new(
         input: Input<'a>,
         tasks: &Tasks,
+        sizes: &Sizes,
         is_dead: impl Fn(i32) -> bool,
         is_resting: impl Fn(Key) -> bool,
     ) -> Self {
@@ -40,14 +42,17 @@ impl<'a> Model<'a> {
         }
         model.weigh(input.reports);
         for at in 0..model.partitions.len() {
+            let (least_bytes, peak_bytes) =
+                sizes.extremes(model.key_of(at), model.partitions[at].size_bytes);
+            model.partitions[at].peak_bytes = peak_bytes;
             model.charge(at);
             model.replace_leader(at, false);
             let partition = &model.partitions[at];
             for id in &partition.info.replicas {
                 if let Some(broker) = model.position_of(*id) {
-                    model.brokers[broker]
-                        .present
-                        .add(partition, *id == partition.info.leader);
+                    let broker = &mut model.brokers[broker];
+                    broker.present.add(partition, *id == partition.info.leader);
+                    broker.swing_bytes = broker.swing_bytes.max(peak_bytes - least_bytes);
                 }
             }
         }
@@ -100,6 +105,7 @@ impl<'a> Model<'a> {
                 replicas: staying.filter_map(|id| self.position_of(*id)).collect(),
                 leader: self.position_of(info.leader),
                 size_bytes: 0,
+                peak_bytes: 0,
                 write_rate: 0,
                 is_reassigned: info.is_reassigning() && !is_own(),
                 is_resting: is_resting((topic.id, index)),
@@ -215,6 +221,8 @@ fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -
                     .max(),
             },
             load: Load::default(),
+            peak_bytes: 0,
+            swing_bytes: 0,
             present: Load::default(),
         }
     };

@@ -305,20 +305,26 @@ impl Cluster {
             }
             moves.extend(actions.start);
             // Some copies take longer than others.
-            let moving = self.partitions().into_iter().filter(|(key, it)| {
-                it.has_leader() && tasks::own_move(&self.image, *key).is_some()
-            });
-            for (key, it) in Vec::from_iter(moving.step_by(2)) {
-                let staying = it
-                    .replicas
-                    .iter()
-                    .copied()
-                    .filter(|id| !it.removing_replicas.contains(id));
-                self.set(key, staying.collect(), Vec::new(), Vec::new(), it.leader);
-            }
+            self.end_copies(2);
             self.now += 1000;
         }
         panic!("the balancer does not end");
+    }
+
+    /// Ends one in so many of the copies that have a leader.
+    pub(crate) fn end_copies(&mut self, one_in: usize) {
+        let moving = self
+            .partitions()
+            .into_iter()
+            .filter(|(key, it)| it.has_leader() && tasks::own_move(&self.image, *key).is_some());
+        for (key, it) in Vec::from_iter(moving.step_by(one_in)) {
+            let staying = it
+                .replicas
+                .iter()
+                .copied()
+                .filter(|id| !it.removing_replicas.contains(id));
+            self.set(key, staying.collect(), Vec::new(), Vec::new(), it.leader);
+        }
     }
 
     pub(crate) fn balance(&mut self) -> Vec<Move> {

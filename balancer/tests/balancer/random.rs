@@ -7,17 +7,17 @@ use balancer::{Balancer, Mode, TopicPattern, status::Call};
 use crate::cluster::{Cluster, GIB, MIB, MINUTE_MS, spread_percent};
 
 /// SplitMix64.
-struct Random(u64);
+pub(crate) struct Random(u64);
 
 impl Random {
-    fn below(&mut self, end: u64) -> u64 {
+    pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ self.0 >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let mixed = (mixed ^ mixed >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
         (mixed ^ mixed >> 31) % end
     }
 
-    fn between(&mut self, min: i32, max: i32) -> i32 {
+    pub(crate) fn between(&mut self, min: i32, max: i32) -> i32 {
         min + i32::try_from(self.below((max - min + 1).unsigned_abs().into())).unwrap()
     }
 
@@ -26,11 +26,11 @@ impl Random {
     }
 
     /// From half of `size` to one and a half.
-    fn around(&mut self, size: u64) -> u64 {
+    pub(crate) fn around(&mut self, size: u64) -> u64 {
         size / 2 + self.below(size + 1)
     }
 
-    fn brokers(&mut self, count: i32, of: i32) -> Vec<i32> {
+    pub(crate) fn brokers(&mut self, count: i32, of: i32) -> Vec<i32> {
         let mut chosen = Vec::new();
         while chosen.len() < usize::try_from(count).unwrap() {
             let id = self.between(1, of);
@@ -41,7 +41,7 @@ impl Random {
 }
 
 /// Tries the seeds in `rare`, whose clusters few others come near, and then the first `count`.
-fn for_seeds(rare: &[u64], count: u64, test: fn(&mut Random)) {
+pub(crate) fn for_seeds(rare: &[u64], count: u64, test: fn(&mut Random)) {
     let count = std::env::var("PROPTEST_CASES").map_or(count, |it| it.parse().unwrap());
     let failed: Vec<u64> = (rare.iter().copied().chain(0..count))
         .filter(|seed| panic::catch_unwind(|| test(&mut Random(*seed))).is_err())
@@ -145,6 +145,8 @@ fn a_balancing_ends_and_breaks_no_rule_and_leaves_nothing_for_a_second() {
         // A new controller does not know which partitions have moved lately.
         if cluster.image.brokers.values().all(|it| it.is_active()) {
             (cluster.balancer, cluster.settings.mode) = (Balancer::default(), Mode::Continuous);
+            assert_eq!(cluster.settle(), []);
+            cluster.now += 15 * MINUTE_MS;
             assert_eq!(cluster.settle(), []);
         }
     });

@@ -533,7 +533,7 @@ fn the_only_broker_with_a_rack_attracts_no_repairs() {
     assert_eq!(replica_counts(&mut cluster), [8, 8, 0, 4, 4]);
 }
 
-/// More than one round's elections, and those of an internal topic take a round each.
+/// The elections in an internal topic take a round each.
 #[test]
 fn after_a_rolling_restart_the_real_leaders_are_shown_and_a_balancing_elects() {
     let mut cluster = Cluster::new(&["", "", ""]);
