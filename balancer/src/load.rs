@@ -3,13 +3,13 @@
 //! The active controller asks for reports only while it needs them, in its responses to heartbeats. A report travels in a request of its
 //! own, because fencing depends on heartbeats.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, fmt, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes};
 use uuid::Uuid;
 
-use crate::Key;
 pub use crate::released::load::*;
+use crate::{Key, status::format_size};
 
 /// In a broker's registration: the broker reports its load, and throttles the balancer's moves. No controller finalizes this feature.
 pub const FEATURE: &str = "sordini.balancer";
@@ -22,12 +22,30 @@ const SUM_MAX: u64 = 1 << 50;
 
 const DISKS_MAX: usize = 1024;
 
+/// A report names so many stray logs.
+const STRAYS_MAX: usize = 10;
+
+/// The longest path of one (bytes).
+const PATH_MAX: usize = 4096;
+
 /// The last reports of brokers, by their ids.
 pub type Reports = BTreeMap<i32, Arc<Report>>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Report {
     disks: Vec<Disk>,
+    /// The largest ones. All of them count in [`Disk::other_bytes`].
+    strays: Vec<Stray>,
+    /// How many more there are, and their size (bytes).
+    unnamed_strays: (u64, u64),
+}
+
+/// The folder of a log that belongs to no replica.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stray {
+    path: String,
+    size_bytes: u64,
 }
 
 /// A file system with online log directories.
@@ -74,7 +92,32 @@ impl Report {
                 cut(&mut replica.write_rate.bytes_per_second, &mut rate);
             }
         }
-        Self { disks }
+        Self {
+            disks,
+            ..Self::default()
+        }
+    }
+
+    #[doc(hidden)]
+    pub fn with_strays(mut self, mut strays: Vec<Stray>) -> Self {
+        strays.sort_by_key(|it| Reverse(it.size_bytes));
+        let unnamed = strays.split_off(strays.len().min(STRAYS_MAX));
+        let sizes = unnamed.iter().map(|it| it.size_bytes);
+        self.unnamed_strays = (unnamed.len() as u64, sizes.fold(0, u64::saturating_add));
+        self.strays = strays;
+        self
+    }
+
+    /// Sentences on the stray logs. `id` is the broker's.
+    pub(crate) fn describe_strays(&self, id: i32) -> impl Iterator<Item = String> {
+        let (count, size) = (self.unnamed_strays.0, format_size(self.unnamed_strays.1));
+        let unnamed = (0 < count).then(|| {
+            format!("Broker {id} keeps {count} more stray log(s) of {size}, which its log names.")
+        });
+        self.strays
+            .iter()
+            .map(move |it| format!("Broker {id} keeps {it}"))
+            .chain(unnamed)
     }
 
     pub fn disks(&self) -> &[Disk] {
@@ -100,6 +143,16 @@ impl Report {
                 field.put_u64(replica.size_bytes);
                 field.put_u64(replica.write_rate.bytes_per_second);
                 field.put_u32(replica.write_rate.measured_ms);
+            }
+        }
+        if !self.strays.is_empty() {
+            field.put_u64(self.unnamed_strays.0);
+            field.put_u64(self.unnamed_strays.1);
+            field.put_u64(self.strays.len() as u64);
+            for stray in &self.strays {
+                field.put_u64(stray.size_bytes);
+                field.put_u64(stray.path.len() as u64);
+                field.put_slice(stray.path.as_bytes());
             }
         }
         field.into()
@@ -133,7 +186,41 @@ impl Report {
         let disks = (0..field.try_get_u64().ok()?)
             .take(DISKS_MAX)
             .map(|_| disk(&mut field));
-        Some(Self::new(disks.collect::<Option<_>>()?))
+        let mut report = Self::new(disks.collect::<Option<_>>()?);
+        if !field.is_empty() {
+            report.unnamed_strays = (field.try_get_u64().ok()?, field.try_get_u64().ok()?);
+            for _ in (0..field.try_get_u64().ok()?).take(STRAYS_MAX) {
+                let size_bytes = field.try_get_u64().ok()?;
+                let len = usize::try_from(field.try_get_u64().ok()?)
+                    .ok()
+                    .filter(|it| *it <= PATH_MAX)?;
+                let path;
+                (path, field) = field.split_at_checked(len)?;
+                report.strays.push(Stray::new(
+                    String::from_utf8_lossy(path).into_owned(),
+                    size_bytes,
+                ));
+            }
+        }
+        Some(report)
+    }
+}
+
+impl Stray {
+    pub fn new(path: String, size_bytes: u64) -> Self {
+        Self { path, size_bytes }
+    }
+}
+
+/// The end of a sentence that begins with "the broker keeps".
+impl fmt::Display for Stray {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "a stray log of {}, which may have the only copy of its records. If you no longer need them, run on that node: rm -r '{}'",
+            format_size(self.size_bytes),
+            self.path.replace('\'', r"'\''")
+        )
     }
 }
 
@@ -189,6 +276,22 @@ mod tests {
             assert_eq!(Report::decode(&field[..end]), None);
         }
         assert_eq!(Report::decode(&[0xff; 100]), None);
+    }
+
+    #[test]
+    fn a_report_names_its_largest_strays_and_counts_the_rest() {
+        let strays = (1..=12).map(|it| Stray::new(format!("/bob's/t-{it}.0-stray"), it << 20));
+        let report = Report::new(vec![disk(10)]).with_strays(strays.collect());
+        let sentences: Vec<String> = Report::decode(&report.encode())
+            .unwrap()
+            .describe_strays(4)
+            .collect();
+        assert!(sentences[0].starts_with("Broker 4 keeps a stray log of 12.0 MiB,"));
+        assert!(sentences[0].ends_with(r"rm -r '/bob'\''s/t-12.0-stray'"));
+        assert_eq!(
+            sentences[10..],
+            ["Broker 4 keeps 2 more stray log(s) of 3.0 MiB, which its log names."]
+        );
     }
 
     #[test]

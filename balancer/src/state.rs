@@ -229,13 +229,19 @@ impl Balancer {
             _ => DESCRIBED_MAX,
         };
         let has_moves = !model.moves.is_empty() || !copying(input.image, &tasks).is_empty();
-        let status = describe::status(
+        let mut status = describe::status(
             &model,
             input,
             &tasks,
             outcome.balanced.is_some() && has_moves || tasks.is_balance_requested,
             moves_max,
         );
+        // They block nothing, so a round leaves them out of the log and the metric.
+        let strays = input
+            .reports
+            .iter()
+            .flat_map(|(id, it)| it.describe_strays(*id));
+        status.obstacles.extend(strays);
         for key in &actions.cancel {
             self.leave_alone(*key, input.now);
         }

@@ -45,7 +45,7 @@ pub struct Status {
     pub planned_count: usize,
     /// What the moves in progress and all planned ones still have to copy.
     pub remaining_bytes: u64,
-    /// Sentences on what cannot be done now, and why.
+    /// Sentences on what cannot be done now, and why. The response to a call also names the brokers' stray logs.
     pub obstacles: Vec<String>,
 }
 
@@ -160,5 +160,19 @@ impl fmt::Display for BrokerState {
             Self::Offline => "offline",
             Self::Dead => "dead",
         })
+    }
+}
+
+/// `1.5 GiB`
+#[doc(hidden)]
+pub fn format_size(bytes: u64) -> String {
+    let units = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    match bytes.checked_ilog(1024) {
+        None | Some(0) => format!("{bytes} B"),
+        Some(power) => format!(
+            "{:.1} {}",
+            bytes as f64 / 1024_u64.pow(power) as f64,
+            units[power as usize - 1]
+        ),
     }
 }

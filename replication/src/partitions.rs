@@ -9,6 +9,7 @@ mod deleted;
 mod hanging;
 mod index;
 mod keeping;
+mod moved;
 mod opening;
 mod pace;
 mod placing;
@@ -37,6 +38,8 @@ use tokio::sync::{Notify, watch};
 use tracing::{error, warn};
 use uuid::Uuid;
 
+#[doc(hidden)]
+pub use self::moved::Moved;
 use self::{
     deleted::{Deleted, PendingRemoval},
     index::{Index, Slot},
@@ -69,6 +72,7 @@ pub struct Partitions {
     state: Mutex<Applied>,
     /// Renamed logs whose files wait for their removal.
     deleted: Mutex<Deleted>,
+    moved: Mutex<Vec<Moved>>,
     /// Held while the logs of a deleted topic are checked or restored. Taken after `state`.
     checking: Mutex<()>,
     /// The newest image that was applied.
@@ -138,11 +142,7 @@ impl Partitions {
                         let places = state.unclaimed.entry(name).or_default();
                         places.push(Arc::clone(directory));
                     }
-                    State::Deleted | State::Future => (),
-                    State::Stray => {
-                        let dir = directory.path().display();
-                        warn!(name, %dir, "this folder belongs to no partition. It is kept, because it may have the only copy of its records");
-                    }
+                    State::Deleted | State::Future | State::Stray => (),
                 }
             }
         }
@@ -164,6 +164,7 @@ impl Partitions {
             index: ArcSwap::default(),
             state: Mutex::new(state),
             deleted: Mutex::new(deleted),
+            moved: Mutex::default(),
             checking: Mutex::default(),
             applied: watch::Sender::default(),
             told: Mutex::new(ClusterImage::empty("")),
@@ -657,6 +658,63 @@ mod tests {
                 matches!(&logs[..], [log] if log.name.ends_with(state)),
                 "{logs:?}"
             );
+        }
+    }
+
+    /// The log has a record in leader epoch 1. Neither a start nor a snapshot deletes it.
+    #[tokio::test]
+    async fn a_log_counts_as_moved_only_if_newer_metadata_has_its_partition_elsewhere() {
+        let elsewhere = |topic_id, leader_epoch| {
+            let name = "t".to_owned();
+            let partition = PartitionRecord {
+                topic_id,
+                replicas: vec![2, 3],
+                isr: vec![2, 3],
+                leader_epoch,
+                partition_epoch: 9,
+                ..followed_partition(0)
+            };
+            let records = [
+                MetadataRecord::Topic(TopicRecord { name, topic_id }),
+                MetadataRecord::Partition(partition),
+            ];
+            let mut image =
+                ClusterImage::clone(&replayed(&ClusterImage::empty("cluster"), records));
+            (image.offset, image.snapshot_end) = (9, 10);
+            Arc::new(image)
+        };
+        for restarts in [true, false] {
+            for (image, expected) in [
+                (elsewhere(TOPIC_ID, 2), vec![Some((1, 1))]),
+                (elsewhere(TOPIC_ID, 1), vec![]),
+                (elsewhere(Uuid::from_u128(8), 2), vec![]),
+            ] {
+                let dir = tempfile::tempdir().unwrap();
+                let mut partitions = partitions(dir.path());
+                // Without a leader, because a fetcher's task would keep the directory open.
+                partitions.apply(&Arc::new(with_leader(&followed_topic(), 0, -1)), 0);
+                let (batch, _) = crate::partition::tests::MARKER.batch(0);
+                partitions
+                    .partition("t", 0)
+                    .unwrap()
+                    .log()
+                    .append(&batch, 1, 0)
+                    .unwrap();
+                if restarts {
+                    drop(partitions);
+                    partitions = self::partitions(dir.path());
+                }
+                partitions.apply(&image, 0);
+                let (moved, directory) = (partitions.take_moved(), &partitions.directories()[0]);
+                assert_eq!(Vec::from_iter(moved.iter().map(|it| it.end)), expected);
+                partitions.remove_expired_in(directory, i64::MAX);
+                assert!(matches!(directory.strays()[..], [(_, 1..)]));
+
+                moved.iter().for_each(|it| partitions.delete_moved(it, 0));
+                partitions.remove_expired_in(directory, i64::MAX);
+                assert_eq!(directory.logs().unwrap().len(), 1 - moved.len());
+                assert_eq!(directory.strays().len(), 1 - moved.len());
+            }
         }
     }
 

@@ -56,6 +56,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(watch_for_hangs),
         broker.spawn_until_stop(call_controller),
         broker.spawn_until_stop(|broker| async move { broker.disks().measure_load().await }),
+        broker.spawn_until_stop(|broker| async move { broker.disks().watch_strays().await }),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),
         broker.spawn_until_stop(|broker| async move {

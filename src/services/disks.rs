@@ -1,16 +1,18 @@
-//! The health of the log directories: their free [`space`], calls that [hang](hangs), and the [`load`] for the balancer.
+//! The health of the log directories: their free [`space`], calls that [hang](hangs), [`strays`], and the [`load`] for the balancer.
 
 mod hangs;
 mod load;
 mod room;
 pub(crate) mod space;
 mod stall;
+mod strays;
 
 use std::sync::{
-    Arc,
+    Arc, Mutex,
     atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
 };
 
+use balancer::load::Stray;
 use controller::decisions::disks::Report;
 use storage::directory::Directory;
 use tokio::sync::{Notify, watch};
@@ -28,6 +30,8 @@ pub(crate) struct Disks {
     is_metadata_stale: AtomicBool,
     /// The active controller has requested a report of the load.
     load_wanted: Notify,
+    /// As they were last measured.
+    strays: Mutex<Vec<Stray>>,
 }
 
 impl Disks {
@@ -39,6 +43,7 @@ impl Disks {
             newest_offset: AtomicI64::default(),
             is_metadata_stale: AtomicBool::default(),
             load_wanted: Notify::new(),
+            strays: Mutex::default(),
         }
     }
 

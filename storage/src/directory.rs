@@ -40,10 +40,12 @@ mod positions;
 mod registration;
 #[doc(hidden)]
 pub mod space;
+mod strays;
 mod unopened;
 mod volume;
 
 use std::{
+    collections::BTreeMap,
     io,
     path::Path,
     sync::{
@@ -106,6 +108,8 @@ pub struct Directory {
     previous_broker_epoch: Option<i64>,
     /// Identifies the page cache. Empty if the system cannot.
     note: String,
+    /// The folders of stray logs, with their sizes once those are measured.
+    strays: Mutex<BTreeMap<String, Option<u64>>>,
     threads: Mutex<Vec<thread::JoinHandle<()>>>,
     /// Last, so that it is released when all else is done.
     lock: Arc<dyn Lock>,
@@ -184,12 +188,17 @@ impl Directory {
             is_sound: AtomicBool::new(shutdown == Shutdown::Clean),
             note,
             previous_broker_epoch: last_clean.as_deref().and_then(properties::broker_epoch),
+            strays: Mutex::default(),
             threads: Mutex::new(threads),
             volume,
             lock,
         };
+        let logs = directory.logs()?;
+        for stray in logs.iter().filter(|it| it.state == State::Stray) {
+            directory.note_stray(&stray.name);
+        }
         // With a registration it may have had logs, and a power cut has taken them.
-        if directory.logs()?.is_empty() && directory.registration().is_none() {
+        if logs.is_empty() && directory.registration().is_none() {
             directory.is_sound.store(true, Ordering::Relaxed);
             directory.leave_note()?;
         } else if shutdown != Shutdown::PowerLost {
@@ -433,6 +442,9 @@ impl Directory {
             logs.insert(&new_name, known);
         }
         drop(logs);
+        if state == State::Stray {
+            self.note_stray(&new_name);
+        }
         if matches!(state, State::Deleted | State::Stray) {
             self.volume.forget(&old_name);
         } else {
@@ -455,9 +467,11 @@ impl Directory {
         let (dir, stray) = (self.path().join(name), State::Stray.name_of(name));
         match self.volume.disk.rename(&dir, &self.path().join(&stray)) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-            renamed => self
-                .volume
-                .done("rename", &dir, renamed.map(|()| Some(stray))),
+            renamed => {
+                self.volume.done("rename", &dir, renamed)?;
+                self.note_stray(&stray);
+                Ok(Some(stray))
+            }
         }
     }
 

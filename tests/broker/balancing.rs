@@ -1,6 +1,7 @@
 //! The balancer on running nodes, through its commands.
 
 use std::{
+    fs,
     net::SocketAddr,
     sync::mpsc::{self, Sender, TryRecvError},
     thread::{self, JoinHandle},
@@ -279,6 +280,70 @@ fn the_mode_heal_replaces_a_dead_broker_and_the_mode_continuous_fills_it_again()
     set(nodes, "sordini.balancer.mode=continuous");
     nodes.start_but(BROKER, &[ANY_DISK]);
     until_equal(|| held(nodes, 1, BROKER), 4);
+    cluster.finish();
+}
+
+/// `lost` continues without its records, by an unclean election. The cluster has those of `moved`, and `gone` is deleted.
+#[test]
+fn a_broker_that_returns_deletes_the_logs_whose_records_the_cluster_has_and_names_the_others() {
+    let mut cluster = Cluster::plain();
+    let nodes = &mut cluster.nodes;
+    let mut client = nodes.client(1);
+    client.create_topic_replicated("moved", &[BROKER, 1], &[]);
+    client.create_topic_replicated("gone", &[BROKER, 1], &[]);
+    client.create_topic_replicated(
+        "lost",
+        &[BROKER, 3],
+        &[
+            ("min.insync.replicas", "1"),
+            ("unclean.leader.election.enable", "true"),
+        ],
+    );
+    fill(nodes, BROKER, "moved", RECORD_BYTES);
+    nodes.stop(3);
+    nodes.until("only the leader is in sync", BROKER, |it| {
+        partitions(it, "lost")[0].isr_nodes.len() == 1
+    });
+    fill(nodes, BROKER, "lost", 2 * RECORD_BYTES);
+    nodes.stop(BROKER);
+    nodes.start_but(3, &[ANY_DISK]);
+    ok(nodes, 1, "topics --delete --topic gone");
+    set(
+        nodes,
+        "sordini.balancer.mode=heal,sordini.balancer.broker.failure.ms=1000",
+    );
+    until_equal(|| held(nodes, 1, BROKER), 0);
+
+    nodes.start_but(BROKER, &[ANY_DISK, "log.segment.delete.delay.ms=0"]);
+    let folders = || {
+        let entries = fs::read_dir(nodes.home(BROKER).join(METADATA))
+            .unwrap()
+            .flatten();
+        let folders = entries
+            .filter(|it| it.path().is_dir())
+            .map(|it| it.file_name().into_string().unwrap());
+        let mut folders: Vec<String> = folders.filter(|it| !it.starts_with("__")).collect();
+        folders.sort();
+        folders
+    };
+    nodes.until_told(&[BROKER], "may have records that the cluster lacks");
+    until(|| !folders().iter().any(|it| it.starts_with("moved")));
+    let kept = folders();
+    assert!(
+        matches!(&kept[..], [gone, lost] if gone.starts_with("gone-0.") && lost.starts_with("lost-0.")),
+        "{kept:?}"
+    );
+    let lost = nodes.home(BROKER).join(METADATA).join(&kept[1]);
+    let command = format!("rm -r '{}'", lost.display());
+    nodes.until_told(&[BROKER], &command);
+    let described = || ok(nodes, 1, "balance --describe");
+    until(|| {
+        let is_named =
+            |it: &str| it.starts_with("Broker 4 keeps a stray log of 51") && it.ends_with(&command);
+        described().lines().any(is_named)
+    });
+    fs::remove_dir_all(&lost).unwrap();
+    until(|| !described().contains(&command));
     cluster.finish();
 }
 

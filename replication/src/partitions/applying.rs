@@ -19,7 +19,7 @@ use uuid::Uuid;
 use super::{
     Applied, Checkpointed, Partitions,
     index::{Index, Slot, TopicPartitions},
-    opening::{Opened, Opening, set_aside},
+    opening::{Opened, Opening},
     tiered,
     undeleting::Restored,
 };
@@ -136,7 +136,7 @@ impl Partitions {
         }
         if is_first {
             gone |= !state.unclaimed.is_empty();
-            self.set_strays_aside(&mut state, now);
+            self.set_strays_aside(&mut state, image, now);
             self.note_recovered();
             self.begin_removals(now);
         }
@@ -525,11 +525,11 @@ impl Partitions {
         }
     }
 
-    /// Logs that were on disk and that the cluster does not know are kept, but out of the way.
-    fn set_strays_aside(&self, state: &mut Applied, now: i64) {
+    /// Logs that were on disk and that the cluster does not have here are kept, but out of the way.
+    fn set_strays_aside(&self, state: &mut Applied, image: &ClusterImage, now: i64) {
         for (name, directories) in std::mem::take(&mut state.unclaimed) {
             for directory in directories {
-                set_aside(&directory, &name, now);
+                self.set_unclaimed_aside(image, &directory, &name, now);
             }
         }
     }

@@ -59,7 +59,7 @@ pub(super) struct PendingRemoval {
     directory: Arc<Directory>,
     name: String,
     /// 0 if the log was not open.
-    size_bytes: u64,
+    pub(super) size_bytes: u64,
 }
 
 /// The logs of a deleted topic in one directory.

@@ -2,7 +2,8 @@
 //!
 //! - The logs of a deleted topic get a note, so that they can [come back](controller::decisions::undelete::plan). The note precedes the renames.
 //! - Only a deletion that the running broker has replayed removes files. A log whose topic has vanished with a snapshot, or while the
-//!   broker was down, becomes a stray one and stays: the controllers may have lost its records.
+//!   broker was down, becomes a stray one and stays: the controllers may have lost its records. A replica that has
+//!   [moved](super::moved) meanwhile is a stray one until its leader has confirmed its records.
 
 use std::{collections::HashMap, sync::Arc};
 
@@ -55,6 +56,8 @@ impl Partitions {
                     .entry(name.topic_id)
                     .or_default()
                     .push(Leaving { index, home, copy });
+            } else if fate == State::Stray && self.set_moved_aside(image, name, &home).is_some() {
+                continue;
             } else if let Some(folder) = rename(&home, fate.name_of(&name.to_string()), fate)
                 && fate == State::Deleted
             {

@@ -19,7 +19,7 @@ use tracing::{debug, info};
 use uuid::Uuid;
 
 use super::Disks;
-use crate::host::Host;
+use crate::{host::Host, process::lock};
 
 const LOG: &str = "sordini::balancer";
 
@@ -77,7 +77,7 @@ impl Disks {
             };
             samples = kept;
             match is_wanted {
-                true => self.send_load(&report).await,
+                true => self.send_load(report).await,
                 false => self.relieve_own_disk(&report, &disks),
             }
         }
@@ -102,7 +102,8 @@ impl Disks {
     }
 
     /// The controller asks again if the report does not arrive.
-    async fn send_load(&self, report: &Report) {
+    async fn send_load(&self, report: Report) {
+        let report = report.with_strays(lock(&self.strays).clone());
         let request = AssignReplicasToDirsRequest::default()
             .with_broker_id(BrokerId(self.host.node_id()))
             .with_broker_epoch(self.host.epoch())

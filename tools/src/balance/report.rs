@@ -2,7 +2,7 @@
 
 use balancer::{
     Move,
-    status::{BrokerStatus, Load, Status},
+    status::{BrokerStatus, Load, Status, format_size},
 };
 
 use crate::{
@@ -49,7 +49,7 @@ pub(crate) fn remaining(status: &Status) -> String {
     format!(
         "{} move(s), with {} to copy",
         status.remaining_count(),
-        size(status.remaining_bytes)
+        format_size(status.remaining_bytes)
     )
 }
 
@@ -74,14 +74,14 @@ pub(super) fn brokers(status: &Status, console: &mut Console) -> Result<(), Fail
             ),
             change(&|load| load.replicas.to_string()),
             change(&|load| load.leaders.to_string()),
-            change(&|load| size(load.size_bytes)),
+            change(&|load| format_size(load.size_bytes)),
             change(&|load| {
                 or_dash(
                     it.disk_share(load)
                         .map(|share| format!("{:.0}%", 100.0 * share)),
                 )
             }),
-            change(&|load| size(load.write_rate) + "/s"),
+            change(&|load| format_size(load.write_rate) + "/s"),
         ]
     };
     let columns = [
@@ -104,7 +104,7 @@ pub(super) fn obstacles(status: &Status, console: &mut Console) -> Result<(), Fa
 fn moves(status: &Status, console: &mut Console) -> Result<(), Failure> {
     let row = |it: &Move, state: String| {
         let partition = format!("{}-{}", it.topic, it.index);
-        let copied = or_dash(it.added().map(|_| size(it.size_bytes)));
+        let copied = or_dash(it.added().map(|_| format_size(it.size_bytes)));
         vec![
             partition,
             joined(&it.before, ","),
@@ -114,10 +114,12 @@ fn moves(status: &Status, console: &mut Console) -> Result<(), Failure> {
             state,
         ]
     };
-    let moving = status
-        .moving
-        .iter()
-        .map(|it| row(&it.started, format!("{} copied", size(it.copied_bytes))));
+    let moving = status.moving.iter().map(|it| {
+        row(
+            &it.started,
+            format!("{} copied", format_size(it.copied_bytes)),
+        )
+    });
     let rows: Vec<_> = moving
         .chain(
             status
@@ -148,16 +150,4 @@ fn table(
     // Two blanks part the columns, because cells have blanks too.
     let padded = |row: &Vec<String>| row.iter().map(|cell| format!("{cell} ")).collect();
     console.table_paragraph(&columns, &Vec::from_iter(rows.iter().map(padded)))
-}
-
-fn size(bytes: u64) -> String {
-    let units = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    match bytes.checked_ilog(1024) {
-        None | Some(0) => format!("{bytes} B"),
-        Some(power) => format!(
-            "{:.1} {}",
-            bytes as f64 / 1024_u64.pow(power) as f64,
-            units[power as usize - 1]
-        ),
-    }
 }

@@ -1,0 +1,63 @@
+//! The stray logs of a directory. An operator may remove one at any time, so a missing file is no failure here.
+
+use std::{io, path::PathBuf};
+
+use super::{Directory, State, names::live_name};
+use crate::{error::Error, mutex::lock};
+
+#[doc(hidden)]
+impl Directory {
+    /// Whether [`Self::strays`] may find any. Never waits for the disk.
+    pub fn has_strays(&self) -> bool {
+        !lock(&self.strays).is_empty()
+    }
+
+    /// The path and the size (bytes) of each stray log that is still there. Blocks.
+    pub fn strays(&self) -> Vec<(PathBuf, u64)> {
+        let disk = &*self.volume.disk;
+        let known = lock(&self.strays).clone();
+        let measure = |(folder, size_bytes): (String, Option<u64>)| {
+            let path = self.path().join(&folder);
+            if disk
+                .size(&path)
+                .is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
+            {
+                lock(&self.strays).remove(&folder);
+                return None;
+            }
+            let size_bytes = size_bytes.or_else(|| {
+                let files = disk.list(&path).ok()?;
+                Some(
+                    files
+                        .iter()
+                        .filter_map(|it| disk.size(&path.join(&it.name)).ok())
+                        .sum(),
+                )
+            });
+            lock(&self.strays).insert(folder, size_bytes);
+            Some((path, size_bytes.unwrap_or(0)))
+        };
+        known.into_iter().filter_map(measure).collect()
+    }
+
+    /// Renames a stray log to a deleted one, and returns the new name. `None` if it is gone.
+    pub fn delete_stray(&self, folder: &str) -> Result<Option<String>, Error> {
+        self.volume.check()?;
+        self.volume.release(folder)?;
+        self.abandon(folder);
+        let (from, deleted) = (
+            self.path().join(folder),
+            State::Deleted.name_of(live_name(folder)),
+        );
+        match self.volume.disk.rename(&from, &self.path().join(&deleted)) {
+            Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
+            renamed => self
+                .volume
+                .done("rename", &from, renamed.map(|()| Some(deleted))),
+        }
+    }
+
+    pub(super) fn note_stray(&self, folder: &str) {
+        lock(&self.strays).insert(folder.to_owned(), None);
+    }
+}
