@@ -77,7 +77,7 @@ impl Cluster {
         Self::start(|_| "sordini.balancer.mode=off".to_owned())
     }
 
-    /// Checks that each acknowledged record is there once.
+    /// Checks that each acknowledged record is there once, and that no change of a leader was worth a warning.
     fn finish(self) {
         drop(self.load.0);
         let written: Vec<String> = (0..self.load.1.join().expect("no write fails"))
@@ -86,6 +86,10 @@ impl Cluster {
         let mut reader = Reader::new(&bootstrap(&self.nodes), "load");
         reader.read_all(written.len());
         assert_eq!(reader.read, written);
+        for log in (1..=3).map(|id| self.nodes.log(id)) {
+            let is_warning = |it: &&str| it.contains("WARN") && it.contains("newer epoch");
+            assert_eq!(log.lines().find(is_warning), None);
+        }
     }
 }
 

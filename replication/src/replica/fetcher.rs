@@ -618,8 +618,9 @@ impl Fetcher {
                 error!(partition = %name, broker, %err, "cannot replicate the partition: it does not follow its leader until there is a new leader epoch");
                 progress.fail();
             }
+            // In every move and restart, some followers learn of the epoch after their leader. An alert fires if this lasts.
             FetchError::Fenced => {
-                warn!(partition = %name, broker, "the leader is in a newer epoch: the partition is not fetched until this broker knows that epoch");
+                info!(partition = %name, broker, "the leader is in a newer epoch: the partition is not fetched until this broker knows that epoch");
                 progress.fail();
             }
         }
