@@ -1,9 +1,6 @@
 //! `sordini acls`: the equivalent of `kafka-acls.sh`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io::{self, BufRead, Read},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
 use client::{Client, refused};
@@ -391,8 +388,6 @@ fn is_confirmed(
     entries: &BTreeSet<Entry>,
     console: &mut Console,
 ) -> Result<bool, Failure> {
-    /// Bytes of the reply that are kept.
-    const REPLY_MAX: u64 = 1024;
     let filter = shown(resource);
     if entries.is_empty() {
         console.line(&format!(
@@ -403,14 +398,7 @@ fn is_confirmed(
         print_entries(" ", entries, console)?;
         console.line(&format!(" from resource filter `{filter}`? (y/n)"))?;
     }
-    console.flush()?;
-    let (mut stdin, mut reply) = (io::stdin().lock(), Vec::new());
-    // Input that cannot be read confirms nothing.
-    let _ = (&mut stdin).take(REPLY_MAX).read_until(b'\n', &mut reply);
-    if reply.len() as u64 == REPLY_MAX {
-        return refuse("y or n is expected on standard input");
-    }
-    Ok(reply.trim_ascii().eq_ignore_ascii_case(b"y"))
+    console.read_yes()
 }
 
 async fn list(

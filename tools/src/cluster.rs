@@ -2,6 +2,8 @@
 
 mod decommission;
 
+use std::io::{self, IsTerminal};
+
 use clap::{Args, Subcommand};
 use client::{Client, refused};
 use kafka_protocol::messages::{
@@ -46,6 +48,9 @@ enum Action {
         /// The broker's id
         #[arg(short, long, value_name = "broker")]
         id: i32,
+        /// Do not ask if the broker is running; without a terminal the command never asks
+        #[arg(long)]
+        force: bool,
     },
     /// Forget a controller that will not come back
     UnregisterController {
@@ -73,8 +78,15 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             include_fenced_brokers,
         } => list_endpoints(&connection, include_fenced_brokers, console).await,
         Action::Decommission(options) => decommission::run(options, console).await,
-        Action::Unregister { connection, id } => {
+        Action::Unregister {
+            connection,
+            id,
+            force,
+        } => {
             let mut client = connection.open("sordini-cluster", console).await?;
+            if !force {
+                confirm_unregister(&mut client, id, console).await?;
+            }
             let request = UnregisterBrokerRequest::default().with_broker_id(id.into());
             let response = client.any(0, &request).await?;
             match refused(response.error_code, response.error_message.as_ref()) {
@@ -91,6 +103,36 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         }
         Action::ApiVersions(options) => api_versions::run(options, console).await,
     }
+}
+
+/// Asks before a running broker is removed. A script cannot reply, so it only gets the warning.
+async fn confirm_unregister(
+    client: &mut Client,
+    id: i32,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let is_person = io::stdin().is_terminal() && io::stderr().is_terminal();
+    // A controller's listener does not list brokers.
+    let unfenced = match client.uses_controllers() {
+        true => None,
+        false => brokers(false, client).await.ok(),
+    };
+    let state = match unfenced.map(|all| all.iter().any(|it| it.broker_id.0 == id)) {
+        Some(true) => "is running",
+        None if is_person => "may be running",
+        _ => return Ok(()),
+    };
+    console.error(&format!(
+        "Broker {id} {state}. Once it is unregistered, its replicas are offline. `sordini cluster decommission --id {id}` moves them away first."
+    ));
+    if is_person {
+        console.error("Unregister it anyway? (y/n)");
+        if !console.read_yes()? {
+            return refuse("Nothing has been changed.");
+        }
+    }
+    client.begin_operation();
+    Ok(())
 }
 
 async fn list_endpoints(

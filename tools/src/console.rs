@@ -5,12 +5,12 @@
 
 #![allow(clippy::print_stdout, reason = "this is where the tools speak")]
 
-use std::io::{self, BufWriter, Stderr, Stdout, Write};
+use std::io::{self, BufRead, BufWriter, Read, Stderr, Stdout, Write};
 
 use security::escape::Escaped;
 
 use crate::{
-    Failure,
+    Failure, refuse,
     table::{self, Column},
 };
 
@@ -75,6 +75,20 @@ impl Console {
 
     pub(super) fn flush(&mut self) -> Result<(), Failure> {
         self.out.flush().map_err(|err| failed(&err))
+    }
+
+    /// Reads the reply to a question that was just printed, and returns whether it is `y`.
+    pub(super) fn read_yes(&mut self) -> Result<bool, Failure> {
+        /// Bytes of the reply that are kept.
+        const REPLY_MAX: u64 = 1024;
+        self.flush()?;
+        let (mut stdin, mut reply) = (io::stdin().lock(), Vec::new());
+        // Input that cannot be read confirms nothing.
+        let _ = (&mut stdin).take(REPLY_MAX).read_until(b'\n', &mut reply);
+        if reply.len() as u64 == REPLY_MAX {
+            return refuse("y or n is expected on standard input");
+        }
+        Ok(reply.trim_ascii().eq_ignore_ascii_case(b"y"))
     }
 
     /// Prints a line on standard error.
