@@ -142,7 +142,20 @@ impl GroupCoordinator {
     /// Adds this partition's groups. `room` is the number of groups, topics and partitions that still fit.
     pub fn show(&self, to: &mut View, room: &mut usize) {
         to.offset_count += self.offsets.count();
-        for (id, group) in &self.groups {
+        self.show_where(to, room, |_| true);
+    }
+
+    /// As [`Self::show`], with one room for the groups that have members, and one for the others. Abandoned groups then never
+    /// displace one that is in use.
+    #[doc(hidden)]
+    pub fn show_apart(&self, to: &mut View, [with_members, empty]: &mut [usize; 2]) {
+        to.offset_count += self.offsets.count();
+        self.show_where(to, with_members, |group| 0 < group.member_count());
+        self.show_where(to, empty, |group| group.member_count() == 0);
+    }
+
+    fn show_where(&self, to: &mut View, room: &mut usize, is_shown: fn(&Group) -> bool) {
+        for (id, group) in self.groups.iter().filter(|(_, group)| is_shown(group)) {
             let (kind, state) = (group.kind().name(), group.state());
             *to.counts.entry((kind, state)).or_default() += 1;
             let topics = self.offsets.of(id);

@@ -28,7 +28,7 @@ use crate::{
     },
 };
 
-/// The limit on the total number of groups, topics and partitions in a view.
+/// The limit on the total number of groups, topics and partitions in a view. It holds twice: for groups with members, and for the others.
 const ROWS_MAX: usize = 200_000;
 
 /// The high watermarks of the topics that some groups read, by name and partition.
@@ -46,8 +46,8 @@ pub(crate) struct Queued {
 
 /// A bounded copy of all groups and their offsets.
 pub(crate) fn view(groups: &Runtime<GroupCoordinator>) -> (View, States) {
-    let (mut view, mut room) = (View::default(), protocol::memory::scaled(ROWS_MAX));
-    let states = groups.each(|coordinator| coordinator.show(&mut view, &mut room));
+    let (mut view, mut rooms) = (View::default(), [protocol::memory::scaled(ROWS_MAX); 2]);
+    let states = groups.each(|coordinator| coordinator.show_apart(&mut view, &mut rooms));
     (view, states)
 }
 
