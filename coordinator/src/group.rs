@@ -36,7 +36,7 @@ use self::{
     classic::ClassicGroup,
     consumer::ConsumerGroup,
     offsets::Offsets,
-    rebalance::Rebalance,
+    rebalance::{Cause, Rebalance},
     request::{Request, Response},
     share::{InitializeStates, ShareGroup},
     stats::Stats,
@@ -335,7 +335,7 @@ impl Machine for GroupCoordinator {
             Request::ShareStatesChanged(changed) => self.share_states_changed(ticket, changed, env),
             Request::ShareDeleting(deleting) => self.share_deleting(ticket, &deleting.0, env),
         };
-        self.with_rebalance(effects, "a member leaves")
+        self.with_rebalance(effects, Cause::Leave.clause())
     }
 
     fn replay(&mut self, record: GroupRecord, origin: Origin) {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use console::reports::events::Kind;
 use coordinator::{
-    group::{GroupCoordinator, Task, rebalance::Rebalance, stats::Stats},
+    group::{GroupCoordinator, Task, rebalance::{Cause, Rebalance}, stats::Stats},
     share::{DeleteBefore, ShareCoordinator},
 };
 use network::task;
@@ -56,7 +56,8 @@ pub(super) fn groups(
                     .spawn(persister::initialize(Arc::clone(&shares), job)),
             ),
             Task::Report(rebalance) => {
-                lock(&events.starts).note_rebalance(&rebalance.group_id, &rebalance.cause);
+                let cause = Cause::of(&rebalance.cause);
+ lock(&events.starts).note_rebalance(&rebalance.group_id, cause);
                 events.record(event_of(rebalance));
             }
         }

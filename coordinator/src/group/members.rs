@@ -13,7 +13,7 @@ use protocol::records::group::{
 
 use super::{
     Effects, Group, GroupCoordinator, Kind, assignor::Partitions, consumer::ConsumerGroup,
-    share::ShareGroup,
+    rebalance::Cause, share::ShareGroup,
 };
 use crate::Env;
 
@@ -242,7 +242,7 @@ impl GroupCoordinator {
         };
         // It has no deadlines any more when it is written down that it has gone. Until then this one comes again.
         self.set_timer(group_id, timer, RETRY_MS, env);
-        self.with_rebalance(removal, &format!("a member is removed: {reason}"))
+        self.with_rebalance(removal, &format!("{}: {reason}", Cause::Removal.clause()))
     }
 
     pub(super) fn set_timer(

@@ -27,6 +27,47 @@ pub struct Culprit {
     pub client_host: String,
 }
 
+/// The causes of a rebalance that change a group's members. Each has one clause, with which [`Rebalance::cause`] begins.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    Join,
+    Rejoin,
+    Replacement,
+    Leave,
+    /// The Java consumer has left because of `max.poll.interval.ms`. It says so only in its reason (KIP-800).
+    PollTimeout,
+    SessionTimeout,
+    SyncTimeout,
+    /// A member has missed a deadline, in a group that is not classic.
+    Removal,
+}
+
+impl Cause {
+    /// Decodes a [`Rebalance::cause`]. `None` if no member has come or gone.
+    pub fn of(cause: &str) -> Option<Self> {
+        use Cause::*;
+        let all = [PollTimeout, Join, Rejoin, Replacement, Leave, SessionTimeout, SyncTimeout, Removal];
+        all.into_iter().find(|it| {
+            let reason = cause.strip_prefix(it.clause());
+            reason.is_some_and(|reason| reason.is_empty() || reason.starts_with(": "))
+        })
+    }
+
+    pub(super) fn clause(self) -> &'static str {
+        match self {
+            Self::Join => "a member joins",
+            Self::Rejoin => "a member joins again",
+            Self::Replacement => "a static member is replaced",
+            Self::Leave => "a member leaves",
+            Self::PollTimeout => "a member leaves: consumer poll timeout has expired.",
+            Self::SessionTimeout => "a member's session has timed out",
+            Self::SyncTimeout => "members did not sync in time",
+            Self::Removal => "a member is removed",
+        }
+    }
+}
+
 impl Culprit {
     pub(super) fn new(client_id: &str, client_host: &str) -> Self {
         Self {
@@ -51,7 +92,7 @@ impl GroupCoordinator {
         let (mut joined, mut removed, mut changed) = (None, None, None);
         for (member_id, written) in records.iter().filter_map(member) {
             match (known(member_id), written) {
-                (None, Some(new)) => joined = Some((new, "a member joins")),
+                (None, Some(new)) => joined = Some((new, Cause::Join.clause())),
                 (Some(old), None) => removed = Some((old, removal)),
                 (Some(_), Some(new)) => {
                     changed = Some((new, "a member changes its subscription or settings"));
@@ -118,4 +159,22 @@ fn member(record: &GroupRecord) -> Option<(&str, Option<Culprit>)> {
         &key.member_id,
         client.map(|(id, host)| Culprit::new(id, host)),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clients_reason_does_not_change_the_cause() {
+        for (text, cause) in [
+            ("a member joins again: in time", Some(Cause::Rejoin)),
+            ("a member leaves: realtime-1 is closed", Some(Cause::Leave)),
+            ("a member leaves: consumer poll timeout has expired.", Some(Cause::PollTimeout)),
+            ("a member is removed: its session has timed out", Some(Cause::Removal)),
+            ("a member changes its subscription or settings", None),
+        ] {
+            assert_eq!(Cause::of(text), cause, "{text}");
+        }
+    }
 }

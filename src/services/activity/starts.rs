@@ -10,6 +10,7 @@ use std::{
 };
 
 use console::reports::groups::RESTARTS_MIN;
+use coordinator::group::rebalance::Cause;
 use uuid::Uuid;
 
 /// Beyond these numbers of groups, and of partitions in all of them, the group is forgotten that has rebalanced least recently.
@@ -46,11 +47,8 @@ pub(crate) struct Start {
 }
 
 impl Starts {
-    pub(crate) fn note_rebalance(&mut self, group: &str, cause: &str) {
-        if !["a member joins", "a static member is replaced"]
-            .iter()
-            .any(|it| cause.starts_with(it))
-        {
+    pub(crate) fn note_rebalance(&mut self, group: &str, cause: Option<Cause>) {
+        if !matches!(cause, Some(Cause::Join | Cause::Rejoin | Cause::Replacement)) {
             return;
         }
         self.rebalance_count += 1;
@@ -125,14 +123,8 @@ mod tests {
     fn count(steps: &[(bool, u16, i64)]) -> Option<u64> {
         let mut starts = Starts::default();
         for &(has_joined, port, offset) in steps {
-            starts.note_rebalance(
-                "g",
-                if has_joined {
-                    "a member joins"
-                } else {
-                    "a member leaves"
-                },
-            );
+            let cause = if has_joined { Cause::Join } else { Cause::Leave };
+            starts.note_rebalance("g", Some(cause));
             let offsets = [((Uuid::nil(), 0), offset)].into_iter();
             starts.note_fetch("g", ([127, 0, 0, 1], port).into(), offsets, 0);
         }
@@ -158,7 +150,7 @@ mod tests {
     fn many_groups_and_partitions_displace_the_oldest() {
         let mut starts = Starts::default();
         for group in (0..2 * GROUPS_MAX).map(|it| it.to_string()) {
-            starts.note_rebalance(&group, "a member joins");
+            starts.note_rebalance(&group, Some(Cause::Join));
             let offsets = (0..100).map(|index| ((Uuid::nil(), index), 0));
             starts.note_fetch(&group, ([127, 0, 0, 1], 1).into(), offsets, 0);
         }

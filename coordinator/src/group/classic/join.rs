@@ -15,6 +15,7 @@ use protocol::{
     records::group::{GroupMetadataValue, GroupRecord},
 };
 
+use crate::group::rebalance::Cause;
 use super::{
     ClassicGroup, Member, State, Timer, Turn,
     rebalance::{refused, select_protocol, shown_to_leader},
@@ -205,7 +206,7 @@ impl ClassicGroup {
         };
         if tells_news {
             self.update(turn, ticket, &join.body, &id);
-            let why = reason("a member joins again", join.body.reason.as_deref());
+            let why = reason(Cause::Rejoin, join.body.reason.as_deref());
             self.rebalance_or_complete(turn, self.culprit(&id), &why);
         } else {
             // The response to its first request may have been lost.
@@ -233,7 +234,7 @@ impl ClassicGroup {
         self.pending_join.remove(&id);
         turn.expect(&id, NEW_MEMBER_TIMEOUT_MS);
         self.members.insert(Arc::clone(&id), Box::new(member));
-        let why = reason("a member joins", join.body.reason.as_deref());
+        let why = reason(Cause::Join, join.body.reason.as_deref());
         self.rebalance_or_complete(turn, self.culprit(&id), &why);
     }
 
@@ -285,7 +286,7 @@ impl ClassicGroup {
         }
         self.members.insert(Arc::clone(id), Box::new(member));
         self.update(turn, ticket, &join.body, id);
-        let why = reason("a static member is replaced", join.body.reason.as_deref());
+        let why = reason(Cause::Replacement, join.body.reason.as_deref());
         self.rebalance_or_complete(turn, self.culprit(id), &why);
     }
 
@@ -354,7 +355,8 @@ pub(super) fn cut(reason: &str) -> &str {
 }
 
 /// The event, and the reason that the client gives (KIP-800).
-pub(super) fn reason(what: &str, clients_reason: Option<&str>) -> String {
+pub(super) fn reason(cause: Cause, clients_reason: Option<&str>) -> String {
+    let what = cause.clause();
     match clients_reason {
         None | Some("") => what.to_owned(),
         Some(reason) => format!("{what}: {}", cut(reason)),

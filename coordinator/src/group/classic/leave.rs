@@ -18,7 +18,7 @@ use crate::{
     Env, Ticket,
     group::{
         Effects, Group, GroupCoordinator,
-        rebalance::Culprit,
+        rebalance::{Cause, Culprit},
         request::{Response, Sent},
     },
 };
@@ -80,7 +80,7 @@ impl ClassicGroup {
         if let Some((culprit, clients_reason)) = first
             && self.state != State::Empty
         {
-            self.rebalance_or_complete(turn, culprit, &reason("a member leaves", clients_reason));
+            self.rebalance_or_complete(turn, culprit, &reason(Cause::Leave, clients_reason));
         }
         left
     }

@@ -17,7 +17,7 @@ use tracing::info;
 use super::{ClassicGroup, Member, State, Timer, Turn};
 use crate::group::{
     Task, protocols,
-    rebalance::{Culprit, Rebalance},
+    rebalance::{Cause, Culprit, Rebalance},
     request::Response,
 };
 
@@ -258,7 +258,7 @@ impl ClassicGroup {
             self.remove(turn, &member_id);
             turn.cancel(Timer::Session(member_id));
         }
-        self.prepare_rebalance(turn, culprit, "members did not sync in time");
+        self.prepare_rebalance(turn, culprit, Cause::SyncTimeout.clause());
     }
 
     pub(super) fn session_is_over(&mut self, turn: &mut Turn<'_>, member_id: &Arc<str>) {
@@ -280,7 +280,7 @@ impl ClassicGroup {
             // A real broker does not care here whether an empty group still waits for its first members.
             State::PreparingRebalance if self.have_all_joined() => self.begin_generation(turn),
             State::Stable | State::CompletingRebalance if culprit.is_some() => {
-                self.prepare_rebalance(turn, culprit, "a member's session has timed out");
+                self.prepare_rebalance(turn, culprit, Cause::SessionTimeout.clause());
             }
             _ => (),
         }
