@@ -119,6 +119,15 @@ groups:
           description: Check with `sordini groups --describe` that the group has members, and which partitions fall behind.
           runbook: docs/alerts.md#consumerlagkeepsgrowing
 
+      - alert: ConsumerSkippedRecords
+        expr: sum by (namespace, job, service, consumergroup, topic) (increase(sordini_consumergroup_skipped_records_total{}[1h])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The group {{ $labels.consumergroup }} has skipped deleted records of {{ $labels.topic }} in {{ $labels.job }}."
+          description: The records were deleted before the group read them. Its page in the console has their offsets.
+          runbook: docs/alerts.md#consumerskippedrecords
+
       - alert: CertificateExpiresInAWeek
         expr: sordini_server_certificate_expiry_timestamp_seconds{} - time() < 7 * 86400
         for: 5m

@@ -298,6 +298,28 @@ tests:
         eval_time: 90m
         exp_samples: []
 
+  - name: skipped records fire for an hour, also after a change of the coordinator
+    interval: 1m
+    input_series:
+      - series: sordini_consumergroup_skipped_records_total{job="a", consumergroup="g", topic="t", instance="n1"}
+        values: '0x9 5000x9 stale'
+      - series: sordini_consumergroup_skipped_records_total{job="a", consumergroup="g", topic="t", instance="n2"}
+        values: '_x20 0x70'
+      - series: sordini_consumergroup_skipped_records_total{job="a", consumergroup="long-ago", topic="t", instance="n1"}
+        values: '70x40 0x50'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 60m
+        exp_samples:
+          - labels: '{alertname="ConsumerSkippedRecords", severity="critical", job="a", consumergroup="g", topic="t"}'
+            value: 1
+      - expr: *firing
+        eval_time: 75m
+        exp_samples: []
+
   - name: a certificate warns a week before it expires, and is critical a day before
     interval: 1m
     input_series:

@@ -424,6 +424,8 @@ metrics! {
         "The sum of the offsets that a group has committed in a topic.";
     GROUP_MEMBERS = "kafka_consumergroup_members", Gauge, Count;
         "Members of a group.";
+    GROUP_SKIPPED = "sordini_consumergroup_skipped_records_total", Counter, Count;
+        "Records of a topic that were deleted before a group read them, and that its offsets have passed since.";
     GROUPS_LEFT_OUT = "sordini_consumergroups_left_out", Gauge, Count;
         "Groups that lack some or all of their series, because the limit of a scrape is reached.";
 

@@ -4,7 +4,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Query, history::Lines};
+use super::{
+    Query,
+    events::{Event, Kind},
+    history::Lines,
+};
 
 /// A group's lag in records, in its [`Lines`].
 pub const LAG: &str = "lag";
@@ -52,7 +56,7 @@ pub struct Summary {
     pub rates: Option<Rates>,
     /// How many partitions have a lag.
     pub lagging_count: usize,
-    /// Some of those partitions, in the groups that are furthest behind. Some assigned partitions without a commit follow, with
+    /// Some of those partitions, in the groups that are furthest behind. An earlier release appends partitions without a commit, with
     /// the offset -1.
     pub lagging: Vec<Position>,
     /// The [`Commit::standing_ms`] of each of `lagging`. Empty before the first sample.
@@ -124,11 +128,101 @@ pub struct Commit {
     pub trailing_ms: i64,
 }
 
+/// The most groups of one [`Examine`].
+#[doc(hidden)]
+pub const EXAMINED_MAX: usize = 1000;
+
+/// A coordinator's facts for the verdicts on these groups. The report lacks the last ones if they have too many partitions.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Examine {
+    pub ids: Vec<String>,
+}
+
+impl Query for Examine {
+    const NAME: &'static str = "examine";
+    type Report = Vec<Evidence>;
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Evidence {
+    pub id: String,
+    /// Without its lines.
+    pub detail: Detail,
+    /// The topics to which the members of a classic group subscribe. In other groups the broker assigns, and overlooks no topic.
+    pub subscribed: Vec<String>,
+    pub restarts: Vec<Restart>,
+    pub skips: Vec<Skip>,
+    /// Newest first. They need DESCRIBE on the cluster.
+    pub rebalances: Vec<Rebalance>,
+}
+
+/// The last range of a partition that was deleted before the group read it, and that its offset has passed since.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Skip {
+    /// The first offset of the range.
+    pub position: Position,
+    /// The offset after the range.
+    pub end_offset: i64,
+    pub time_ms: i64,
+    /// The offsets of this range and of the partition's earlier ones.
+    pub count: i64,
+}
+
+/// A rebalance, or several with the same cause.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Rebalance {
+    pub time_ms: i64,
+    /// Since `first_ms`.
+    pub count: u64,
+    pub first_ms: i64,
+    /// Empty if no member caused it.
+    pub member: String,
+    /// For people to read.
+    pub cause: String,
+    pub departure: Option<Departure>,
+}
+
+/// How the member that caused a rebalance has left its group.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Departure {
+    Left,
+    TimedOut,
+}
+
+impl Rebalance {
+    /// With the id of its group, and without its departure. `None` for another kind of event.
+    pub fn of(event: Event) -> Option<(String, Self)> {
+        let Kind::Rebalance {
+            group,
+            member,
+            cause,
+        } = event.kind
+        else {
+            return None;
+        };
+        let rebalance = Self {
+            time_ms: event.last_ms,
+            count: event.count,
+            first_ms: event.first_ms,
+            member,
+            cause,
+            departure: None,
+        };
+        Some((group, rebalance))
+    }
+}
+
 /// So many starts at one offset may be a crash loop.
 #[doc(hidden)]
 pub const RESTARTS_MIN: usize = 3;
 
-/// The offsets at which a group's consumers have started again and again. Only its coordinator has them.
+/// The offsets at which a group's consumers have started again and again, for the consoles of earlier releases.
 #[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Restarts {

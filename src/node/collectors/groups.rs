@@ -12,7 +12,11 @@ use super::label::shortened;
 use crate::{
     broker::Broker,
     metrics::{Metric, Scrape, list},
-    services::activity::lag::{self, Ends, Remote},
+    process::lock,
+    services::activity::{
+        history::History,
+        lag::{self, Ends, Remote},
+    },
 };
 
 /// Kafka's states of groups, all of which are shown, also when no group is in one.
@@ -34,6 +38,12 @@ const STREAMS_STATES: [&str; 6] = [
     "Dead",
 ];
 
+#[derive(Clone, Copy)]
+enum Pass {
+    Sums,
+    Partitions,
+}
+
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
     let (mut view, states) = lag::view(broker.groups());
     for (state, count) in [
@@ -51,10 +61,19 @@ pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>
 
     let ends = Ends::of(&view, &broker.host, &Remote::for_scrape(runtime));
     let mut is_cut = vec![false; view.groups.len()];
-    for scrape in [scrape_sums, scrape_partitions] {
+    // Skips are found between samples, which a node without a console takes only on demand.
+    let history = &broker.services.history;
+    history.queried.notify_one();
+    for pass in [Pass::Sums, Pass::Partitions] {
         for (group, is_cut) in view.groups.iter().zip(&mut is_cut) {
             let before = to.series_left_out();
-            scrape(group, &ends, to);
+            match pass {
+                Pass::Sums => {
+                    scrape_sums(group, &ends, to);
+                    scrape_skips(group, history, to);
+                }
+                Pass::Partitions => scrape_partitions(group, &ends, to),
+            }
             *is_cut |= before < to.series_left_out();
         }
     }
@@ -122,6 +141,17 @@ fn scrape_sums(group: &GroupView, ends: &Ends, to: &mut Scrape<'_>) {
         let labels = [id, ("topic", &*read.name)];
         to.gauge(&list::GROUP_OFFSET_SUM, &labels, offsets as f64);
         to.gauge(&list::GROUP_LAG_SUM, &labels, lags as f64);
+    }
+}
+
+/// A 0 is written too, because `increase` does not see the first value of a series.
+fn scrape_skips(group: &GroupView, history: &History, to: &mut Scrape<'_>) {
+    let (id, all) = (shortened(&group.id), lock(&history.progress));
+    let progress = all.get(&group.id);
+    for read in &group.topics {
+        let labels = [("consumergroup", &*id), ("topic", &*read.name)];
+        let count = progress.map_or(0, |it| it.skipped(&read.name));
+        to.counter(&list::GROUP_SKIPPED, &labels, count as f64);
     }
 }
 

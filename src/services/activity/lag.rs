@@ -10,6 +10,7 @@ mod extents;
 
 use std::{
     collections::{HashMap, HashSet},
+    ops::Range,
     sync::Arc,
 };
 
@@ -31,8 +32,8 @@ use crate::{
 /// The limit on the total number of groups, topics and partitions in a view. It holds twice: for groups with members, and for the others.
 const ROWS_MAX: usize = 200_000;
 
-/// The high watermarks of the topics that some groups read, by name and partition.
-pub(crate) struct Ends(HashMap<Arc<str>, Vec<Option<i64>>, RandomState>);
+/// The start offsets and high watermarks of the topics that some groups read, by name and partition.
+pub(crate) struct Ends(HashMap<Arc<str>, Vec<Option<Range<i64>>>, RandomState>);
 
 /// A partition of a share group.
 pub(crate) struct Queued {
@@ -94,7 +95,7 @@ impl Ends {
             (topic.partitions.keys()).map(move |&index| TopicIdPartition { topic_id, index })
         });
         let extents = remote.extents(host, &places.collect::<Vec<_>>());
-        let mut ends = extents.into_iter().map(|extent| Some(extent?.end));
+        let mut ends = extents.into_iter();
         let by_topic = topics.into_iter().map(|topic| {
             let own = ends.by_ref().take(topic.partitions.len());
             (Arc::clone(&topic.name), own.collect())
@@ -104,7 +105,15 @@ impl Ends {
 
     /// The high watermark. `None` if the partition does not exist, or its leader has not responded.
     pub(crate) fn get(&self, topic: &str, index: i32) -> Option<i64> {
-        *self.0.get(topic)?.get(usize::try_from(index).ok()?)?
+        Some(self.extent(topic, index)?.end)
+    }
+
+    /// The offsets from the log's start to the high watermark. `None` as in [`Self::get`].
+    pub(crate) fn extent(&self, topic: &str, index: i32) -> Option<Range<i64>> {
+        self.0
+            .get(topic)?
+            .get(usize::try_from(index).ok()?)?
+            .clone()
     }
 
     /// `None` if the high watermark is unknown, or the offset is negative, which means no offset. An offset beyond the end has a lag of 0.

@@ -1,11 +1,14 @@
-//! The progress of groups from one sample to the next: their rates, and the partitions in which they are stalled.
+//! The progress of groups from one sample to the next: their rates, their stalls, and the deleted records that they skip.
 //!
 //! A commit's timestamp cannot show a stall, because the Java client keeps committing an unchanged offset. Neither can a record's
 //! timestamp, which its producer chooses.
+//!
+//! A consumer reads ahead of its commits, so a log that begins after the committed offset proves no loss. A skip is counted only where
+//! the group cannot have read that far: see [`Lagging::skip`].
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use console::reports::groups::{CONSUMED, Detail, LAG, Position, Rates, Summary};
+use console::reports::groups::{CONSUMED, Commit, Detail, LAG, Position, Rates, Skip, Summary};
 use coordinator::group::stats::GroupView;
 
 use super::Sample;
@@ -26,6 +29,9 @@ const USUAL_PAUSE_KEPT_MS: i64 = 600_000;
 /// A longer pause is a stall, and never counts as usual. This is the default of `max.poll.interval.ms`.
 const USUAL_PAUSE_MAX_MS: i64 = 300_000;
 
+/// Twice the commit interval of Kafka Streams. A group that trails for less may have read far beyond its committed offset.
+const BEHIND_MS: i64 = 60_000;
+
 /// One group, as of the last sample.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
@@ -37,8 +43,11 @@ pub(crate) struct Progress {
     recent: [f64; 3],
     /// The longest recent pause that ended with a commit, and when it ended.
     usual_pause: (i64, i64),
-    /// The partitions with a lag, while the group is stable. Sorted by topic and index.
+    is_stable: bool,
+    /// The partitions with a lag. Sorted by topic and index.
     lagging: Vec<Lagging>,
+    /// By topic and index, for as long as the group has offsets in the topic.
+    skips: BTreeMap<(Arc<str>, i32), Skip>,
 }
 
 /// Sums over a group's partitions.
@@ -49,12 +58,18 @@ struct Totals {
     ends: i64,
 }
 
-#[derive(Debug)]
+/// Its times count only while the group is stable.
+#[derive(Debug, Clone)]
 struct Lagging {
     topic: Arc<str>,
     index: i32,
     offset: i64,
+    start: i64,
     end: i64,
+    /// How far the offset has moved between two samples, when it last did.
+    step: i64,
+    /// A sample has found the group without members, and this offset unchanged.
+    is_stopped: bool,
     /// The time of the first sample that found this offset below the end offset.
     stalled_since: i64,
     /// The time of the last sample at which the offset had reached the previous sample's end offset.
@@ -70,7 +85,7 @@ pub(super) fn sample(services: &Services, now: i64) {
     let mut samples = Vec::new();
     for group in groups {
         let progress = known.entry(Arc::clone(&group.id)).or_default();
-        samples.push(progress.advance(group, |topic, index| ends.get(topic, index), now));
+        samples.push(progress.advance(group, |topic, index| ends.extent(topic, index), now));
     }
     known.retain(|_, progress| progress.sampled_ms == now);
     drop(known);
@@ -111,6 +126,32 @@ impl Progress {
         }
     }
 
+    /// The skips that samples have found, and those of `commits` that the next sample will find.
+    pub(crate) fn skips(&self, commits: &[Commit]) -> Vec<Skip> {
+        let recent = commits.iter().filter_map(
+            |Commit {
+                 position: at,
+                 time_ms,
+                 ..
+             }| {
+                let sampled = self.find(&at.topic, at.partition)?;
+                let skip = sampled.skip(at.offset, sampled.start, self.sampled_ms)?;
+                Some(Skip {
+                    time_ms: *time_ms,
+                    ..skip
+                })
+            },
+        );
+        self.skips.values().cloned().chain(recent).collect()
+    }
+
+    /// The number of deleted offsets that the group has skipped in a topic.
+    pub(crate) fn skipped(&self, topic: &Arc<str>) -> i64 {
+        let partitions = (Arc::clone(topic), 0)..=(Arc::clone(topic), i32::MAX);
+        let counts = self.skips.range(partitions).map(|(_, it)| it.count);
+        counts.fold(0, i64::saturating_add)
+    }
+
     fn standing_ms(&self, at: &Position) -> i64 {
         let sampled = self.find(&at.topic, at.partition);
         let sampled = sampled.filter(|it| it.offset == at.offset);
@@ -120,7 +161,7 @@ impl Progress {
     fn advance(
         &mut self,
         group: &GroupView,
-        end_of: impl Fn(&str, i32) -> Option<i64>,
+        extent_of: impl Fn(&str, i32) -> Option<Range<i64>>,
         now: i64,
     ) -> Sample<2> {
         if USUAL_PAUSE_KEPT_MS < now - self.usual_pause.1 {
@@ -128,23 +169,38 @@ impl Progress {
             self.usual_pause = (self.usual_pause.0 / 2, now);
         }
         let (mut totals, mut is_complete) = (Totals::default(), true);
-        let mut lagging = Vec::new();
+        let (mut lagging, is_stable) = (Vec::new(), group.state == "Stable");
         for topic in &group.topics {
             for &(index, offset) in topic.offsets.iter().filter(|(_, offset)| 0 <= *offset) {
-                let Some(end) = end_of(&topic.name, index) else {
+                let Some(log) = extent_of(&topic.name, index) else {
                     is_complete = false;
                     continue;
                 };
-                totals.add(offset, end);
-                if group.state == "Stable" {
-                    lagging.extend(self.compare(&topic.name, index, offset, end, now));
-                }
+                totals.add(offset, log.end);
+                let mut sampled = Lagging {
+                    topic: Arc::clone(&topic.name),
+                    index,
+                    offset,
+                    start: log.start,
+                    end: log.end,
+                    step: 0,
+                    is_stopped: group.member_count == 0,
+                    stalled_since: now,
+                    trailing_since: now,
+                };
+                self.compare(&mut sampled, is_stable, now);
+                lagging.extend((offset < log.end).then_some(sampled));
             }
         }
         lagging.shrink_to_fit();
-        self.topic_count = group.topics.len();
+        (self.topic_count, self.is_stable) = (group.topics.len(), is_stable);
+        let topics = &group.topics;
+        self.skips
+            .retain(|(name, _), _| topics.binary_search_by(|it| it.name.cmp(name)).is_ok());
         let totals = is_complete.then_some(totals);
-        let consumed = self.count(totals, now);
+        // Nobody has consumed the records of a skip.
+        let has_skipped = self.skips.values().any(|it| it.time_ms == now);
+        let consumed = self.count(totals.filter(|_| !has_skipped), now);
         (self.lagging, self.totals, self.sampled_ms) = (lagging, totals, now);
 
         let lag = totals.map_or(f64::NAN, |it| (it.ends - it.offsets) as f64);
@@ -157,35 +213,37 @@ impl Progress {
         }
     }
 
-    /// Compares a partition with its last sample. `None` if it has no lag.
-    fn compare(
-        &mut self,
-        topic: &Arc<str>,
-        index: i32,
-        offset: i64,
-        end: i64,
-        now: i64,
-    ) -> Option<Lagging> {
-        let (mut stalled_since, mut trailing_since) = (now, now);
-        if let Some(before) = self.find(topic, index) {
-            if offset < before.end {
-                trailing_since = before.trailing_since;
-            }
-            let pause_ms = self.sampled_ms - before.stalled_since;
-            if offset == before.offset {
-                stalled_since = before.stalled_since;
-            } else if (self.usual_pause.0..=USUAL_PAUSE_MAX_MS).contains(&pause_ms) {
-                self.usual_pause = (pause_ms, now);
-            }
+    /// Completes the sample of a partition from the one before.
+    fn compare(&mut self, sampled: &mut Lagging, is_stable: bool, now: i64) {
+        let Some(before) = self.find(&sampled.topic, sampled.index).cloned() else {
+            return;
+        };
+        let has_moved = sampled.offset != before.offset;
+        sampled.is_stopped = !has_moved && (sampled.is_stopped || before.is_stopped);
+        sampled.step = before.step;
+        if let Some(skip) = before.skip(sampled.offset, sampled.start, self.sampled_ms) {
+            let known = self.skips.entry((before.topic, before.index)).or_default();
+            let count = known.count.saturating_add(skip.count);
+            *known = Skip {
+                time_ms: now,
+                count,
+                ..skip
+            };
+        } else if before.offset < sampled.offset {
+            sampled.step = sampled.offset - before.offset;
         }
-        (offset < end).then(|| Lagging {
-            topic: Arc::clone(topic),
-            index,
-            offset,
-            end,
-            stalled_since,
-            trailing_since,
-        })
+        if !(is_stable && self.is_stable) {
+            return;
+        }
+        if sampled.offset < before.end {
+            sampled.trailing_since = before.trailing_since;
+        }
+        let pause_ms = self.sampled_ms - before.stalled_since;
+        if !has_moved {
+            sampled.stalled_since = before.stalled_since;
+        } else if (self.usual_pause.0..=USUAL_PAUSE_MAX_MS).contains(&pause_ms) {
+            self.usual_pause = (pause_ms, now);
+        }
     }
 
     /// Adds the last interval to the rates, and returns its consumed records per second. An interval in which the group's partition count
@@ -215,6 +273,35 @@ impl Progress {
     }
 }
 
+impl Lagging {
+    /// The deleted records that the group has skipped, if its offset has moved from this sample's to `offset` and the log now begins at
+    /// `start`. `now` is the time of this sample.
+    fn skip(&self, offset: i64, start: i64, now: i64) -> Option<Skip> {
+        // Some applications delete the records that they have committed. Kafka Streams does, and has mostly committed more since.
+        let may_be_purged = offset <= start || self.topic.ends_with("-repartition");
+        let end_offset = if may_be_purged { self.start } else { start };
+        let read_ahead = if self.is_stopped || BEHIND_MS <= now - self.stalled_since {
+            0
+        } else if BEHIND_MS <= now - self.trailing_since {
+            self.step.saturating_mul(2)
+        } else {
+            return None;
+        };
+        let count = end_offset.saturating_sub(self.offset);
+        // A consumer that has read a whole transaction commits the offset of its marker.
+        (end_offset <= offset && read_ahead.max(1) < count).then(|| Skip {
+            position: Position {
+                topic: self.topic.to_string(),
+                partition: self.index,
+                offset: self.offset,
+            },
+            end_offset,
+            time_ms: now,
+            count,
+        })
+    }
+}
+
 impl Totals {
     fn add(&mut self, offset: i64, end: i64) {
         self.count += 1;
@@ -225,7 +312,6 @@ impl Totals {
 
 #[cfg(test)]
 mod tests {
-    use console::reports::groups::Commit;
     use coordinator::group::stats::TopicView;
 
     use super::*;
@@ -245,7 +331,7 @@ mod tests {
                     offsets: vec![(0, offset)],
                 }],
             };
-            progress.advance(&group, |_, _| Some(end), step * 10_000);
+            progress.advance(&group, |_, _| Some(0..end), step * 10_000);
             commit.position = Position {
                 topic: "t".to_owned(),
                 partition: 0,
@@ -282,6 +368,57 @@ mod tests {
         // It commits every 30 s.
         let slow = [(0, 10), (0, 20), (0, 30), (30, 40), (30, 50)];
         assert_eq!(seconds("Stable", &slow), [10, 10, 20]);
+    }
+
+    /// The skipped records and the consumed rate after samples of the member count, the offset and the start of a log that ends at 9,000.
+    fn skipped(topic: &str, samples: &[(usize, i64, i64)]) -> (i64, f64) {
+        let (mut progress, name) = (Progress::default(), Arc::<str>::from(topic));
+        for (step, &(member_count, offset, start)) in (1..).zip(samples) {
+            let group = GroupView {
+                id: "g".into(),
+                kind: "classic",
+                state: if member_count == 0 { "Empty" } else { "Stable" },
+                member_count,
+                topics: vec![TopicView {
+                    name: Arc::clone(&name),
+                    offsets: vec![(0, offset)],
+                }],
+            };
+            progress.advance(&group, |_, _| Some(start..9000), step * 10_000);
+        }
+        (
+            progress.skipped(&name),
+            progress.rates().map_or(0.0, |it| it.consumed),
+        )
+    }
+
+    #[test]
+    fn deleted_records_that_a_group_jumps_over_are_skipped_and_not_consumed() {
+        let returned = [(0, 10, 0), (0, 10, 5010), (1, 10, 5010), (1, 5010, 5010)];
+        assert_eq!(skipped("t", &returned[..3]), (0, 0.0));
+        assert_eq!(skipped("t", &returned), (5000, 0.0));
+        // No sample has seen the log ahead of the offset.
+        assert_eq!(skipped("t", &[(0, 10, 0), (1, 9000, 5010)]), (5000, 0.0));
+        let slow: Vec<_> = (0..8).map(|step| (1, 100 * step, 0)).collect();
+        assert_eq!(
+            skipped("t", &[&slow[..], &[(1, 5800, 5700)]].concat()).0,
+            5000
+        );
+        assert_eq!(skipped("t", &[&slow[..], &[(1, 800, 790)]].concat()).0, 0);
+    }
+
+    #[test]
+    fn records_that_a_group_may_have_read_before_their_deletion_are_not_skipped() {
+        for (topic, samples) in [
+            // It had not committed them yet; it deletes them itself; it commits within the deleted range; one marker.
+            ("t", [(1, 10, 5000), (1, 9000, 5000)]),
+            ("t", [(0, 10, 0), (1, 5000, 5000)]),
+            ("app-repartition", [(0, 10, 0), (1, 9000, 5000)]),
+            ("t", [(0, 10, 5000), (0, 20, 5000)]),
+            ("t", [(0, 10, 11), (1, 20, 11)]),
+        ] {
+            assert_eq!(skipped(topic, &samples).0, 0, "{samples:?}");
+        }
     }
 
     #[test]
