@@ -15,6 +15,7 @@ mod schemas;
 mod settings;
 mod topics;
 mod transactions;
+mod verdicts;
 mod words;
 
 use axum::{Router, http::StatusCode};

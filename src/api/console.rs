@@ -66,12 +66,14 @@ pub(crate) async fn handle(
             reports::status::Status => status::handle,
             reports::status::HungDirectories => status::hung_directories,
             reports::telemetry::Telemetry => telemetry::handle,
+            reports::topics::Check => topics::check,
             reports::topics::DiskUsage => disk_usage::handle,
             reports::topics::Logs => topics::logs,
             reports::topics::RemoteSegments => topics::remote_segments,
             reports::topics::Topics => topics::load,
             reports::groups::Groups => groups::list,
             reports::groups::Group => groups::detail,
+            reports::groups::Examine => groups::examine,
             reports::groups::Restarts => groups::restarts,
             reports::groups::Offsets => groups::offsets,
             reports::groups::Queues => groups::queues,
@@ -96,6 +98,7 @@ pub(crate) async fn handle_for_kafka(
     );
     table! {
         &kafka::Kafka { broker: Arc::clone(broker), id }, ctx, name, body; {
+            reports::groups::Examine => kafka::groups::examine,
             reports::groups::Group => kafka::groups::detail,
             reports::groups::Groups => kafka::groups::list,
             reports::groups::Inspect => kafka::logs::inspect,

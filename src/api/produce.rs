@@ -55,7 +55,7 @@ use self::validation::Schemas;
 use super::common::merge::merged;
 use crate::{
     broker::Broker,
-    metrics::{Counts, Metrics},
+    metrics::Counts,
     request::{Context, Error},
     services::{
         activity::connection::Activity,
@@ -312,7 +312,7 @@ impl Request {
         let topics = self.topics.into_iter().map(|topic| {
             let writes = topic.batches.into_iter();
             let writes: Vec<PartitionWrite> = writes
-                .map(|batch| PartitionWrite::append(batch, acks, now, broker.metrics()))
+                .map(|batch| PartitionWrite::append(batch, acks, now, broker))
                 .collect();
             let name = match &topic.found {
                 Ok(partitions) => {
@@ -567,7 +567,7 @@ impl Batch {
 }
 
 impl PartitionWrite {
-    fn append(batch: Batch, acks: Acks, now: i64, metrics: &Metrics) -> Self {
+    fn append(batch: Batch, acks: Acks, now: i64, broker: &Broker) -> Self {
         let index = batch.index;
         let (partition, origin) = match batch.target {
             Ok(target) => target,
@@ -585,10 +585,17 @@ impl PartitionWrite {
         if let Ok(admitted) = &validated
             && let Some(records) = admitted.recompressed_records()
         {
-            metrics.recompressed(records);
+            broker.metrics().recompressed(records);
         }
         let appended = validated.and_then(|admitted| {
-            Ok(partition.append(&admitted, origin, acks == Acks::All, now)?)
+            let appended = partition.append(&admitted, origin, acks == Acks::All, now)?;
+            let timestamp = admitted.batch.header().max_timestamp;
+            broker
+                .services
+                .history
+                .expired
+                .note(&partition, timestamp, now);
+            Ok(appended)
         });
         Self {
             index,

@@ -2,6 +2,7 @@
 
 pub(crate) mod connection;
 pub(crate) mod events;
+pub(crate) mod expired;
 pub(crate) mod history;
 pub(crate) mod lag;
 pub(crate) mod last_states;

@@ -13,7 +13,11 @@ use std::sync::Arc;
 
 use console::reports::events::Kind;
 use coordinator::{
-    group::{GroupCoordinator, Task, rebalance::{Cause, Rebalance}, stats::Stats},
+    group::{
+        GroupCoordinator, Task,
+        rebalance::{Cause, Rebalance},
+        stats::Stats,
+    },
     share::{DeleteBefore, ShareCoordinator},
 };
 use network::task;
@@ -57,7 +61,7 @@ pub(super) fn groups(
             ),
             Task::Report(rebalance) => {
                 let cause = Cause::of(&rebalance.cause);
- lock(&events.starts).note_rebalance(&rebalance.group_id, cause);
+                lock(&events.starts).note_rebalance(&rebalance.group_id, cause);
                 events.record(event_of(rebalance));
             }
         }

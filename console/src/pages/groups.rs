@@ -1,6 +1,7 @@
 //! Groups of all four kinds: their lists, one group, and the parts that other pages show of them.
 
 mod detail;
+mod examination;
 pub(super) mod list;
 pub(super) mod members;
 mod verdict;
@@ -42,7 +43,7 @@ pub(super) fn routes() -> Router {
 }
 
 async fn all(cx: Cx) -> Page {
-    let listing = Listing::with_ages(&cx, None).await;
+    let listing = Listing::examined(&cx, None).await;
     let page = Page::new(&cx, Section::Groups, "Groups").live();
     let empty = html! { "There are no groups that you may see. A consumer creates its group when it joins." };
     let empty = ui::empty(empty, Some(&consume_command(&cx, "TOPIC")));
@@ -53,7 +54,7 @@ async fn all(cx: Cx) -> Page {
 async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     let name = cx.params.get("name");
     let page = ui::topic_page(&cx, name)?.live();
-    let listing = Listing::with_ages(&cx, Some(name)).await;
+    let listing = Listing::examined(&cx, Some(name)).await;
     let empty = html! { "No group that you may see has committed an offset in this topic." };
     let empty = ui::empty(empty, Some(&consume_command(&cx, name)));
     Ok(page
@@ -77,8 +78,8 @@ pub(crate) async fn of_topics(cx: &Cx) -> HashMap<String, (usize, i64)> {
 }
 
 /// A card with the groups that have the largest lag. Nothing if none has any.
-pub(crate) async fn furthest_behind(cx: &Cx) -> Markup {
-    let mut rows = Listing::with_ages(cx, None).await.rows;
+pub(super) fn furthest_behind(cx: &Cx, listing: Listing) -> Markup {
+    let mut rows = listing.rows;
     rows.retain(|row| Some(0) < row.lag() || 0 < row.uncommitted);
     rows.sort_by_cached_key(|row| Reverse((row.lag(), row.uncommitted)));
     rows.truncate(FURTHEST_COUNT);
@@ -87,7 +88,7 @@ pub(crate) async fn furthest_behind(cx: &Cx) -> Markup {
     }
     let table = Table::new(cx, "behind", rows)
         .column("Group", list::Row::link)
-        .column("State", list::Row::state_cell)
+        .column("Health", list::Row::health_cell)
         .number("Lag", list::Row::lag_cell)
         .number("Lag in time", |row| row.age.cell());
     ui::card("Groups furthest behind", table.render())
@@ -127,10 +128,10 @@ pub(super) fn reader_link(reader: &Reader) -> Markup {
     }
 }
 
+/// Never green: Kafka also calls a group stable that is stuck.
 pub(super) fn state_badge(state: &str) -> Markup {
     let level = match state {
-        "Stable" => Level::Good,
-        "Empty" => Level::Info,
+        "Stable" | "Empty" => Level::Info,
         _ => Level::Warning,
     };
     ui::badge(level, state)

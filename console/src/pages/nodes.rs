@@ -64,7 +64,7 @@ fn brokers(cx: &Cx, survey: &Survey) -> Markup {
     let mut table = Table::new(cx, "", rows)
         .column("Node", |(id, _)| link::node(*id))
         .sorted_by(|(id, _)| *id)
-        .column("State", |(_, it)| state(it))
+        .column("State", |(id, it)| state(survey, *id, it))
         .column("Address", |(id, _)| {
             known(cx.address_of(*id).map(|it| html! { span.mono { (it) } }))
         });
@@ -96,7 +96,8 @@ fn brokers(cx: &Cx, survey: &Survey) -> Markup {
         .render()
 }
 
-fn state(broker: &Broker) -> Markup {
+fn state(survey: &Survey, id: i32, broker: &Broker) -> Markup {
+    let levels = findings::of_node(survey, id).into_iter().map(|it| it.level);
     match broker {
         Broker {
             is_fenced: true, ..
@@ -107,7 +108,13 @@ fn state(broker: &Broker) -> Markup {
         Broker {
             is_stopping: true, ..
         } => ui::badge(Level::Info, "shutting down"),
-        _ => ui::badge(Level::Good, "running"),
+        _ => match levels.max() {
+            Some(level @ (Level::Warning | Level::Critical)) => {
+                ui::badge(level, "running, in trouble")
+            }
+            Some(Level::Unknown) => ui::badge(Level::Unknown, "running, not checked"),
+            _ => ui::badge(Level::Good, "running"),
+        },
     }
 }
 

@@ -1,16 +1,20 @@
 //! The first page. It answers "Is it the cluster?", also while no controller is active.
 
+use std::collections::BTreeSet;
+
 use axum::{Router, routing::get};
 use maud::{Markup, html};
 
 use super::{
-    clients, events, groups,
+    clients, events,
+    groups::{self, Missing, list::Listing},
     nodes::{
         disk::{self, Disk},
         findings,
         survey::{Quorum, Survey},
     },
-    topics::{self, command},
+    topics::{self, checks::Checks, command},
+    transactions,
     words::{count, counted, finding, known},
 };
 use crate::{
@@ -34,14 +38,20 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         topic: None,
         limit: EVENTS_MAX,
     };
-    let (survey, events, behind, clients) = tokio::join!(
+    let (survey, events, listing, checks, (of_transactions, silent), clients) = tokio::join!(
         Survey::take(&cx),
         events::card(&cx, &latest),
-        groups::furthest_behind(&cx),
+        Listing::examined(&cx, None),
+        Checks::gather(&cx, None),
+        transactions::headlines(&cx),
         clients::in_trouble(&cx)
     );
     let mut findings = findings::of_cluster(&survey);
-    if findings.is_empty() {
+    findings.extend(checks.headlines(&cx));
+    findings.extend(of_transactions);
+    findings.extend(listing.headlines("/groups"));
+    findings.extend(unreported(&[&checks.missing, &listing.missing, &silent]));
+    if findings.is_empty() && clients.0.is_empty() {
         findings.push(all_is_well(&survey));
     }
     let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
@@ -97,24 +107,36 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
             (ui::card("Disks", disk::table(&cx, disks)))
         }
         (clients)
-        (behind)
+        (groups::furthest_behind(&cx, listing))
         (events)
     };
     let page = Page::new(&cx, Section::Overview, "Overview");
     Ok(page.missing(&survey.missing()).live().body(body))
 }
 
+fn unreported(missing: &[&Missing]) -> Option<Finding> {
+    let ids: BTreeSet<i32> = missing
+        .iter()
+        .copied()
+        .flatten()
+        .map(|(id, _)| *id)
+        .collect();
+    let ids = Vec::from_iter(ids);
+    let sentence = html! { "The state of some topics, groups or transactions on " (events::sentence::nodes(&ids)) " is not known." };
+    (!ids.is_empty()).then(|| finding(Level::Unknown, sentence))
+}
+
 /// Says only what was checked, which depends on the user's permissions.
 fn all_is_well(survey: &Survey) -> Finding {
     let brokers = counted(survey.brokers.len(), "broker responds", "brokers respond");
     let sentence = match survey.quorum {
-        Quorum::Forbidden => {
-            html! { (brokers) ", and every partition that you may see is in sync." }
-        }
+        Quorum::Forbidden => html! {
+            (brokers) ", and every partition that you may see is in sync. No topic, group or transaction that you may see has a warning."
+        },
         _ => html! {
             "The cluster is healthy: " (brokers)
             @if 0 < survey.health.partitions { ", every partition is in sync," }
-            " and no node reports a problem."
+            " and no node, topic, group or transaction has a warning."
         },
     };
     finding(Level::Good, sentence)

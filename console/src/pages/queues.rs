@@ -1,6 +1,6 @@
 //! Share groups as queues: their length, their locks, and the outcomes of their records.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use axum::{
     Router,
@@ -21,6 +21,7 @@ use super::{
         members, records, state_badge,
     },
     topics::command,
+    verdicts::{Verdict, sentences},
     words::known,
 };
 use crate::{
@@ -50,12 +51,15 @@ async fn all(cx: Cx) -> Page {
         .missing(&listing.missing)
         .live();
     let (note, has_rows) = (listing.note(), !listing.rows.is_empty());
+    let findings = ui::findings(listing.headlines("/queues"));
     let command = command(&cx, "share-consume", "--topic TOPIC --group my-queue");
     let empty = html! { "There are no queues that you may see. A queue is a share group: its members take records one by one, and acknowledge each." };
     let table = Table::new(&cx, "", listing.rows)
         .search(|row| &row.group.id)
         .column("Queue", Row::link)
         .sorted_by(|row| row.group.id.clone())
+        .column("Health", Row::health_cell)
+        .sorted_by(|row| Reverse(row.level()))
         .column("Topics", Row::topics_cell)
         .number("Members", |row| row.group.member_count)
         .sorted_by(|row| row.group.member_count)
@@ -72,7 +76,7 @@ async fn all(cx: Cx) -> Page {
         .default_sort("Length", Descending)
         .empty(ui::empty(empty, Some(&command)));
     page.body(
-        html! { (ui::card("", table.render())) (note) @if has_rows { p.muted { (COUNTS_NOTE) } } },
+        html! { (findings) (ui::card("", table.render())) (note) @if has_rows { p.muted { (COUNTS_NOTE) } } },
     )
 }
 
@@ -125,6 +129,7 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
         .filter_map(|it| it.queued.length)
         .reduce(i64::saturating_add);
     let oldest = length.map(|_| Age::oldest(partitions.iter().map(|it| it.age_ms)).cell());
+    let is_partial = partitions.iter().any(|it| it.queued.length.is_none());
     let members = members::with_connections(detail.members, &connections);
 
     let params = [("group", id), ("kind", SHARE)];
@@ -136,7 +141,7 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
             (ui::action(&cx, "Delete", "delete-group", &params))
         })
         .body(html! {
-            (ui::findings(findings(members.len(), length.unwrap_or(0), &total)))
+            (sentences(verdicts(members.len(), length.unwrap_or(0), is_partial, &total)))
             (ui::stats(&[
                 ("Length", known(length.map(fmt::count))),
                 ("Oldest", known(oldest)),
@@ -154,11 +159,24 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
     Ok(page.missing(&missing).live().into_response())
 }
 
-fn findings(member_count: usize, length: i64, outcomes: &Outcomes) -> Vec<Finding> {
+/// With `is_partial`, the length lacks some partitions.
+pub(super) fn verdicts(
+    member_count: usize,
+    length: i64,
+    is_partial: bool,
+    outcomes: &Outcomes,
+) -> Vec<Verdict> {
     let given_up = outcomes.rejected + outcomes.exhausted;
     let candidates = [
         (
+            is_partial,
+            "not known",
+            Level::Unknown,
+            html! { "The queue's length is not known in full: a leader has not reported, or no member has fetched from a partition yet." },
+        ),
+        (
             member_count == 0 && 0 < length,
+            "no members",
             Level::Warning,
             html! {
                 "The queue has no members, and a length of " (records(length)) "."
@@ -166,6 +184,7 @@ fn findings(member_count: usize, length: i64, outcomes: &Outcomes) -> Vec<Findin
         ),
         (
             0 < outcomes.lost_letters,
+            "dead letters lost",
             Level::Critical,
             html! {
                 "The dead letter topic lacks " (records(outcomes.lost_letters)) " that could not be written to it."
@@ -173,6 +192,7 @@ fn findings(member_count: usize, length: i64, outcomes: &Outcomes) -> Vec<Findin
         ),
         (
             0 < given_up,
+            "records given up",
             Level::Info,
             html! {
                 "The queue has given up on " (records(given_up)) ": " (fmt::count(outcomes.rejected)) " rejected by a member, and "
@@ -182,7 +202,7 @@ fn findings(member_count: usize, length: i64, outcomes: &Outcomes) -> Vec<Findin
     ];
     let found = candidates.into_iter().filter(|(holds, ..)| *holds);
     found
-        .map(|(_, level, sentence)| Finding { level, sentence })
+        .map(|(_, label, level, sentence)| Verdict::new(label, Finding { level, sentence }))
         .collect()
 }
 

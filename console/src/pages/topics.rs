@@ -1,5 +1,6 @@
 //! The list of topics, and the routes of a topic's pages.
 
+pub(super) mod checks;
 pub(super) mod deleted;
 pub(super) mod health;
 
@@ -19,17 +20,18 @@ use cluster::Topic;
 use config::Config;
 use maud::{Markup, html};
 
-use self::health::State;
+use self::{checks::Checks, health::State};
 use super::{
     groups,
     nodes::coverage::Coverage,
     settings::{self, Kind},
+    verdicts::{self, Verdict},
     words::{count, counted, key, known},
 };
 use crate::{
     context::{Cx, Gathered},
     reports::topics::{Load, Log, Rates, TopicLogs, Topics},
-    ui::{self, Ascending, Failure, Page, Section, Table, fmt, link},
+    ui::{self, Ascending, Failure, Level, Page, Section, Table, fmt, link},
 };
 
 pub(super) fn routes() -> Router {
@@ -47,6 +49,8 @@ pub(super) fn routes() -> Router {
 struct Row<'a> {
     topic: &'a Topic,
     state: State,
+    /// Those of its page, besides the state.
+    verdicts: Vec<Verdict>,
     size_bytes: u64,
     /// Of each broker on which the topic is among the busiest.
     rates: BTreeMap<i32, &'a Rates>,
@@ -55,6 +59,16 @@ struct Row<'a> {
 }
 
 impl Row<'_> {
+    fn health(&self) -> Markup {
+        let is_in_doubt =
+            self.state == State::Healthy && self.verdicts.iter().any(Verdict::needs_attention);
+        html! { @if !is_in_doubt { (self.state.badge()) " " } (verdicts::badges(&self.verdicts)) }
+    }
+
+    fn level(&self) -> Option<Level> {
+        verdicts::worst(&self.verdicts).max(Some(self.state.level()))
+    }
+
     fn rate(&self, of: fn(&Rates) -> f32) -> f64 {
         self.rates.values().map(|it| f64::from(of(it))).sum()
     }
@@ -66,9 +80,10 @@ impl Row<'_> {
 }
 
 async fn list(cx: Cx) -> Result<Page, Failure> {
-    let (loads, groups, coverage) = tokio::join!(
+    let (loads, groups, checks, coverage) = tokio::join!(
         cx.query_all(&Topics),
         groups::of_topics(&cx),
+        Checks::gather(&cx, None),
         Coverage::query(&cx)
     );
     let coverage = coverage.with_silent(&loads.missing);
@@ -93,6 +108,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         Row {
             topic,
             state: states.max().unwrap_or(State::Healthy),
+            verdicts: checks.verdicts(&cx, topic),
             size_bytes: sizes.get(&*topic.name).copied().unwrap_or(0),
             rates: rates.collect(),
             groups: groups.get(&*topic.name).copied(),
@@ -108,6 +124,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
         }
     };
     let body = html! {
+        (ui::findings(checks.headlines(&cx)))
         (table(&cx, rows.collect(), &coverage))
         @if loads_of().any(|load: &Load| load.has_more_rates) {
             p.muted { "Each broker keeps the rates of its busiest topics only." }
@@ -134,8 +151,8 @@ fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Markup {
         .search(|row| &row.topic.name)
         .column("Topic", |row| link::topic(&row.topic.name))
         .sorted_by(|row| Arc::clone(&row.topic.name))
-        .column("Health", |row| row.state.badge())
-        .sorted_by(|row| std::cmp::Reverse(row.state))
+        .column("Health", |row| row.health())
+        .sorted_by(|row| std::cmp::Reverse((row.level(), row.state)))
         .number("Partitions", |row| count(row.topic.partitions.len()))
         .sorted_by(|row| row.topic.partitions.len())
         .number("Replicas", |row| row.replication_factor())

@@ -64,32 +64,8 @@ pub(super) fn routes() -> Router {
 async fn all(cx: Cx) -> Page {
     let open = Open::gather(&cx, None, &[]).await;
     let (readers, now) = (Readers::gather(&cx, &open).await, clock::now());
-    let rows = open.rows(&readers);
-    let unowned = open
-        .holds
-        .iter()
-        .filter(|it| open.transaction_of(it).is_none());
-    let unowned: Vec<&Hold> = unowned
-        .filter(|it| HANGING_AFTER_MS <= now.saturating_sub(it.written_ms))
-        .collect();
-
-    let mut findings: Vec<_> = rows
-        .iter()
-        .filter_map(|row| row.finding(now))
-        .take(FINDINGS_MAX)
-        .collect();
-    let hanging = unowned
-        .iter()
-        .filter(|_| open.is_complete)
-        .take(FINDINGS_MAX);
-    findings.extend(hanging.map(|hold| Finding {
-        level: Level::Critical,
-        sentence: html! {
-            "A transaction of the producer " (hold.producer_id) " is hanging in " (link::partition(&hold.topic, hold.partition))
-            ": no coordinator has it open, so read_committed consumers cannot pass record "
-            (link::record(&hold.topic, hold.partition, hold.start_offset)) " until it is aborted."
-        },
-    }));
+    let (rows, unowned) = (open.rows(&readers), open.unowned(now));
+    let findings = open.findings(&rows, now);
     let empty = html! { "No transaction that you may see is open. One appears here from a transactional producer's first write until its commit or abort." };
     let has_table = !rows.is_empty() || unowned.is_empty();
     let table = Table::new(&cx, "", rows)
@@ -128,6 +104,13 @@ async fn all(cx: Cx) -> Page {
         .body(body)
 }
 
+/// The findings of the list, and the brokers that have not reported.
+pub(super) async fn headlines(cx: &Cx) -> (Vec<Finding>, Missing) {
+    let open = Open::gather(cx, None, &[]).await;
+    let (readers, now) = (Readers::gather(cx, &open).await, clock::now());
+    (open.findings(&open.rows(&readers), now), open.missing)
+}
+
 async fn one(cx: Cx) -> Result<Page, Failure> {
     let id = cx.params.get("id");
     if !cx.access().sees_transactional_id(id) {
@@ -153,18 +136,18 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         !transaction.has(hold) && HANGING_AFTER_MS <= now.saturating_sub(hold.written_ms)
     };
     let (hanging, held): (Vec<&Hold>, _) = open.holds.iter().partition(is_hanging);
-    let ended = || Finding {
-        level: if hanging.is_empty() {
-            Level::Good
-        } else {
-            Level::Info
-        },
-        sentence: html! { "The coordinator has no open transaction of this id." },
-    };
-    let finding = if transaction.is_open {
-        row.finding(now)
-    } else {
-        Some(ended())
+    let ended = "The coordinator has no open transaction of this id";
+    let finding = match (hanging.first(), held.first()) {
+        (Some(hold), _) => Some(hanging_finding(hold)),
+        _ if transaction.is_open => row.finding(now),
+        (None, None) if open.missing.is_empty() => Some(finding(
+            Level::Good,
+            html! { (ended) ", and neither has a partition that you may read." },
+        )),
+        (None, _) => Some(finding(
+            Level::Unknown,
+            html! { (ended) ". Whether it has ended in every partition is not known yet." },
+        )),
     };
     let start_ms = Some(transaction.start_ms).filter(|_| transaction.is_open);
     let ends_ms = start_ms
@@ -197,13 +180,8 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
             ("Partitions", partition_links(&transaction)),
         ])))
     };
-    let level = if transaction.is_open {
-        Level::Info
-    } else {
-        Level::Good
-    };
-    let page =
-        Page::new(&cx, Section::Transactions, id).subtitle(ui::badge(level, &transaction.state));
+    let page = Page::new(&cx, Section::Transactions, id)
+        .subtitle(ui::badge(Level::Info, &transaction.state));
     Ok(page.missing(&open.missing).live().body(body))
 }
 
@@ -255,6 +233,32 @@ impl Open {
             .transactions
             .binary_search_by_key(&hold.producer_id, |it| it.producer_id);
         self.transactions.get(at.ok()?).filter(|it| it.has(hold))
+    }
+
+    fn findings(&self, rows: &[Row<'_>], now: i64) -> Vec<Finding> {
+        let findings = rows.iter().filter_map(|row| row.finding(now));
+        let mut findings: Vec<_> = findings.take(FINDINGS_MAX).collect();
+        let unowned = self.unowned(now);
+        if self.is_complete {
+            findings.extend(unowned.into_iter().take(FINDINGS_MAX).map(hanging_finding));
+        } else if let Some(hold) = unowned.first() {
+            findings.push(finding(Level::Unknown, html! {
+                "It is not known whether the open transaction in " (link::partition(&hold.topic, hold.partition)) " is hanging: "
+                "a coordinator has not listed all its transactions, or you may not see their ids."
+            }));
+        }
+        findings
+    }
+
+    /// The holds that have lasted, and that no listed transaction has.
+    fn unowned(&self, now: i64) -> Vec<&Hold> {
+        let unowned = self
+            .holds
+            .iter()
+            .filter(|it| self.transaction_of(it).is_none());
+        unowned
+            .filter(|it| HANGING_AFTER_MS <= now.saturating_sub(it.written_ms))
+            .collect()
     }
 
     /// Oldest first.
@@ -367,6 +371,15 @@ impl<'a> Row<'a> {
             },
         })
     }
+}
+
+fn hanging_finding(hold: &Hold) -> Finding {
+    let sentence = html! {
+        "A transaction of the producer " (hold.producer_id) " is hanging in " (link::partition(&hold.topic, hold.partition))
+        ": no coordinator has it open, so read_committed consumers cannot pass record "
+        (link::record(&hold.topic, hold.partition, hold.start_offset)) " until it is aborted."
+    };
+    finding(Level::Critical, sentence)
 }
 
 /// The offsets that `read_committed` consumers cannot read yet.

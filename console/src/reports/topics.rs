@@ -117,6 +117,52 @@ pub enum Cause {
     },
 }
 
+/// A broker's facts for the verdicts on all topics, or on one.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Check {
+    pub topic: Option<String>,
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Checked {
+    /// Only those with something to report.
+    pub topics: Vec<TopicCheck>,
+    /// The broker has run out of time.
+    pub is_partial: bool,
+}
+
+/// A topic with fewer partitions is never called skewed.
+#[doc(hidden)]
+pub const SKEWED_PARTITIONS_MIN: usize = 3;
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopicCheck {
+    pub name: String,
+    /// These two are as in [`TopicUsage`], and need the same permissions.
+    pub size_bytes: u64,
+    pub obstacles: Vec<Obstacle>,
+    pub expired: Option<ExpiredBatch>,
+    /// The retained offsets of the partitions that the broker leads.
+    pub offset_count: i64,
+    /// The largest number of them in one partition, and its index.
+    pub largest: (i64, i32),
+}
+
+/// A batch that was older than `retention.ms` when it arrived. Times are in milliseconds since the epoch.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct ExpiredBatch {
+    pub partition: i32,
+    /// The largest of its records.
+    pub timestamp: i64,
+    pub arrived_ms: i64,
+}
+
 /// A partition's segments in remote storage, by its leader. Needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RemoteSegments {
@@ -152,6 +198,11 @@ impl Query for Logs {
 impl Query for DiskUsage {
     const NAME: &'static str = "disk-usage";
     type Report = Vec<TopicUsage>;
+}
+
+impl Query for Check {
+    const NAME: &'static str = "check-topics";
+    type Report = Checked;
 }
 
 impl Query for RemoteSegments {

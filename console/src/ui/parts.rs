@@ -10,8 +10,11 @@ use crate::context::Cx;
 /// How much attention a fact needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
+    /// All that the sentence names was checked, and is true.
     Good,
     Info,
+    /// A fact that a verdict needs is missing.
+    Unknown,
     Warning,
     Critical,
 }
@@ -28,6 +31,7 @@ impl Level {
         match self {
             Self::Good => "good",
             Self::Info => "info",
+            Self::Unknown => "unknown",
             Self::Warning => "warning",
             Self::Critical => "critical",
         }
@@ -38,6 +42,9 @@ impl Level {
         match self {
             Self::Good => "M8 1.5a6.5 6.5 0 100 13 6.5 6.5 0 000-13M5.3 8.2l1.9 1.9 3.5-4",
             Self::Info => "M8 1.5a6.5 6.5 0 100 13 6.5 6.5 0 000-13M8 7.5V11M8 5v.1",
+            Self::Unknown => {
+                "M8 1.5a6.5 6.5 0 100 13 6.5 6.5 0 000-13M6.2 6.4A1.8 1.8 0 118 8.2v.7M8 11.2v.1"
+            }
             Self::Warning => "M8 2l6.5 11.5h-13zM8 6.5V9M8 11.3v.1",
             Self::Critical => "M5.3 1.5h5.4l3.8 3.8v5.4l-3.8 3.8H5.3l-3.8-3.8V5.3zM8 5v3.5M8 11v.1",
         }

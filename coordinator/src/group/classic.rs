@@ -151,6 +151,10 @@ impl ClassicGroup {
         }]
     }
 
+    pub(super) fn subscribed_topics(&self) -> impl Iterator<Item = &str> {
+        self.subscribed.iter().flatten().map(|topic| &**topic)
+    }
+
     /// Consumers whose subscription cannot be read may read any topic.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed {

@@ -47,7 +47,16 @@ impl Cause {
     /// Decodes a [`Rebalance::cause`]. `None` if no member has come or gone.
     pub fn of(cause: &str) -> Option<Self> {
         use Cause::*;
-        let all = [PollTimeout, Join, Rejoin, Replacement, Leave, SessionTimeout, SyncTimeout, Removal];
+        let all = [
+            PollTimeout,
+            Join,
+            Rejoin,
+            Replacement,
+            Leave,
+            SessionTimeout,
+            SyncTimeout,
+            Removal,
+        ];
         all.into_iter().find(|it| {
             let reason = cause.strip_prefix(it.clause());
             reason.is_some_and(|reason| reason.is_empty() || reason.starts_with(": "))
@@ -170,8 +179,14 @@ mod tests {
         for (text, cause) in [
             ("a member joins again: in time", Some(Cause::Rejoin)),
             ("a member leaves: realtime-1 is closed", Some(Cause::Leave)),
-            ("a member leaves: consumer poll timeout has expired.", Some(Cause::PollTimeout)),
-            ("a member is removed: its session has timed out", Some(Cause::Removal)),
+            (
+                "a member leaves: consumer poll timeout has expired.",
+                Some(Cause::PollTimeout),
+            ),
+            (
+                "a member is removed: its session has timed out",
+                Some(Cause::Removal),
+            ),
             ("a member changes its subscription or settings", None),
         ] {
             assert_eq!(Cause::of(text), cause, "{text}");

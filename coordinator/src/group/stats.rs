@@ -139,6 +139,15 @@ impl GroupCoordinator {
         })
     }
 
+    /// The topics to which the members of a classic group subscribe. Empty for other groups, and if a subscription cannot be read.
+    #[doc(hidden)]
+    pub fn classic_subscription(&self, group_id: &str) -> Vec<String> {
+        match self.groups.get(group_id) {
+            Some(Group::Classic(group)) => group.subscribed_topics().map(str::to_owned).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     /// Adds this partition's groups. `room` is the number of groups, topics and partitions that still fit.
     pub fn show(&self, to: &mut View, room: &mut usize) {
         to.offset_count += self.offsets.count();

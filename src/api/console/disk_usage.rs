@@ -71,7 +71,7 @@ fn fastest_and_largest(mut usages: Vec<TopicUsage>) -> Vec<TopicUsage> {
     usages
 }
 
-fn obstacles(broker: &Broker, topic: &str) -> Vec<Obstacle> {
+pub(super) fn obstacles(broker: &Broker, topic: &str) -> Vec<Obstacle> {
     let Some(replicas) = broker.partitions().topic(topic) else {
         return Vec::new();
     };

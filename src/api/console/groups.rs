@@ -11,13 +11,18 @@ use std::{
 
 use console::reports::{
     Refusal,
+    events::{EVENTS_MAX, Kind},
     groups::{
-        Commit, Detail, Group, Groups, List, Member, Offsets, Outcomes, Position, QueuePartition,
-        QueueParts, Queues, Reader, Restart, Restarts, SHARE, Summary,
+        Commit, Departure, Detail, EXAMINED_MAX, Evidence, Examine, Group, Groups, INSPECTED_MAX,
+        List, Member, Offsets, Outcomes, Position, QueuePartition, QueueParts, Queues, Reader,
+        Rebalance, Restart, Restarts, SHARE, Summary,
     },
 };
-use coordinator::group::stats::{self, GroupView, MemberView, TopicView, View};
-use security::acl::access::Access;
+use coordinator::group::{
+    rebalance::Cause,
+    stats::{self, GroupView, MemberView, View},
+};
+use security::acl::{Operation, access::Access};
 
 use super::blocking;
 use crate::{
@@ -70,7 +75,6 @@ pub(super) fn list_of(
         is_queue || query.topic.is_none() || !group.topics.is_empty()
     });
     let ends = Ends::of(&view, &broker.host, &Remote::for_console());
-    let mut uncommitted = uncommitted(broker, access, &view.groups, query.topic.as_deref());
     let mut groups: Vec<_> = view
         .groups
         .iter()
@@ -85,9 +89,6 @@ pub(super) fn list_of(
             summary.lagging = lagging(group, &ends, room.min(LAGGING_OF_GROUP_MAX));
             room -= summary.lagging.len();
         }
-        summary
-            .lagging
-            .extend(uncommitted.remove(&group.id).into_iter().flatten());
         if let Some(progress) = progress.get(&group.id) {
             progress.complete_summary(&mut summary);
         }
@@ -162,20 +163,95 @@ pub(super) fn detail_of(
     detail
 }
 
+pub(super) async fn examine(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    Examine { ids }: Examine,
+) -> Result<Vec<Evidence>, Refusal> {
+    blocking(broker, ctx, move |broker, access| {
+        let (image, mut rebalances) = (broker.image(), rebalances(broker, access));
+        let (mut all, mut row_count) = (Vec::new(), 0);
+        for id in ids
+            .into_iter()
+            .take(EXAMINED_MAX)
+            .filter(|id| access.sees_group(id))
+        {
+            let mut found = None;
+            broker.groups().each(|coordinator| {
+                if let Some(group) = coordinator.detail(&id, &image) {
+                    found = Some((group, coordinator.classic_subscription(&id)));
+                }
+            });
+            let Some((group, mut subscribed)) = found else {
+                continue;
+            };
+            row_count += group.commits.len() + group.members.len() + subscribed.len();
+            let mut detail = detail_of(broker, access, &id, group);
+            detail.lines.clear();
+            subscribed.retain(|topic| access.sees_topic(topic));
+            let skips = lock(&broker.services.history.progress)
+                .get(&*id)
+                .map(|it| it.skips(&detail.commits));
+            let mut skips = skips.unwrap_or_default();
+            skips.retain(|it| access.sees_topic(&it.position.topic));
+            all.push(Evidence {
+                restarts: restarts_of(broker, access, &id),
+                rebalances: rebalances.remove(&id).unwrap_or_default(),
+                id,
+                detail,
+                subscribed,
+                skips,
+            });
+            if INSPECTED_MAX <= row_count {
+                break;
+            }
+        }
+        all
+    })
+    .await
+}
+
+/// By group, newest first. They are events, which need DESCRIBE on the cluster.
+fn rebalances(broker: &Broker, access: &Access) -> HashMap<String, Vec<Rebalance>> {
+    let mut by_group: HashMap<_, Vec<_>> = HashMap::new();
+    if !access.has_cluster(Operation::DESCRIBE) {
+        return by_group;
+    }
+    let events = broker
+        .services
+        .events
+        .newest(|it| matches!(it, Kind::Rebalance { .. }), EVENTS_MAX);
+    for (group, mut rebalance) in events.into_iter().filter_map(Rebalance::of) {
+        rebalance.departure = Cause::of(&rebalance.cause).and_then(|cause| match cause {
+            Cause::Join | Cause::Rejoin | Cause::Replacement => None,
+            Cause::Leave => Some(Departure::Left),
+            Cause::PollTimeout | Cause::SessionTimeout | Cause::SyncTimeout | Cause::Removal => {
+                Some(Departure::TimedOut)
+            }
+        });
+        by_group.entry(group).or_default().push(rebalance);
+    }
+    by_group
+}
+
 pub(super) async fn restarts(
     broker: &Arc<Broker>,
     ctx: &Context,
     Restarts { id }: Restarts,
 ) -> Result<Vec<Restart>, Refusal> {
     describe_group(ctx, &id)?;
+    Ok(restarts_of(broker, &ctx.access, &id))
+}
+
+fn restarts_of(broker: &Broker, access: &Access, id: &str) -> Vec<Restart> {
     let (image, starts) = (
         broker.image(),
-        lock(&broker.services.events.starts).repeated(&id),
+        lock(&broker.services.events.starts).repeated(id),
     );
     let restarts = starts.into_iter().filter_map(|((topic_id, index), start)| {
         let topic = image
             .topic_by_id(topic_id)
-            .filter(|it| ctx.access.sees_topic(&it.name))?;
+            .filter(|it| access.sees_topic(&it.name))?;
         let [since_ms, .., last_ms] = start.times_ms;
         Some(Restart {
             position: position(&topic.name, index, start.offset),
@@ -184,7 +260,7 @@ pub(super) async fn restarts(
             last_ms,
         })
     });
-    Ok(restarts.collect())
+    restarts.collect()
 }
 
 pub(super) async fn offsets(
@@ -283,54 +359,6 @@ pub(super) async fn queues(
         }
     })
     .await
-}
-
-/// By group, the assigned partitions without a committed offset. Only groups that lack an offset in a topic that they read are looked
-/// at, and those that have none at all.
-fn uncommitted(
-    broker: &Broker,
-    access: &Access,
-    groups: &[GroupView],
-    only: Option<&str>,
-) -> HashMap<Arc<str>, Vec<Position>> {
-    let image = broker.image();
-    let lacks_offsets = |it: &TopicView| {
-        image
-            .topic(&it.name)
-            .is_some_and(|topic| it.offsets.len() < topic.partitions.len())
-    };
-    let groups = groups
-        .iter()
-        .filter(|it| it.kind != SHARE && it.state == "Stable");
-    let groups = groups.filter(|it| it.topics.is_empty() || it.topics.iter().any(lacks_offsets));
-    let (groups, mut found, mut room) = (
-        Vec::from_iter(groups.take(LAGGING_MAX)),
-        HashMap::new(),
-        LAGGING_MAX,
-    );
-    broker.groups().each(|coordinator| {
-        for group in &groups {
-            let Some(detail) = coordinator.detail(&group.id, &image) else {
-                continue;
-            };
-            let commits = detail.commits.iter().filter(|it| 0 <= it.offset);
-            let committed: HashSet<_> = commits.map(|it| (&*it.topic, it.partition)).collect();
-            let assigned = detail.members.iter().flat_map(|it| &it.assignment);
-            let assigned =
-                assigned.filter(|(topic, _)| is_chosen(only, topic) && access.sees_topic(topic));
-            let assigned = assigned
-                .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (&**topic, *index)));
-            let lacking = assigned
-                .filter(|it| !committed.contains(it))
-                .take(room.min(LAGGING_OF_GROUP_MAX));
-            let lacking: Vec<_> = lacking
-                .map(|(topic, index)| position(topic, index, -1))
-                .collect();
-            room -= lacking.len();
-            found.insert(Arc::clone(&group.id), lacking);
-        }
-    });
-    found
 }
 
 fn summary(group: &GroupView, ends: &Ends) -> Summary {

@@ -1,20 +1,23 @@
 //! The traffic and the logs of the topics on this broker.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use console::reports::{
     Refusal,
     history::{BYTES_IN, BYTES_OUT, Line, RECORDS_IN},
     topics::{
-        Cause, Load, Log, Logs, Rates, RemoteSegment, RemoteSegments, SEGMENTS_MAX, Tiered,
-        TopicLogs, Topics,
+        Cause, Check, Checked, Load, Log, Logs, Rates, RemoteSegment, RemoteSegments, SEGMENTS_MAX,
+        SKEWED_PARTITIONS_MIN, Tiered, TopicCheck, TopicLogs, Topics,
     },
 };
 use replication::partition::Partition;
 use security::acl::Operation;
 use tiered::segment::{Segment, State};
 
-use super::blocking;
+use super::{blocking, disk_usage::obstacles};
 use crate::{
     broker::Broker,
     request::Context,
@@ -26,6 +29,9 @@ const RECENT_VALUES: usize = 60;
 
 /// A segment's copy is late after this wait, as in `prometheus/tiered-alerts.yml`.
 const LATE_COPY_MS: i64 = 15 * 60_000;
+
+/// After this time no more topics are checked, so that a slow disk does not make the broker look silent.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) async fn load(broker: &Arc<Broker>, ctx: &Context, _: Topics) -> Result<Load, Refusal> {
     blocking(broker, ctx, |broker, access| {
@@ -87,6 +93,52 @@ pub(super) async fn logs(
         }
         let size_bytes = sees_sizes.then_some(size_bytes);
         TopicLogs { size_bytes, led }
+    })
+    .await
+}
+
+pub(super) async fn check(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    Check { topic: only }: Check,
+) -> Result<Checked, Refusal> {
+    let (deadline, now) = (Instant::now() + CHECK_TIMEOUT, ctx.now);
+    blocking(broker, ctx, move |broker, access| {
+        let (image, mut checked) = (broker.image(), Checked::default());
+        let sees_disks = access.has_cluster(Operation::DESCRIBE);
+        let topics = image
+            .topics()
+            .filter(|it| only.as_deref().is_none_or(|only| only == &*it.name));
+        for topic in topics.filter(|it| access.sees_topic(&it.name)) {
+            if deadline < Instant::now() {
+                checked.is_partial = true;
+                break;
+            }
+            let mut check = TopicCheck {
+                name: topic.name.to_string(),
+                expired: broker.services.history.expired.last(topic.id, now),
+                ..TopicCheck::default()
+            };
+            let replicas = broker.partitions().topic(&topic.name);
+            for partition in replicas.iter().flat_map(|topic| topic.iter()) {
+                let log = partition.log();
+                check.size_bytes += if sees_disks { log.size() } else { 0 };
+                if partition.leadership().leader == broker.node_id() {
+                    let count = partition.high_watermark() - log.start_offset();
+                    check.offset_count = check.offset_count.saturating_add(count);
+                    check.largest = check.largest.max((count, partition.name().index));
+                }
+            }
+            if 0 < check.size_bytes && access.sees_configs(&topic.name) {
+                check.obstacles = obstacles(broker, &topic.name);
+            }
+            let may_be_skewed =
+                0 < check.offset_count && SKEWED_PARTITIONS_MIN <= topic.partitions.len();
+            if may_be_skewed || check.expired.is_some() || !check.obstacles.is_empty() {
+                checked.topics.push(check);
+            }
+        }
+        checked
     })
     .await
 }

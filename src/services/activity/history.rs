@@ -18,6 +18,7 @@ use network::{clock, task};
 use tokio::sync::Notify;
 
 use self::sampler::Sampler;
+use super::expired::Expired;
 use crate::{process::lock, services::Services};
 
 /// The most topics that have lines, and the most groups.
@@ -39,6 +40,7 @@ pub(crate) struct History {
     pub(crate) groups: Busiest,
     fenced_at: Mutex<BTreeMap<i32, i64>>,
     pub(crate) queried: Notify,
+    pub(crate) expired: Expired,
     /// The progress of each group that has offsets.
     pub(crate) progress: Mutex<HashMap<Arc<str>, groups::Progress>>,
 }
@@ -71,7 +73,8 @@ struct Rings {
     values: Vec<(Box<str>, VecDeque<f32>)>,
 }
 
-/// Takes a sample at each multiple of [`STEP_MS`]. A node without a console starts when another node's console first queries it.
+/// Takes a sample at each multiple of [`STEP_MS`]. A node without a console starts at its first scrape, or when another
+/// node's console first queries it.
 pub(crate) async fn keep(services: Arc<Services>, connection_count: impl Fn() -> usize) {
     let config = services.host.fixed_config();
     let mut sampler = Sampler::new();

@@ -48,7 +48,10 @@ pub(crate) struct Start {
 
 impl Starts {
     pub(crate) fn note_rebalance(&mut self, group: &str, cause: Option<Cause>) {
-        if !matches!(cause, Some(Cause::Join | Cause::Rejoin | Cause::Replacement)) {
+        if !matches!(
+            cause,
+            Some(Cause::Join | Cause::Rejoin | Cause::Replacement)
+        ) {
             return;
         }
         self.rebalance_count += 1;
@@ -123,7 +126,11 @@ mod tests {
     fn count(steps: &[(bool, u16, i64)]) -> Option<u64> {
         let mut starts = Starts::default();
         for &(has_joined, port, offset) in steps {
-            let cause = if has_joined { Cause::Join } else { Cause::Leave };
+            let cause = if has_joined {
+                Cause::Join
+            } else {
+                Cause::Leave
+            };
             starts.note_rebalance("g", Some(cause));
             let offsets = [((Uuid::nil(), 0), offset)].into_iter();
             starts.note_fetch("g", ([127, 0, 0, 1], port).into(), offsets, 0);

@@ -22,9 +22,9 @@ fn a_new_broker_says_what_to_do_and_then_shows_the_topic() {
     client.produce("orders", 1, batch(&["a", "b", "c"]));
     assert!(!console.get("/").text().contains("Get started"));
     for (page, part) in [
-        ("/topics", "orders healthy 2 1"),
+        ("/topics", "orders old timestamps 2 1"),
         ("/topic?name=orders", "Offsets retained 3"),
-        ("/topic/partitions?name=orders", "1 healthy 1 1 0 3"),
+        ("/topic/partitions?name=orders", "1 in sync 1 1 0 3"),
         (
             "/topic/settings?name=orders",
             "retention.ms 3600000 (1 h) this topic",

@@ -3,7 +3,7 @@
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
     CreatePartitionsRequest, FindCoordinatorRequest, GroupId, InitProducerIdRequest,
-    JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest, TransactionalId,
+    JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest, TransactionalId,
     alter_share_group_offsets_request::{
         AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
     },
@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
     join_group_request::JoinGroupRequestProtocol,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
     offset_fetch_request::OffsetFetchRequestTopic,
+    sync_group_request::SyncGroupRequestAssignment,
 };
 use network::clock;
 use protocol::batch::Builder;
@@ -29,6 +30,7 @@ use crate::{
         Client, TestBroker, batch,
         http::{CONSOLE, Http},
         produce_request, topic_name,
+        wait::until_ok,
     },
     registry::{cluster::until, security::SASL},
 };
@@ -151,6 +153,43 @@ fn begin_transaction(client: &mut Client, id: &'static str) {
     );
 }
 
+/// The group's page, its list and the overview have the sentence, the list has the label, and nothing is green.
+#[track_caller]
+fn check_everywhere(console: &Http, group: &str, label: &str, sentence: &str) {
+    for target in [&format!("/group?id={group}"), "/groups", "/"] {
+        until_shown(console, target, sentence);
+        let body = console.get(target).body;
+        assert!(!body.contains("finding good"), "{target}: {body}");
+    }
+    until_shown(console, "/groups", &format!("{group} {label}"));
+}
+
+fn grow_orders(client: &mut Client, count: i32) {
+    let more = CreatePartitionsTopic::default()
+        .with_name(topic_name("orders"))
+        .with_count(count)
+        .with_assignments(None);
+    let request = CreatePartitionsRequest::default()
+        .with_topics(vec![more])
+        .with_timeout_ms(LONG_MS);
+    assert_eq!(client.call(3, &request).results[0].error_code, 0);
+}
+
+/// Commits offset 0 of the first partitions of `orders`, without a member.
+fn commit_first(client: &mut Client, group: &str, count: i32) {
+    let partitions =
+        (0..count).map(|index| OffsetCommitRequestPartition::default().with_partition_index(index));
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name("orders"))
+        .with_partitions(partitions.collect());
+    let request = OffsetCommitRequest::default()
+        .with_group_id(GroupId(group.to_owned().into()))
+        .with_topics(vec![topic]);
+    until("the coordinator is loaded", || {
+        client.call(8, &request).topics[0].partitions[0].error_code == 0
+    });
+}
+
 #[test]
 fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
     let (broker, mut client) = start();
@@ -172,8 +211,10 @@ fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
     until_shown(
         &root,
         "/topic/groups?name=orders",
-        "billing consumer Stable, stalled orders 1 0/s 3",
+        "consumer Stable orders 1 0/s 3",
     );
+    check_everywhere(&root, "billing", "stuck", "The group is stuck on record 1");
+    until_shown(&root, "/", "holds back 1 record from ledger.");
 
     let bob = console_of(&broker, "bob");
     assert_eq!(bob.get("/group?id=ledger").status, 403);
@@ -262,8 +303,9 @@ fn a_queue_has_a_length_without_members() {
         "/queue?id=jobs",
         "The queue has no members, and a length of 2 records.",
     );
-    until_shown(&root, "/queues", "jobs orders 0 2");
-    until_shown(&root, "/groups", "jobs share Empty orders 0 – 2");
+    until_shown(&root, "/queues", "jobs no members orders 0 2");
+    until_shown(&root, "/groups", "jobs no members share Empty orders 0 – 2");
+    until_shown(&root, "/", "The queue has no members");
 
     let bob = console_of(&broker, "bob");
     assert_eq!(bob.get("/queue?id=jobs").status, 403);
@@ -273,16 +315,7 @@ fn a_queue_has_a_length_without_members() {
 #[test]
 fn a_member_that_has_never_committed_in_a_partition_is_named_with_its_first_record() {
     let (broker, mut client) = start();
-    let more = CreatePartitionsTopic::default()
-        .with_name(topic_name("orders"))
-        .with_count(2)
-        .with_assignments(None);
-    client.call(
-        3,
-        &CreatePartitionsRequest::default()
-            .with_topics(vec![more])
-            .with_timeout_ms(LONG_MS),
-    );
+    grow_orders(&mut client, 2);
     client.produce("orders", 1, batch(&["d", "e"]));
     consume_to(&mut client, "billing", 3);
     let root = console_of(&broker, "root");
@@ -290,7 +323,7 @@ fn a_member_that_has_never_committed_in_a_partition_is_named_with_its_first_reco
     assert!(!until_shown(&root, "/group?id=billing", expected).contains("not behind"));
     for target in ["/", "/groups"] {
         assert!(
-            until_shown(&root, target, "Stable, not committed")
+            until_shown(&root, target, "billing not committed")
                 .contains("0 and 2 without a commit")
         );
     }
@@ -338,5 +371,112 @@ fn the_record_of_a_crash_loop_is_named_and_can_be_skipped() {
     assert_eq!(confirm(&root, skip, &preview(&root, skip)).status, 200);
     assert!(
         !until_shown(&root, "/group?id=billing", "is 1 record behind").contains("have started")
+    );
+}
+
+#[test]
+fn the_records_that_a_stopped_group_has_lost_stay_on_its_page_and_are_counted() {
+    let (broker, mut client) = start();
+    client.produce("orders", 0, batch(&["x"; 5000]));
+    commit_first(&mut client, "billing", 1);
+    client.delete_records("orders", 5000);
+    let root = console_of(&broker, "root");
+    check_everywhere(
+        &root,
+        "billing",
+        "records deleted",
+        "up to 5,000 records that the group has not committed",
+    );
+    // The group has rates once it has been sampled.
+    until_shown(&root, "/group?id=billing", "Records out 0/s");
+    let skipped = || broker.metric("sordini_consumergroup_skipped_records_total{");
+    assert_eq!(skipped(), 0.0);
+
+    consume_to(&mut client, "billing", 5003);
+    let range = "offsets 0 to 4999 of orders-0";
+    assert!(root.get("/group?id=billing").text().contains(range));
+    until("the skip is counted", || skipped() == 5000.0);
+    check_everywhere(&root, "billing", "skipped records", range);
+    until_shown(&root, "/group?id=billing", "Records out 0/s");
+}
+
+#[test]
+fn partitions_and_topics_that_a_classic_consumer_has_not_noticed_are_named() {
+    let (broker, mut client) = start();
+    // Version 0 of the subscription to `orders` and `late`, and of the assignment of orders-0.
+    let subscription = b"\0\0\0\0\0\x02\0\x06orders\0\x04late\0\0\0\0";
+    let assignment = b"\0\0\0\0\0\x01\0\x06orders\0\0\0\x01\0\0\0\0\0\0\0\0";
+    client.delete_records("orders", 3);
+    let protocol = JoinGroupRequestProtocol::default()
+        .with_name("range".into())
+        .with_metadata(subscription[..].into());
+    let join = JoinGroupRequest::default()
+        .with_group_id(GroupId("billing".into()))
+        .with_session_timeout_ms(LONG_MS)
+        .with_rebalance_timeout_ms(LONG_MS)
+        .with_protocol_type("consumer".into())
+        .with_protocols(vec![protocol]);
+    let mut joined = client.call(3, &join);
+    until("the coordinator is loaded", || {
+        if joined.error_code != 0 {
+            joined = client.call(3, &join);
+        }
+        joined.error_code == 0
+    });
+    let own = SyncGroupRequestAssignment::default()
+        .with_member_id(joined.member_id.clone())
+        .with_assignment(assignment[..].into());
+    let sync = SyncGroupRequest::default()
+        .with_group_id(join.group_id)
+        .with_member_id(joined.member_id)
+        .with_generation_id(joined.generation_id)
+        .with_assignments(vec![own]);
+    assert_eq!(client.call(3, &sync).error_code, 0);
+    let root = console_of(&broker, "root");
+    until_shown(&root, "/group?id=billing", "The group is not behind");
+
+    grow_orders(&mut client, 3);
+    client.produce("orders", 2, batch(&["d", "e"]));
+    check_everywhere(
+        &root,
+        "billing",
+        "unassigned",
+        "No member is assigned orders-1, orders-2, with 2 records unread.",
+    );
+    client.create_topic("late", 1);
+    until_shown(
+        &root,
+        "/group?id=billing",
+        "No member is assigned late-0, orders-1",
+    );
+}
+
+#[test]
+fn empty_groups_displace_no_group_with_members() {
+    let (broker, mut client) = start();
+    grow_orders(&mut client, 998);
+    // Each takes 1,000 of the 200,000 rows of a view.
+    for number in 0..400 {
+        commit_first(&mut client, &format!("empty-{number}"), 998);
+    }
+    let live = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    for group in live {
+        commit_first(&mut client, group, 998);
+        heartbeat(&mut client, group, 0);
+    }
+    let root = console_of(&broker, "root");
+    until_ok(|| {
+        let body = root.get("/groups").body;
+        let rows = body.split_once("<tbody>").map_or("", |(_, rows)| rows);
+        let first = rows.split_once("id=empty").map_or("", |(first, _)| first);
+        let is_first = |group| first.contains(&format!("/group?id={group}\""));
+        live.into_iter()
+            .all(is_first)
+            .then_some(())
+            .ok_or(body.clone())
+    });
+    assert_eq!(
+        broker.metric("kafka_consumergroup_members{consumergroup=\"h\"}"),
+        1.0
     );
 }

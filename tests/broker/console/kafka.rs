@@ -23,7 +23,6 @@ use crate::{
         TestBroker, batch, framed,
         http::CONSOLE,
         roaming::{Bootstrap, Transactions},
-        wait::until,
     },
     registry::security::{AUTHORIZER, SASL},
 };
@@ -89,7 +88,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
     until_shown(
         &root,
         "/topic/partitions?name=__consumer_offsets",
-        "0 healthy 2 2 0 0",
+        "0 in sync 2 2 0 0",
     );
     second
         .client()
@@ -125,7 +124,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
         ),
         ("/record?topic=payments&partition=0&offset=0", "was aborted"),
         ("/record?topic=payments&partition=0&offset=2", ", committed"),
-        ("/groups", "billing consumer Stable orders 1 – 1"),
+        ("/groups", "billing not known consumer Stable orders 1 – 1"),
         ("/group?id=billing", "test at 127.0.0.1"),
         (
             "/clients",
@@ -135,11 +134,8 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
         let text = until_shown(&root, target, expected);
         assert!(!text.contains("does not respond"), "{target}: {text}");
     }
-    // A warning about this machine's disk takes the place of the verdict.
-    until(|| {
-        let text = root.get("/").text();
-        text.contains("The cluster is healthy: 2 brokers respond") || text.contains(" free for ")
-    });
+    let text = until_shown(&root, "/", "or transactions on node 2 is not known");
+    assert!(!text.contains("healthy"), "{text}");
     assert_eq!(unknown.load(Relaxed), 0);
 
     // The requests have the broker's principal, which is a super user.

@@ -1,14 +1,12 @@
 //! One group: why it is behind, its charts, its partitions, its members and its rebalances.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use axum::response::{IntoResponse, Redirect, Response};
 use futures_util::future::join3;
 use maud::{Markup, html};
-use network::clock;
 
 use super::{
-    Missing, coordinator_of, inspect,
+    coordinator_of,
+    examination::Examination,
     list::{Age, age_cell},
     members::{self, Member},
     state_badge,
@@ -16,9 +14,9 @@ use super::{
 };
 use crate::{
     context::Cx,
-    pages::{transactions::Open, words::known},
+    pages::words::known,
     reports::{
-        groups::{CONSUMED, Commit, Group, LAG, Next, Position, Restart, Restarts, SHARE},
+        groups::{CONSUMED, Evidence, Examine, Group, LAG, Next, SHARE},
         history::{Line, Lines},
     },
     ui::{self, Descending, Failure, Level, Page, Section, Table, Unit, fmt, link},
@@ -36,144 +34,51 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
         members::rebalances(&cx, id),
     )
     .await;
-    let (coordinator, detail, mut missing) = coordinator_of(id, gathered)?;
+    let (coordinator, mut detail, mut missing) = coordinator_of(id, gathered)?;
     if detail.kind == SHARE {
         return Ok(Redirect::to(&ui::url("/queue", &[("id", id)])).into_response());
     }
-    let members = members::with_connections(detail.members, &connections);
-    // Neither Apache Kafka nor an earlier release counts them.
-    let restarts = cx.query(coordinator, &Restarts { id: id.to_owned() }).await;
-    let partitions = partitions(
-        &cx,
-        detail.commits,
-        &members,
-        restarts.unwrap_or_default(),
-        &mut missing,
-    )
-    .await;
-    let open = match partitions.iter().any(Partition::is_at_transaction) {
-        true => Open::gather(&cx, None, &missing).await,
-        false => Open::default(),
+    let lines = std::mem::take(&mut detail.lines);
+    let query = Examine {
+        ids: vec![id.to_owned()],
     };
-    let tools_kind = if detail.kind == "streams" {
-        "streams"
-    } else {
-        "consumer"
-    };
-    let params = [("group", id), ("kind", tools_kind)];
-    let skip = |at: &Position| {
-        let (partition, next) = (
-            at.partition.to_string(),
-            at.offset.saturating_add(1).to_string(),
-        );
-        let place = [
-            ("topic", &*at.topic),
-            ("partition", &partition),
-            ("to", "offset"),
-            ("value", &next),
-        ];
-        ui::action(
-            &cx,
-            "Skip this record",
-            "reset-offsets",
-            &[&params[..], &place].concat(),
-        )
-    };
-    let facts = Facts {
-        now: clock::now(),
-        skip: &skip,
-        kind: &detail.kind,
-        state: &detail.state,
-        rates: detail.rates,
-        usual_standing_ms: detail.usual_standing_ms,
-        members: &members,
-        partitions: &partitions,
-        rebalances: rebalances.as_deref().unwrap_or_default(),
-        open: &open,
-    };
-
-    let page = Page::new(&cx, Section::Groups, id)
-        .subtitle(html! {
-            (state_badge(&detail.state)) " A " (detail.kind) " group, coordinated by node " (link::node(coordinator))
-        })
-        .actions(html! {
-            (ui::action(&cx, "Reset offsets", "reset-offsets", &params))
-            (ui::action(&cx, "Change a setting", "set-config", &[("type", "groups"), ("name", id)]))
-            (ui::action(&cx, "Delete", "delete-group", &params))
-        })
-        .body(html! {
-            (ui::findings(verdict::findings(&facts)))
-            (stats(&facts))
-            (charts(&detail.lines))
-            (partitions_card(&cx, &facts))
-            (members::members_card(&cx, &members))
-            (members::rebalances_card(&cx, rebalances.as_deref()))
-        });
-    Ok(page.missing(&missing).live().into_response())
-}
-
-/// The partitions that have an offset, an owner or restarts, in the order of topics and indexes.
-async fn partitions(
-    cx: &Cx,
-    commits: Vec<Commit>,
-    members: &[Member],
-    restarts: Vec<Restart>,
-    missing: &mut Missing,
-) -> Vec<Partition> {
-    let mut owners = BTreeMap::new();
-    for (owner, member) in members.iter().enumerate() {
-        for (topic, indexes) in &member.facts.assignment {
-            owners.extend(
-                indexes
-                    .iter()
-                    .map(|index| ((topic.as_str(), *index), owner)),
-            );
-        }
-    }
-    let committed = commits
-        .iter()
-        .map(|it| (it.position.topic.as_str(), it.position.partition));
-    let committed: BTreeSet<_> = committed.collect();
-    let restarted = restarts
-        .iter()
-        .map(|it| (it.position.topic.as_str(), it.position.partition));
-    let read: BTreeSet<_> = owners.keys().copied().chain(restarted).collect();
-    let uncommitted = read
-        .difference(&committed)
-        .map(|&(topic, partition)| Commit {
-            position: Position {
-                topic: topic.to_owned(),
-                partition,
-                offset: -1,
-            },
-            time_ms: -1,
-            ..Commit::default()
-        });
-    let mut all: Vec<Commit> = uncommitted.collect();
-    all.extend(commits);
-    all.sort_by(|a, b| a.position.cmp(&b.position));
-
-    let positions: Vec<_> = all.iter().map(|it| &it.position).collect();
-    let logs = inspect(cx, &positions, missing).await;
-    let restarts: BTreeMap<_, _> = restarts.iter().map(|it| (&it.position, it)).collect();
-    let image = cx.image();
-    let partitions = all.into_iter().zip(logs).filter_map(|(commit, log)| {
-        let at = &commit.position;
-        let owner = owners.get(&(at.topic.as_str(), at.partition)).copied();
-        Some(Partition {
-            leader: image
-                .topic(&at.topic)?
-                .partitions
-                .get(&at.partition)?
-                .leader,
-            owner,
-            is_unassigned: owner.is_none() && !owners.is_empty(),
-            restart: restarts.get(at).copied().cloned(),
-            commit,
-            log,
-        })
+    // A coordinator of an earlier release has only the details.
+    let evidence = cx
+        .query(coordinator, &query)
+        .await
+        .unwrap_or_default()
+        .pop();
+    let evidence = evidence.unwrap_or_else(|| Evidence {
+        id: id.to_owned(),
+        detail,
+        ..Evidence::default()
     });
-    partitions.collect()
+    let examination = Examination::new(&cx, vec![evidence], &connections, &mut missing).await;
+
+    let mut page = Page::new(&cx, Section::Groups, id).missing(&missing).live();
+    if let Some(group) = examination.groups.first() {
+        let (detail, params) = (&group.evidence.detail, group.params());
+        let verdicts = examination.with_facts(&cx, group, verdict::verdicts);
+        let findings = Vec::from_iter(verdicts.into_iter().map(|it| it.finding));
+        page = page
+            .subtitle(html! {
+                (state_badge(&detail.state)) " A " (detail.kind) " group, coordinated by node " (link::node(coordinator))
+            })
+            .actions(html! {
+                (ui::action(&cx, "Reset offsets", "reset-offsets", &params))
+                (ui::action(&cx, "Change a setting", "set-config", &[("type", "groups"), ("name", id)]))
+                (ui::action(&cx, "Delete", "delete-group", &params))
+            })
+            .body(examination.with_facts(&cx, group, |facts| html! {
+                (ui::findings(findings))
+                (stats(facts))
+                (charts(&lines))
+                (partitions_card(&cx, facts))
+                (members::members_card(&cx, facts.members))
+                (members::rebalances_card(&cx, rebalances.as_deref()))
+            }));
+    }
+    Ok(page.into_response())
 }
 
 fn stats(facts: &Facts<'_>) -> Markup {

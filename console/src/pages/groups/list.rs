@@ -1,27 +1,45 @@
-//! The groups of all brokers, with their lag in records and in time.
+//! The groups of all brokers, with their verdicts, and their lag in records and in time.
 //!
 //! The lag in time is the age of the first unread record. Reading one for every partition would be too slow, so the groups that are not
 //! among the furthest behind get an estimate.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap},
+};
 
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use maud::{Markup, html};
 use network::clock;
 
-use super::{Missing, inspect, state_badge, topic_links, verdict::pause_max_ms};
+use super::{
+    Missing,
+    examination::Examination,
+    inspect, members, topic_links,
+    verdict::{self, Partition},
+};
 use crate::{
     context::Cx,
-    pages::words::{key, known},
-    reports::groups::{Groups, Log, Next, Outcomes, QueuePartition, Queues, SHARE, Summary},
-    ui::{self, Descending, Level, Table, fmt, link},
+    pages::{
+        queues,
+        verdicts::{self, Verdict},
+        words::{counted, finding, key, known},
+    },
+    reports::{
+        connections::Connection,
+        groups::{
+            EXAMINED_MAX, Evidence, Examine, Groups, Log, Next, Outcomes, QueuePartition, Queues,
+            SHARE, Summary,
+        },
+    },
+    ui::{self, Finding, Level, Table, fmt, link},
 };
 
 /// The most partitions of queues whose first record is read.
 const QUEUE_PARTITIONS_MAX: usize = 500;
 
 pub(in crate::pages) struct Listing {
-    /// By id.
+    /// By id, until they are judged.
     pub(in crate::pages) rows: Vec<Row>,
     pub(in crate::pages) missing: Missing,
     is_partial: bool,
@@ -30,9 +48,10 @@ pub(in crate::pages) struct Listing {
 pub(in crate::pages) struct Row {
     pub(in crate::pages) group: Summary,
     pub(in crate::pages) age: Age,
-    /// An offset stands before an unread record. Kafka calls such a group stable.
-    is_stalled: bool,
-    /// The records in assigned partitions that have no committed offset.
+    coordinator: i32,
+    /// Those of its page. `None` if the group was not examined.
+    verdicts: Option<Vec<Verdict>>,
+    /// The records in the partitions that have no committed offset.
     pub(super) uncommitted: i64,
     /// Of a queue.
     pub(in crate::pages) outcomes: Outcomes,
@@ -50,7 +69,7 @@ pub(in crate::pages) enum Age {
 }
 
 impl Listing {
-    /// Without ages. With `topic`, only that topic counts.
+    /// Without ages and verdicts. With `topic`, only that topic counts.
     pub(super) async fn new(cx: &Cx, topic: Option<&str>) -> Self {
         let topic = topic.map(str::to_owned);
         Self::gather(
@@ -63,8 +82,10 @@ impl Listing {
         .await
     }
 
-    pub(super) async fn with_ages(cx: &Cx, topic: Option<&str>) -> Self {
-        Self::new(cx, topic).await.read_ages(cx).await
+    /// With ages and verdicts.
+    pub(in crate::pages) async fn examined(cx: &Cx, topic: Option<&str>) -> Self {
+        let (listing, connections) = join(Self::new(cx, topic), members::connections(cx)).await;
+        listing.read_ages(cx).await.judge(cx, &connections).await
     }
 
     pub(in crate::pages) async fn of_queues(cx: &Cx) -> Self {
@@ -72,7 +93,8 @@ impl Listing {
             topic: None,
             only_queues: true,
         };
-        Self::gather(cx, query).await.read_ages(cx).await
+        let listing = Self::gather(cx, query).await;
+        listing.read_ages(cx).await.judge(cx, &[]).await
     }
 
     async fn gather(cx: &Cx, query: Groups) -> Self {
@@ -82,11 +104,15 @@ impl Listing {
         };
         let (groups, queues) = join(cx.query_all(&query), cx.query_all(&of_queues)).await;
         let is_partial = groups.reports.iter().any(|(_, list)| list.is_partial);
-        let summaries = groups.reports.into_iter().flat_map(|(_, list)| list.groups);
-        let rows = summaries.map(|group| Row {
+        let summaries = groups
+            .reports
+            .into_iter()
+            .flat_map(|(node, list)| list.groups.into_iter().map(move |it| (node, it)));
+        let rows = summaries.map(|(coordinator, group)| Row {
             group,
             age: Age::Unknown,
-            is_stalled: false,
+            coordinator,
+            verdicts: None,
             uncommitted: 0,
             outcomes: Outcomes::default(),
         });
@@ -122,28 +148,116 @@ impl Listing {
             let own;
             (own, logs) = logs.split_at(row.group.lagging.len());
             let committed = row.group.lagging.iter().take_while(|it| 0 <= it.offset);
-            let (own, uncommitted) = own.split_at(committed.count());
-            row.uncommitted = uncommitted
-                .iter()
-                .flatten()
-                .map(records_of)
-                .fold(0, i64::saturating_add);
-            row.age = row.age_by(own, now);
-            row.is_stalled = is_stalled(&row.group, own);
+            row.age = row.age_by(&own[..committed.count()], now);
         }
         self
     }
 
+    /// Gives the rows the verdicts of their pages, and sorts them for the reader. If there are too many, those that the search finds
+    /// are examined first, then those with members, and then those with the largest lag.
+    async fn judge(mut self, cx: &Cx, connections: &[Connection]) -> Self {
+        let wanted = cx.params.get("q").trim().to_lowercase();
+        self.rows.sort_by_cached_key(|row| {
+            let is_wanted = row.group.id.to_lowercase().contains(&wanted);
+            Reverse((is_wanted, row.has_members(), row.lag()))
+        });
+        let mut ids: BTreeMap<i32, Vec<String>> = BTreeMap::new();
+        for row in &mut self.rows {
+            let (group, own) = (&row.group, ids.entry(row.coordinator).or_default());
+            if group.kind == SHARE {
+                let length = row.lag().unwrap_or(0);
+                row.verdicts = Some(queues::verdicts(
+                    group.member_count,
+                    length,
+                    group.is_partial,
+                    &row.outcomes,
+                ));
+            } else if own.len() < EXAMINED_MAX {
+                own.push(group.id.clone());
+            }
+        }
+        ids.retain(|_, ids| !ids.is_empty());
+        let queries = ids
+            .into_iter()
+            .map(|(node, ids)| async move { cx.query(node, &Examine { ids }).await });
+        let reports = join_all(queries.collect::<Vec<_>>()).await;
+        // The groups of a coordinator that does not report, such as one of an earlier release, stay without verdicts.
+        let mut evidence: Vec<Evidence> = reports.into_iter().flatten().flatten().collect();
+        evidence.sort_by_key(|it| {
+            Reverse((
+                it.id.to_lowercase().contains(&wanted),
+                !it.detail.members.is_empty(),
+            ))
+        });
+        let examination = Examination::new(cx, evidence, connections, &mut self.missing).await;
+        let groups: HashMap<_, _> = examination
+            .groups
+            .iter()
+            .map(|it| (&it.evidence.id, it))
+            .collect();
+        for row in &mut self.rows {
+            if let Some(group) = groups.get(&row.group.id) {
+                examination.with_facts(cx, group, |facts| {
+                    let uncommitted = facts.partitions.iter().filter(|it| !it.is_committed());
+                    row.uncommitted = uncommitted
+                        .map(Partition::waiting)
+                        .fold(0, i64::saturating_add);
+                    row.verdicts = Some(verdict::verdicts(facts));
+                });
+            }
+        }
+        self.rows.sort_by_cached_key(|row| {
+            let trouble = row.level().filter(|level| Level::Warning <= *level);
+            Reverse((row.has_members(), trouble, row.lag()))
+        });
+        self
+    }
+
+    /// The worst verdicts, each after its group's name, and what could not be checked. `list` is the URL of the rows.
+    pub(in crate::pages) fn headlines(&self, list: &str) -> Vec<Finding> {
+        let (mut findings, mut unchecked) = (Vec::new(), 0_usize);
+        for row in &self.rows {
+            let is_in_use = row.has_members() || Some(0) < row.lag() || row.group.is_partial;
+            unchecked += usize::from(row.verdicts.is_none() && is_in_use);
+            for it in row
+                .verdicts
+                .iter()
+                .flatten()
+                .filter(|it| it.needs_attention())
+            {
+                findings.push(finding(
+                    it.finding.level,
+                    html! { (row.link()) ": " (it.finding.sentence) },
+                ));
+            }
+        }
+        let mut findings = verdicts::headlines(findings, list);
+        if 0 < unchecked {
+            findings.push(finding(Level::Unknown, html! {
+                "The state of " (counted(unchecked, "group", "groups")) " with members or a lag is not known: there are too many to check, "
+                "or the coordinator has not reported. A group's page checks it."
+            }));
+        }
+        if self.is_partial {
+            findings.push(finding(Level::Unknown, html! {
+                "Some groups are missing: a coordinator is loading them, or has more than a list can hold, or runs Apache Kafka and has groups of other kinds."
+            }));
+        }
+        findings
+    }
+
     pub(super) fn table(self, cx: &Cx, empty: Markup) -> Markup {
-        let note = self.note();
+        let (note, findings) = (self.note(), self.headlines("/groups"));
         let rate = |rate: Option<f64>| known(rate.map(fmt::rate));
         let table = Table::new(cx, "", self.rows)
             .search(|row| &row.group.id)
             .column("Group", Row::link)
             .sorted_by(|row| row.group.id.clone())
+            .column("Health", Row::health_cell)
+            .sorted_by(|row| Reverse(row.level()))
             .column("Kind", |row| row.group.kind.clone())
             .sorted_by(|row| row.group.kind.clone())
-            .column("State", Row::state_cell)
+            .column("State", |row| row.group.state.clone())
             .sorted_by(|row| row.group.state.clone())
             .column("Topics", Row::topics_cell)
             .number("Members", |row| row.group.member_count)
@@ -156,16 +270,14 @@ impl Listing {
             .sorted_by(Row::lag)
             .number("Lag in time", |row| row.age.cell())
             .sorted_by(|row| row.age.ms())
-            .default_sort("Lag", Descending)
             .empty(empty);
-        html! { (ui::card("", table.render())) (note) }
+        html! { (ui::findings(findings)) (ui::card("", table.render())) (note) }
     }
 
     /// Explains the marks that the rows have.
     pub(in crate::pages) fn note(&self) -> Markup {
         let has = |is_it: fn(&Row) -> bool| self.rows.iter().any(is_it);
         html! {
-            @if self.is_partial { p.notice { "Some groups are missing: a coordinator is loading them, or has more than this list can hold, or runs Apache Kafka and has groups of other kinds." } }
             @if has(|row| Some(0) < row.lag()) {
                 p.muted {
                     "The time is the age of the oldest record that waits, by its timestamp."
@@ -196,12 +308,21 @@ impl Row {
         }
     }
 
-    pub(super) fn state_cell(&self) -> Markup {
-        match (self.is_stalled, self.uncommitted) {
-            (true, _) => ui::badge(Level::Warning, "Stable, stalled"),
-            (false, 1..) => ui::badge(Level::Warning, "Stable, not committed"),
-            (false, _) => state_badge(&self.group.state),
+    pub(in crate::pages) fn health_cell(&self) -> Markup {
+        match &self.verdicts {
+            Some(all) => verdicts::badges(all),
+            None => ui::badge(Level::Unknown, "not checked"),
         }
+    }
+
+    pub(in crate::pages) fn level(&self) -> Option<Level> {
+        self.verdicts
+            .as_deref()
+            .map_or(Some(Level::Unknown), verdicts::worst)
+    }
+
+    fn has_members(&self) -> bool {
+        0 < self.group.member_count
     }
 
     pub(in crate::pages) fn lag_cell(&self) -> Markup {
@@ -293,15 +414,6 @@ pub(in crate::pages) fn age_cell(ms: Option<i64>) -> Markup {
     }))
 }
 
-/// `logs` belong to the group's listed lagging partitions. A lag may be only transaction markers, which nobody has to commit.
-fn is_stalled(group: &Summary, logs: &[Option<Log>]) -> bool {
-    let pause_max_ms = pause_max_ms(&group.kind, group.usual_standing_ms);
-    let has_record =
-        |log: &Option<Log>| log.is_some_and(|it| matches!(it.next, Next::Record { .. }));
-    let mut partitions = group.standing_ms.iter().zip(logs);
-    group.state == "Stable" && partitions.any(|(ms, log)| pause_max_ms <= *ms && has_record(log))
-}
-
 fn find<'a>(rows: &'a mut [Row], id: &str) -> Option<&'a mut Row> {
     let at = rows.binary_search_by(|row| row.group.id.as_str().cmp(id));
     rows.get_mut(at.ok()?)
@@ -338,24 +450,6 @@ mod tests {
     use crate::reports::groups::Rates;
 
     #[test]
-    fn a_group_is_stalled_only_where_it_stands_before_a_record() {
-        let group = Summary {
-            state: "Stable".to_owned(),
-            standing_ms: vec![60_000, 0],
-            ..Summary::default()
-        };
-        let (offset, timestamp) = (0, 0);
-        let [unread, markers] = [Next::Record { offset, timestamp }, Next::Nothing].map(|next| {
-            Some(Log {
-                next,
-                ..Log::default()
-            })
-        });
-        assert!(is_stalled(&group, &[unread, markers]));
-        assert!(!is_stalled(&group, &[markers, unread]));
-    }
-
-    #[test]
     fn an_age_says_whether_it_was_read_in_full_in_part_or_not_at_all() {
         let age = |timestamps: &[i64], rates| {
             let topics = vec![("t".to_owned(), 50)];
@@ -368,7 +462,8 @@ mod tests {
             let row = Row {
                 group,
                 age: Age::Unknown,
-                is_stalled: false,
+                coordinator: 1,
+                verdicts: None,
                 uncommitted: 0,
                 outcomes: Outcomes::default(),
             };

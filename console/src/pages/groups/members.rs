@@ -11,8 +11,8 @@ use crate::{
     pages::words::known,
     reports::{
         connections::{Connection, Connections},
-        events::{Event, Events, Kind},
-        groups,
+        events::Events,
+        groups::{self, Rebalance},
     },
     ui::{self, Level, Table, fmt, link},
 };
@@ -34,17 +34,6 @@ pub(in crate::pages) struct Member {
     pub(super) is_throttled: bool,
 }
 
-#[derive(Debug)]
-pub(in crate::pages) struct Rebalance {
-    pub(super) time_ms: i64,
-    /// Since `first_ms`.
-    pub(super) count: u64,
-    pub(super) first_ms: i64,
-    /// Empty if no member caused it.
-    pub(super) member: String,
-    pub(super) cause: String,
-}
-
 /// The connections of all brokers. Empty without DESCRIBE on the cluster.
 pub(in crate::pages) async fn connections(cx: &Cx) -> Vec<Connection> {
     let reports = cx.query_all(&Connections::default()).await.reports;
@@ -63,24 +52,7 @@ pub(in crate::pages) async fn rebalances(cx: &Cx, group: &str) -> Option<Vec<Reb
     };
     let reports = Some(cx.query_all(&query).await.reports).filter(|it| !it.is_empty())?;
     let events = reports.into_iter().flat_map(|(_, events)| events);
-    let rebalances = events.filter_map(
-        |Event {
-             first_ms,
-             last_ms,
-             count,
-             kind,
-         }| match kind {
-            Kind::Rebalance { member, cause, .. } => Some(Rebalance {
-                time_ms: last_ms,
-                count,
-                first_ms,
-                member,
-                cause,
-            }),
-            _ => None,
-        },
-    );
-    let mut rebalances: Vec<_> = rebalances.collect();
+    let mut rebalances: Vec<_> = events.filter_map(|it| Some(Rebalance::of(it)?.1)).collect();
     rebalances.sort_by_key(|it| Reverse(it.time_ms));
     Some(rebalances)
 }

@@ -3,6 +3,8 @@
 //! A broker sees only commits, so every consumer stands still between two of them. A pause counts as trouble once it is longer than
 //! twice the group's own recent pauses, plus [`PAUSE_MS`].
 
+mod assignment;
+mod loss;
 #[cfg(test)]
 mod tests;
 
@@ -10,12 +12,16 @@ use maud::{Markup, html};
 
 use super::{
     list::{age_ms, records_of},
-    members::{Member, Rebalance},
+    members::Member,
     records, some_of,
 };
 use crate::{
-    pages::{transactions::Open, words::finding},
-    reports::groups::{Commit, Log, Next, Position, Rates, Restart},
+    pages::{
+        transactions::Open,
+        verdicts::{Verdict, worst},
+        words::finding,
+    },
+    reports::groups::{Commit, Departure, Log, Next, Position, Rates, Rebalance, Restart, Skip},
     ui::{Finding, Level, fmt, link},
 };
 
@@ -24,9 +30,6 @@ const PAUSE_MS: i64 = 10_000;
 
 /// Kafka Streams commits every 30 s by default, which samples measure as a pause of 20 s.
 const STREAMS_PAUSE_MS: i64 = 20_000;
-
-/// A loss by retention that is nearer than this is critical.
-const LOSS_SOON_MS: i64 = 3_600_000;
 
 /// A client that has dropped out of its group so often, last within so many milliseconds, is in trouble. The time is twice the default of
 /// `max.poll.interval.ms`.
@@ -49,12 +52,13 @@ pub(super) struct Facts<'a> {
     pub(super) partitions: &'a [Partition],
     /// Newest first.
     pub(super) rebalances: &'a [Rebalance],
+    pub(super) skips: &'a [Skip],
     pub(super) open: &'a Open,
     /// The button that moves the group past a record.
     pub(super) skip: &'a (dyn Fn(&Position) -> Markup + Sync),
 }
 
-/// A partition that has a committed offset or an owner.
+/// A partition of a topic that the members read, or one with a committed offset.
 #[derive(Debug, Default)]
 pub(super) struct Partition {
     /// The offset is -1 if nothing is committed.
@@ -65,43 +69,60 @@ pub(super) struct Partition {
     pub(super) log: Option<Log>,
     /// An index into the members.
     pub(super) owner: Option<usize>,
-    /// Members have other partitions, and none has this one. Offsets outlast a subscription.
+    /// No member has it, although the group reads its topic or has an assignment of others.
     pub(super) is_unassigned: bool,
+    /// Members subscribe to its topic, or have partitions of it. Offsets outlast a subscription.
+    pub(super) is_subscribed: bool,
     /// At the committed offset.
     pub(super) restart: Option<Restart>,
 }
 
-/// Each cause that the facts show, or else how the group gets on. A loss by retention is added.
-pub(super) fn findings(facts: &Facts<'_>) -> Vec<Finding> {
+/// Each cause that the facts show, or else how the group gets on. That is green only if no other verdict casts doubt on it.
+pub(super) fn verdicts(facts: &Facts<'_>) -> Vec<Verdict> {
+    let labeled = |(label, finding): (_, Option<Finding>)| Some(Verdict::new(label, finding?));
     let crash_loop = facts.crash_loop();
+    let throttled = facts.throttled().filter(|_| crash_loop.is_none());
+    let stuck = facts
+        .stuck()
+        .filter(|_| crash_loop.is_none() && throttled.is_none());
     let dropouts = facts.dropouts().filter(|_| crash_loop.is_none());
     let causes = [
-        facts.without_leader(),
-        facts.behind_transaction(),
-        facts.without_members(),
-        facts.rebalancing(),
-        crash_loop
-            .or_else(|| facts.throttled())
-            .or_else(|| facts.stuck()),
-        dropouts,
+        ("no leader", facts.without_leader()),
+        ("open transaction", facts.behind_transaction()),
+        ("no members", facts.without_members()),
+        ("rebalancing", facts.rebalancing()),
+        ("crash loop", crash_loop),
+        ("throttled", throttled),
+        ("stuck", stuck),
+        ("members drop out", dropouts),
     ];
-    let mut findings: Vec<Finding> = causes.into_iter().flatten().collect();
-    let uncommitted = facts.uncommitted();
-    if findings.is_empty() {
-        // With records in a partition that has no commit, nobody knows that the group is not behind.
-        findings.extend(
-            Some(facts.progress()).filter(|it| uncommitted.is_none() || Level::Good < it.level),
-        );
+    let mut verdicts: Vec<Verdict> = causes.into_iter().filter_map(labeled).collect();
+    let gaps = [
+        ("not known", facts.unreported()),
+        ("not committed", facts.uncommitted()),
+        ("unassigned", facts.unassigned()),
+        ("not subscribed", facts.unsubscribed()),
+    ];
+    let gaps: Vec<Verdict> = gaps.into_iter().filter_map(labeled).collect();
+    let has_gaps = !gaps.is_empty();
+    if verdicts.is_empty() {
+        verdicts.push(facts.progress());
     }
-    findings.extend(uncommitted);
-    let is_troubled = findings.iter().any(|it| Level::Warning <= it.level);
-    findings.extend(facts.unassigned());
-    findings.extend(
-        facts
-            .lost()
-            .or_else(|| facts.loss_ahead().filter(|_| is_troubled)),
-    );
-    findings
+    verdicts.extend(gaps);
+    let is_troubled = Some(Level::Warning) <= worst(&verdicts);
+    let lost = facts.lost();
+    let loss_ahead = facts.loss_ahead().filter(|_| is_troubled && lost.is_none());
+    let effects = [
+        ("hot partition", facts.hot_partition()),
+        ("skipped records", facts.skipped()),
+        ("records deleted", lost),
+        ("retention ahead", loss_ahead),
+    ];
+    verdicts.extend(effects.into_iter().filter_map(labeled));
+    if has_gaps || verdicts.iter().any(Verdict::needs_attention) {
+        verdicts.retain(|it| it.finding.level != Level::Good);
+    }
+    verdicts
 }
 
 impl Partition {
@@ -148,6 +169,14 @@ impl Partition {
     fn record(&self, offset: i64) -> Markup {
         let at = &self.commit.position;
         html! { "record " (link::record(&at.topic, at.partition, offset)) " of " (self.link()) }
+    }
+
+    /// The records that the group has yet to read. Without a commit, that may be all of them.
+    pub(super) fn waiting(&self) -> i64 {
+        match self.is_committed() {
+            true => self.lag().filter(|_| self.has_unread()).unwrap_or(0),
+            false => self.log.as_ref().map_or(0, records_of),
+        }
     }
 
     /// Transaction markers and aborted records count as lag, but no consumer has to process them.
@@ -315,13 +344,13 @@ impl Facts<'_> {
         let last_commit_ms = self.partitions.iter().map(|it| it.commit.time_ms).max();
         let has_work = 0 < self.lag() || !self.partitions.iter().any(Partition::is_committed);
         let is_dropout = |it: &&Rebalance| {
-            // The reason that a client gives for joining may have its id.
-            let is_timeout = it.cause.contains("time") && !it.cause.starts_with("a member joins");
-            // Members also leave when they are done or redeployed, but they have committed before.
-            let is_in_vain = it.cause.starts_with("a member leaves")
-                && has_work
-                && last_commit_ms < Some(it.first_ms);
-            (is_timeout || is_in_vain) && self.now - it.time_ms < LOOP_MS
+            let has_dropped_out = match it.departure {
+                Some(Departure::TimedOut) => true,
+                // Members also leave when they are done or redeployed, but they have committed before.
+                Some(Departure::Left) => has_work && last_commit_ms < Some(it.first_ms),
+                None => false,
+            };
+            has_dropped_out && self.now - it.time_ms < LOOP_MS
         };
         let dropouts = self.rebalances.iter().filter(is_dropout);
         let last = dropouts
@@ -383,7 +412,7 @@ impl Facts<'_> {
         let waiting = self
             .partitions
             .iter()
-            .filter(|it| !it.is_committed() && self.state == "Stable");
+            .filter(|it| !it.is_committed() && it.owner.is_some() && self.state == "Stable");
         let waiting = waiting.filter_map(|it| {
             Some((
                 it,
@@ -411,155 +440,66 @@ impl Facts<'_> {
         ))
     }
 
-    /// The verdict on a stable group in which nothing blocks.
-    fn progress(&self) -> Finding {
-        let lag = self.lag();
-        let mut committed = self
+    fn unreported(&self) -> Option<Finding> {
+        let unknown = self
             .partitions
             .iter()
-            .filter(|it| it.is_committed())
-            .peekable();
-        if self.partitions.is_empty() {
-            let sentence = html! {
-                "No member is assigned a partition of a topic that you may see. If the group should read, the topics that its members "
-                "subscribe to may not exist. Their clients' pages name a missing topic."
-            };
-            return finding(Level::Info, sentence);
-        }
-        if committed.peek().is_none() {
-            let sentence = html! { "The group has not committed an offset in a topic that you may see, so its lag is unknown." };
-            return finding(Level::Info, sentence);
-        }
-        let unknown: Vec<_> = committed.filter(|it| it.log.is_none()).collect();
+            .filter(|it| 0 <= it.leader && it.log.is_none());
+        let unknown: Vec<_> = unknown.collect();
+        let sentence = html! { "The lag in " (links(&unknown)) " is not known, because the leader has not reported." };
+        (!unknown.is_empty()).then(|| finding(Level::Unknown, sentence))
+    }
+
+    /// The verdict on a stable group in which nothing blocks.
+    fn progress(&self) -> Verdict {
+        let lag = self.lag();
         let (produced, consumed) = self
             .rates
             .map_or((0.0, 0.0), |it| (it.produced, it.consumed));
         let speeds =
             html! { "it commits " (fmt::rate(consumed)) " while " (fmt::rate(produced)) " arrive" };
-        let is_measured = self.is_trailing() && 0.0 < consumed;
-        let (level, sentence) = match self.catch_up_ms() {
-            Some(ms) => (
+        let not_behind = "The group is not behind: each partition of its topics has a member, and ";
+        let (label, level, sentence) = match self.catch_up_ms() {
+            _ if self.partitions.is_empty() => (
+                "no partitions",
                 Level::Info,
                 html! {
-                    "The group is catching up: " (speeds) ", so its lag of " (records(lag)) " is gone in about " (fmt::duration(ms)) "."
+                    "No member is assigned a partition of a topic that you may see. If the group should read, the topics that its members "
+                    "subscribe to may not exist. Their clients' pages name a missing topic."
                 },
             ),
-            None if is_measured => (
+            Some(ms) => (
+                "catching up",
+                Level::Info,
+                html! { "The group is catching up: " (speeds) ", so its lag of " (records(lag)) " is gone in about " (fmt::duration(ms)) "." },
+            ),
+            None if self.is_trailing() && 0.0 < consumed => (
+                "too slow",
                 Level::Warning,
-                html! {
-                    "The group is too slow: " (speeds) ", and it is " (records(lag)) " behind."
-                },
+                html! { "The group is too slow: " (speeds) ", and it is " (records(lag)) " behind." },
             ),
-            None if !unknown.is_empty() => (
-                Level::Warning,
-                html! {
-                    "The lag in " (links(&unknown)) " is unknown, because the leader has not reported."
-                },
-            ),
-            None if lag == 0 => (Level::Good, html! { "The group is not behind." }),
-            None if lag as f64 <= consumed * self.pause_max_ms() as f64 / 1000.0 => (
+            None if lag == 0 => (
+                "not behind",
                 Level::Good,
-                html! {
-                    "The group is not behind: its lag of " (records(lag)) " is what arrives between two commits."
-                },
+                html! { (not_behind) "no record waits." },
+            ),
+            None if lag as f64 <= consumed * self.pause_max_ms() as f64 / 1000.0 => (
+                "not behind",
+                Level::Good,
+                html! { (not_behind) "its lag of " (records(lag)) " is what arrives between two commits." },
+            ),
+            None if self.rates.is_none() => (
+                "not known",
+                Level::Unknown,
+                html! { "The group has a lag of " (records(lag)) ". Its rates are not known, so it may only be between two commits." },
             ),
             None => (
+                "lag",
                 Level::Info,
-                html! {
-                    "The group has a lag of " (records(lag)) ", and may only be between two commits."
-                },
+                html! { "The group has a lag of " (records(lag)) ", and may only be between two commits." },
             ),
         };
-        finding(level, sentence)
-    }
-
-    fn unassigned(&self) -> Option<Finding> {
-        let left = self
-            .partitions
-            .iter()
-            .filter(|it| it.has_unread() && !self.is_read(it));
-        let left: Vec<_> = left.collect();
-        (!left.is_empty()).then(|| {
-            finding(
-                Level::Info,
-                html! {
-                    "No member is assigned " (links(&left)) ", so the lag there does not shrink."
-                },
-            )
-        })
-    }
-
-    fn lost(&self) -> Option<Finding> {
-        let deleted = |it: &Partition| {
-            Some(it.log?.start_offset - it.commit.position.offset).filter(|count| 0 < *count)
-        };
-        let passed = self
-            .partitions
-            .iter()
-            .filter(|it| it.is_committed() && self.is_read(it));
-        let passed: Vec<_> = passed.filter(|it| deleted(it).is_some()).collect();
-        let count = passed
-            .iter()
-            .filter_map(|it| deleted(it))
-            .reduce(i64::saturating_add)?;
-        // A consumer that has read a whole transaction commits the offset of its marker.
-        let may_be_markers = passed.iter().all(|it| deleted(it) == Some(1));
-        Some(finding(
-            if may_be_markers {
-                Level::Info
-            } else {
-                Level::Critical
-            },
-            html! {
-                "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
-                " that the group has not committed can no longer be read."
-            },
-        ))
-    }
-
-    /// Retention deletes whole segments, so a record may stay longer than this says.
-    fn loss_ahead(&self) -> Option<Finding> {
-        let total = self.lag();
-        let losses = self
-            .unread()
-            .filter_map(|it| Some((self.loss_ms(it, total)?, it)));
-        let (ms, partition) = losses.min_by_key(|(ms, _)| *ms)?;
-        let level = if ms < LOSS_SOON_MS {
-            Level::Critical
-        } else {
-            Level::Info
-        };
-        Some(finding(
-            level,
-            html! {
-                @if ms <= 0 { "Retention may delete unread records of " (partition.link()) " at any moment." }
-                @else { "If nothing changes, retention may delete unread records of " (partition.link()) " in about " (fmt::duration(ms)) "." }
-            },
-        ))
-    }
-
-    /// The group's rates are shared out among its partitions by their lag.
-    fn loss_ms(&self, partition: &Partition, total_lag: i64) -> Option<i64> {
-        let (log, lag) = (partition.log?, partition.lag()?);
-        let (produced, consumed) = self
-            .rates
-            .map_or((0.0, 0.0), |it| (it.produced, it.consumed));
-        let is_standing =
-            self.members.is_empty() || 0 < partition.commit.standing_ms || consumed == 0.0;
-        // The share of the arriving records that stays unread. The first unread record ages by as much of each second.
-        let unread = if is_standing {
-            1.0
-        } else {
-            1.0 - consumed / produced
-        };
-        let by_time = log.retention_ms.zip(partition.age_ms(self.now));
-        let by_time = by_time
-            .and_then(|(limit_ms, age_ms)| time_ms((limit_ms - age_ms) as f64 / 1000.0, unread));
-        let growth = produced * unread * lag as f64 / total_lag as f64;
-        let by_size = log
-            .retention_records
-            .and_then(|limit| time_ms((limit - lag) as f64, growth));
-        by_time.into_iter().chain(by_size).min()
+        Verdict::new(label, finding(level, sentence))
     }
 
     /// During a rebalance, partitions are without an owner for a while.
@@ -590,7 +530,7 @@ impl Facts<'_> {
 }
 
 /// The shortest pause that counts as trouble for a group of this kind and pace.
-pub(super) fn pause_max_ms(kind: &str, usual_standing_ms: i64) -> i64 {
+fn pause_max_ms(kind: &str, usual_standing_ms: i64) -> i64 {
     let least_ms = if kind == "streams" {
         STREAMS_PAUSE_MS
     } else {

@@ -1,6 +1,6 @@
 //! What fills a disk: the time left, the topics by growth, and why retention or compaction frees nothing.
 
-use std::{collections::HashSet, mem::discriminant};
+use std::collections::HashSet;
 
 use config::TopicConfig;
 use maud::{Markup, html};
@@ -9,7 +9,8 @@ use super::survey::Broker;
 use crate::{
     context::Cx,
     pages::{
-        topics::health::config_of,
+        topics::{health::config_of, is_internal},
+        verdicts::Verdict,
         words::{count, finding, key, known, list, node},
     },
     reports::{
@@ -156,30 +157,27 @@ pub(super) fn topics(cx: &Cx, usages: &[TopicUsage], connections: &[Connection])
         .render()
 }
 
-/// The obstacles of topics on one or more nodes, each kind once for a topic.
-pub(crate) fn topic_findings(cx: &Cx, usages: &[(i32, Vec<TopicUsage>)]) -> Vec<Finding> {
-    let (mut findings, mut said) = (Vec::new(), HashSet::new());
-    for (id, usage) in usages
-        .iter()
-        .flat_map(|(id, all)| all.iter().map(move |it| (*id, it)))
-    {
-        let is_internal = crate::pages::topics::is_internal(&cx.config(), &usage.name);
-        for obstacle in &usage.obstacles {
-            let is_ordinary = match obstacle.cause {
-                Cause::ActiveSegment { .. } => is_internal || usage.size_bytes < NOTABLE_BYTES,
-                Cause::UnlimitedRetention => is_internal,
-                _ => false,
-            };
-            if !is_ordinary && said.insert((&usage.name, discriminant(&obstacle.cause))) {
-                findings.push(explain(id, usage, obstacle));
-            }
-        }
-    }
-    findings
-}
-
-fn explain(id: i32, usage: &TopicUsage, obstacle: &Obstacle) -> Finding {
-    let (topic, index) = (&*usage.name, obstacle.partition);
+/// The verdict on an obstacle of a topic that has `size_bytes` on the node `id`. `None` if the obstacle is ordinary for such a topic.
+pub(crate) fn explain(
+    cx: &Cx,
+    id: i32,
+    topic: &str,
+    size_bytes: u64,
+    obstacle: &Obstacle,
+) -> Option<Verdict> {
+    let is_internal = is_internal(&cx.config(), topic);
+    let (label, level) = match obstacle.cause {
+        Cause::UnlimitedRetention | Cause::ActiveSegment { .. } if is_internal => return None,
+        Cause::ActiveSegment { .. } if size_bytes < NOTABLE_BYTES => return None,
+        // These two may be just what the topic's owner wants.
+        Cause::UnlimitedRetention => ("unlimited retention", Level::Info),
+        Cause::ActiveSegment { .. } => ("one segment", Level::Info),
+        Cause::FutureTimestamp { .. } => ("future timestamp", Level::Warning),
+        Cause::Uncleanable | Cause::CleanerStopped => ("not compacted", Level::Warning),
+        Cause::OpenTransaction { .. } => ("open transaction", Level::Warning),
+        Cause::LateCopies { .. } => ("late copies", Level::Warning),
+    };
+    let index = obstacle.partition;
     let partition = link::partition(topic, index);
     let settings = ui::url("/topic/settings", &[("name", topic)]);
     let sentence = match obstacle.cause {
@@ -211,11 +209,7 @@ fn explain(id: i32, usage: &TopicUsage, obstacle: &Obstacle) -> Finding {
             ". Only copied segments leave the disk."
         },
     };
-    // These two may be just what the topic's owner wants.
-    match obstacle.cause {
-        Cause::UnlimitedRetention | Cause::ActiveSegment { .. } => finding(Level::Info, sentence),
-        _ => finding(Level::Warning, sentence),
-    }
+    Some(Verdict::new(label, finding(level, sentence)))
 }
 
 /// Says that the topics are not the cause, if a disk fills within a day and they account for less than a tenth of its growth.

@@ -49,6 +49,11 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
         findings.extend(broker.hung_directories.iter().map(|path| hang(id, path)));
         findings.extend(Disk::all(id, broker).filter_map(|disk| disk.finding()));
         if let Some(status) = &broker.status {
+            if broker.lacks_directories && !broker.is_kafka() {
+                let sentence =
+                    html! { (node(id)) " has not reported whether a directory is full or hangs." };
+                findings.push(finding(Level::Unknown, sentence));
+            }
             findings.extend(refused_connections(id, broker));
             findings.extend(of_replicas(id, status));
             findings.extend(of_services(id, status, survey.now));

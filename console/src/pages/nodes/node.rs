@@ -55,7 +55,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let subtitle = html! {
         @if let Some(broker) = broker {
             @let share = survey.health.by_node.get(&id);
-            (super::state(broker)) " Leads " (counted(share.map_or(0, |it| it.leaders), "partition", "partitions"))
+            (super::state(&survey, id, broker)) " Leads " (counted(share.map_or(0, |it| it.leaders), "partition", "partitions"))
             ", and has " (counted(share.map_or(0, |it| it.replicas), "replica", "replicas")) ". "
         }
         @if let (Some(voter), Quorum::Led { leader, .. }) = (voter, &survey.quorum) {
@@ -70,7 +70,10 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             let mut findings = Vec::from_iter(broker.and_then(|it| disk::other_files(id, it)));
             findings.extend(disk::fastest(&topics, &connections));
             let table = disk::topics(&cx, &topics, &connections);
-            findings.extend(disk::topic_findings(&cx, &[(id, topics)]));
+            for it in &topics {
+                let explain = |obstacle| disk::explain(&cx, id, &it.name, it.size_bytes, obstacle);
+                findings.extend(it.obstacles.iter().filter_map(explain).map(|it| it.finding));
+            }
             filling = Some(html! { (ui::findings(findings)) (table) });
         }
         // A silent node has a finding.

@@ -53,6 +53,8 @@ pub(crate) struct Broker {
     pub(crate) last_state: Option<LastState>,
     pub(crate) full_directories: Vec<String>,
     pub(crate) hung_directories: Vec<String>,
+    /// It has not said whether a directory is full, or whether one hangs.
+    pub(crate) lacks_directories: bool,
 }
 
 #[derive(Debug, Default)]
@@ -119,6 +121,7 @@ impl Survey {
                     Some(Refusal::Failed(why)) => Some(why),
                     Some(Refusal::Forbidden(_)) | None => None,
                 },
+                lacks_directories: !(full.contains_key(id) && hung.contains_key(id)),
                 status: statuses_by_id.remove(id),
                 hung_directories: hung.remove(id).unwrap_or_default(),
                 lines,

@@ -83,7 +83,7 @@ impl State {
 
     pub(crate) fn badge(self) -> Markup {
         let label = match self {
-            Self::Healthy => "healthy",
+            Self::Healthy => "in sync",
             Self::UnderReplicated => "under-replicated",
             Self::UnderMinIsr => "under min ISR",
             Self::Offline => "offline",

@@ -4,6 +4,7 @@ use config::TopicConfig;
 use maud::{Markup, html};
 
 use super::{
+    checks::Checks,
     command, frame,
     health::{Health, config_of},
     leaders_logs,
@@ -16,9 +17,8 @@ use crate::{
         words::{count, known},
     },
     reports::{
-        Refusal,
         history::{BYTES_IN, BYTES_OUT, History, RECORDS_IN, SIZE, Subject},
-        topics::{DiskUsage, Logs},
+        topics::Logs,
     },
     ui::{self, Failure, Page, Unit, fmt},
 };
@@ -32,24 +32,22 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let history = History {
         subject: Subject::Topic(name.to_owned()),
     };
-    let usage = DiskUsage {
-        topic: Some(name.to_owned()),
-    };
-    let (logs, history, mut usage, coverage) = tokio::join!(
+    let (logs, history, checks, coverage) = tokio::join!(
         cx.query_all(&logs),
         cx.query_all(&history),
-        cx.query_all(&usage),
+        Checks::gather(&cx, Some(name)),
         Coverage::query(&cx)
     );
     let coverage = coverage.with_silent(&logs.missing);
-    // Most users of a topic have no permission on the cluster, and need no reminder of that.
-    usage
-        .missing
-        .retain(|(_, why)| matches!(why, Refusal::Failed(_)));
 
     let (image, config) = (cx.image(), cx.config());
     let mut findings = Health::of(&image, &config, [&*topic]).findings();
-    findings.extend(disk::topic_findings(&cx, &usage.reports));
+    findings.extend(
+        checks
+            .verdicts(&cx, &topic)
+            .into_iter()
+            .map(|it| it.finding),
+    );
 
     let led = leaders_logs(&topic, &logs);
     let offsets = led
@@ -123,7 +121,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             (ui::action(&cx, "Delete topic", "delete-topic", &params))
         }
     };
-    let page = page.missing(&logs.missing).missing(&usage.missing);
+    let page = page.missing(&logs.missing);
     Ok(page.actions(actions).live().body(body))
 }
 

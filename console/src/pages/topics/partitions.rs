@@ -48,7 +48,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .sorted_by(|row| row.index)
         .column("Health", |row| {
             html! {
-                (row.state.badge())
+                @if row.state == State::Healthy && row.log.is_none() { (ui::badge(Level::Unknown, "not known")) } @else { (row.state.badge()) }
                 @if row.info.is_reassigning() { " " (ui::badge(Level::Info, "reassigning")) }
             }
         })

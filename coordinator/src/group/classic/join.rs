@@ -15,7 +15,6 @@ use protocol::{
     records::group::{GroupMetadataValue, GroupRecord},
 };
 
-use crate::group::rebalance::Cause;
 use super::{
     ClassicGroup, Member, State, Timer, Turn,
     rebalance::{refused, select_protocol, shown_to_leader},
@@ -25,6 +24,7 @@ use crate::{
     group::{
         Effects, Group, GroupCoordinator,
         protocols::{self, MEMBER_ID_REQUIRED},
+        rebalance::Cause,
         request::{Response, Sent},
     },
 };

@@ -1,11 +1,14 @@
 //! The groups that a broker of Apache Kafka coordinates. No samples of them are taken, so they have no rates and never count as stuck.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use client::decode_assignment;
 use console::reports::{
     Refusal,
-    groups::{self, Group, Groups, List, Offsets, Reader},
+    groups::{self, EXAMINED_MAX, Evidence, Examine, Group, Groups, List, Offsets, Reader},
 };
 use coordinator::group::stats::{Commit, Detail, GroupView, MemberView, TopicView, View};
 use kafka_protocol::messages::{
@@ -91,6 +94,22 @@ pub(in crate::api::console) async fn detail(
         None if is_partial => Err(unread()),
         found => Ok(found.map(|(_, group)| detail_of(&kafka.broker, &ctx.access, &id, group))),
     }
+}
+
+pub(in crate::api::console) async fn examine(
+    kafka: &Kafka,
+    ctx: &Context,
+    Examine { ids }: Examine,
+) -> Result<Vec<Evidence>, Refusal> {
+    let ids: BTreeSet<String> = ids.into_iter().take(EXAMINED_MAX).collect();
+    let is_wanted = |id: &str| ids.contains(id) && ctx.access.sees_group(id);
+    let (described, _) = kafka.groups(is_wanted).await?;
+    let all = described.into_iter().map(|(id, group)| Evidence {
+        id: id.to_string(),
+        detail: detail_of(&kafka.broker, &ctx.access, &id, group),
+        ..Evidence::default()
+    });
+    Ok(all.collect())
 }
 
 pub(in crate::api::console) async fn offsets(

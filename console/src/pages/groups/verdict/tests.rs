@@ -1,7 +1,10 @@
 use super::*;
-use crate::reports::{
-    groups,
-    transactions::{Hold, Transaction},
+use crate::{
+    pages::words::texts,
+    reports::{
+        groups,
+        transactions::{Hold, Transaction},
+    },
 };
 
 const NOW: i64 = 100_000_000;
@@ -20,9 +23,11 @@ struct Scene {
     rebalances: Vec<Rebalance>,
     open: Open,
     restart: Option<Restart>,
+    skips: Vec<Skip>,
+    others: Vec<Partition>,
 }
 
-/// The findings after `change`, as one text without tags.
+/// The findings after `change`, with their levels, as one text without tags.
 fn verdict(change: impl FnOnce(&mut Scene)) -> String {
     let facts = groups::Member {
         client_id: "app".to_owned(),
@@ -62,33 +67,58 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         rebalances: Vec::new(),
         open: Open::default(),
         restart: None,
+        skips: Vec::new(),
+        others: Vec::new(),
     };
     change(&mut scene);
-    let partition = Partition {
+    let mut partitions = vec![Partition {
         commit: scene.commit,
         leader: scene.leader,
         log: Some(scene.log).filter(|_| 0 <= scene.leader),
         owner: Some(0),
         is_unassigned: scene.is_unassigned,
+        is_subscribed: !scene.is_unassigned,
         restart: scene.restart,
-    };
-    let found = findings(&Facts {
+    }];
+    partitions.extend(scene.others);
+    let found = verdicts(&Facts {
         now: NOW,
         kind: scene.kind,
         state: scene.state,
         rates: scene.rates,
         usual_standing_ms: scene.usual_standing_ms,
         members: &scene.members,
-        partitions: &[partition],
+        partitions: &partitions,
         rebalances: &scene.rebalances,
+        skips: &scene.skips,
         open: &scene.open,
         skip: &|at| html! { "Skip " (at.offset) },
     });
-    let html: Vec<String> = found
-        .into_iter()
-        .map(|it| it.sentence.into_string())
-        .collect();
-    html.join(" ").split(['<', '>']).step_by(2).collect()
+    let findings: Vec<_> = found.into_iter().map(|it| it.finding).collect();
+    texts(&findings).join(" ")
+}
+
+/// A further partition of `t` without a commit. `count` is its records, if its leader has reported.
+fn other(partition: i32, owner: Option<usize>, count: Option<i64>) -> Partition {
+    let (topic, offset) = ("t".to_owned(), -1);
+    Partition {
+        commit: Commit {
+            position: Position {
+                topic,
+                partition,
+                offset,
+            },
+            ..Commit::default()
+        },
+        log: count.map(|high_watermark| Log {
+            high_watermark,
+            ..Log::default()
+        }),
+        owner,
+        is_unassigned: owner.is_none(),
+        is_subscribed: true,
+        ..Partition::default()
+    }
 }
 
 #[track_caller]
@@ -122,10 +152,13 @@ fn a_group_is_stuck_only_after_a_longer_pause_than_its_own() {
 #[test]
 fn markers_and_partitions_of_an_old_subscription_make_no_group_stuck() {
     let markers = verdict(|it| (it.commit.standing_ms, it.log.next) = (60_000, Next::Nothing));
-    assert_eq!(markers, "The group is not behind.");
+    assert!(
+        markers.starts_with("Good: The group is not behind"),
+        "{markers}"
+    );
     let old = verdict(|it| (it.commit.standing_ms, it.is_unassigned) = (60_000, true));
     assert!(
-        old.starts_with("The group is not behind. No member is assigned t-0"),
+        old.starts_with("Info: The group has offsets in t-0, but no member reads"),
         "{old}"
     );
 }
@@ -151,7 +184,9 @@ fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
     };
     let text = open_for(40_000);
     assert!(
-        text.starts_with("The group waits for the open transaction pay, which began 40 s ago"),
+        text.starts_with(
+            "Warning: The group waits for the open transaction pay, which began 40 s ago"
+        ),
         "{text}"
     );
     assert!(!text.contains("stuck") && !open_for(200).contains("transaction"));
@@ -229,6 +264,7 @@ fn other_causes_are_named() {
             first_ms: NOW,
             member,
             cause,
+            departure: None,
         });
     });
 }
@@ -238,7 +274,7 @@ fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
     let trailing = |it: &mut Scene, produced, consumed| {
         (it.commit.trailing_ms, it.rates) = (20_000, rates(produced, consumed));
     };
-    check("is not behind: its lag of 60 records", |it| {
+    check("has a member, and its lag of 60 records", |it| {
         it.rates = rates(20.0, 20.0)
     });
     check("is gone in about 30 s.", |it| trailing(it, 1.0, 3.0));
@@ -261,7 +297,7 @@ fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
 
 #[test]
 fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
-    let is_named = |cause: &str, count, ago_ms: i64, has_committed| {
+    let is_named = |departure, count, ago_ms: i64, has_committed| {
         let text = verdict(|it| {
             it.commit.time_ms = if has_committed { NOW } else { 0 };
             it.rebalances.push(Rebalance {
@@ -269,24 +305,20 @@ fn members_that_keep_dropping_out_are_named_and_a_redeployment_is_not() {
                 count,
                 first_ms: 1,
                 member: "app at host".to_owned(),
-                cause: cause.to_owned(),
+                cause: String::new(),
+                departure,
             });
         });
         text.contains("Members keep dropping out of the group: app at host has done so 3 times")
     };
-    let (expired, closed) = (
-        "a member leaves: consumer poll timeout has expired.",
-        "a member leaves",
-    );
-    assert!(
-        is_named(expired, 3, 0, true) && is_named("a member's session has timed out", 3, 0, true)
-    );
+    let (expired, closed) = (Some(Departure::TimedOut), Some(Departure::Left));
+    assert!(is_named(expired, 3, 0, true));
     assert!(!is_named(expired, 2, 0, true) && !is_named(expired, 3, DROPOUTS_MS, true));
     // librdkafka gives no reason.
     assert!(
         is_named(closed, 3, 0, false)
             && !is_named(closed, 3, 0, true)
-            && !is_named("a member joins: as realtime-1", 3, 0, false)
+            && !is_named(None, 3, 0, false)
     );
 }
 
@@ -297,4 +329,73 @@ fn a_group_that_commits_elsewhere_may_only_be_slow() {
         text.contains("may only be too slow to get to this one")
     };
     assert!(is_doubted(1.0) && !is_doubted(0.0));
+}
+
+#[test]
+fn a_group_without_lag_is_green_only_if_all_its_partitions_are_known_and_read() {
+    let beside = |partition| {
+        verdict(|it| {
+            it.log.next = Next::Nothing;
+            it.others.push(partition);
+        })
+    };
+    for (partition, expected) in [
+        (other(1, Some(0), Some(0)), "Good: The group is not behind"),
+        (
+            other(1, Some(0), None),
+            "Unknown: The lag in t-1 is not known",
+        ),
+        (other(1, None, Some(0)), "Info: No member is assigned t-1. "),
+        (
+            other(1, None, Some(4000)),
+            "Warning: No member is assigned t-1, with 4,000 records unread.",
+        ),
+    ] {
+        let text = beside(partition);
+        assert!(text.starts_with(expected), "{text}");
+    }
+}
+
+#[test]
+fn a_skipped_range_is_critical_for_an_hour_and_then_stays_on_the_page() {
+    let after = |ms: i64| {
+        verdict(|it| {
+            it.log.next = Next::Nothing;
+            it.skips.push(Skip {
+                position: it.commit.position.clone(),
+                end_offset: 5040,
+                time_ms: NOW - ms,
+                count: 5000,
+            });
+        })
+    };
+    let (fresh, old) = (after(0), after(3_600_000));
+    assert!(
+        fresh.starts_with("Critical: The group has skipped up to 5,000 records"),
+        "{fresh}"
+    );
+    assert!(
+        old.starts_with("Good") && old.contains("offsets 40 to 5039 of t-0"),
+        "{old}"
+    );
+}
+
+#[test]
+fn a_hot_partition_is_named_with_the_members_that_it_leaves_idle() {
+    let beside_five = |count, trailing_ms| {
+        verdict(|it| {
+            (it.log.high_watermark, it.log.last_stable_offset) = (9000, 9000);
+            (it.commit.trailing_ms, it.rates) = (trailing_ms, rates(2.0, 1.0));
+            for index in 1..6 {
+                it.others
+                    .push(other(index, Some(it.members.len()), Some(count)));
+                it.members.push(Member::default());
+            }
+        })
+    };
+    let behind = beside_five(0, 20_000);
+    let expected = "Warning: t-0 has 100 % of the group's lag, so 5 of its 6 members have almost nothing to read. One key may be hot";
+    assert!(behind.contains(expected), "{behind}");
+    assert!(beside_five(100, 0).contains("Info: t-0 has 94 % of the group's records"));
+    assert!(!beside_five(5000, 20_000).contains("hot"));
 }

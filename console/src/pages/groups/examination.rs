@@ -1,0 +1,210 @@
+//! Gathers the facts for the verdicts on groups, for one group's page or for a whole list.
+//!
+//! The number of requests does not depend on the number of groups.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::ClusterImage;
+use network::clock;
+
+use super::{
+    Missing, inspect,
+    members::{self, Member},
+    verdict::{Facts, Partition},
+};
+use crate::{
+    context::Cx,
+    pages::transactions::Open,
+    reports::{
+        connections::Connection,
+        groups::{Commit, Evidence, Position},
+    },
+    ui,
+};
+
+/// No further group is examined once the earlier ones have so many partitions.
+const PARTITIONS_MAX: usize = 50_000;
+
+pub(super) struct Examination {
+    pub(super) groups: Vec<Examined>,
+    open: Open,
+}
+
+pub(super) struct Examined {
+    /// Its members and its commits have moved to the other fields.
+    pub(super) evidence: Evidence,
+    members: Vec<Member>,
+    /// In the order of topics and indexes.
+    partitions: Vec<Partition>,
+}
+
+impl Examination {
+    /// It does not wait again for a broker in `missing`, and adds the leaders that fail now.
+    pub(super) async fn new(
+        cx: &Cx,
+        evidence: Vec<Evidence>,
+        connections: &[Connection],
+        missing: &mut Missing,
+    ) -> Self {
+        let mut groups = examine(&cx.image(), evidence, connections);
+        let mut positions = Vec::new();
+        for group in &groups {
+            positions.extend(group.partitions.iter().map(|it| &it.commit.position));
+        }
+        let mut logs = inspect(cx, &positions, missing).await.into_iter();
+        let mut is_held = false;
+        for partition in groups.iter_mut().flat_map(|it| &mut it.partitions) {
+            partition.log = logs.next().flatten();
+            is_held |= partition.is_at_transaction();
+        }
+        let open = match is_held {
+            true => Open::gather(cx, None, missing).await,
+            false => Open::default(),
+        };
+        Self { groups, open }
+    }
+
+    /// Calls `then` with the facts of one of [`Self::groups`].
+    pub(super) fn with_facts<R>(
+        &self,
+        cx: &Cx,
+        group: &Examined,
+        then: impl FnOnce(&Facts<'_>) -> R,
+    ) -> R {
+        let Evidence {
+            detail,
+            rebalances,
+            skips,
+            ..
+        } = &group.evidence;
+        let skip = |at: &Position| {
+            let (partition, next) = (
+                at.partition.to_string(),
+                at.offset.saturating_add(1).to_string(),
+            );
+            let place = [
+                ("topic", &*at.topic),
+                ("partition", &partition),
+                ("to", "offset"),
+                ("value", &next),
+            ];
+            ui::action(
+                cx,
+                "Skip this record",
+                "reset-offsets",
+                &[&group.params()[..], &place].concat(),
+            )
+        };
+        then(&Facts {
+            now: clock::now(),
+            kind: &detail.kind,
+            state: &detail.state,
+            rates: detail.rates,
+            usual_standing_ms: detail.usual_standing_ms,
+            members: &group.members,
+            partitions: &group.partitions,
+            rebalances,
+            skips,
+            open: &self.open,
+            skip: &skip,
+        })
+    }
+}
+
+impl Examined {
+    /// Name the group in the form of a change.
+    pub(super) fn params(&self) -> [(&str, &str); 2] {
+        let is_streams = self.evidence.detail.kind == "streams";
+        let kind = if is_streams { "streams" } else { "consumer" };
+        [("group", &self.evidence.id), ("kind", kind)]
+    }
+}
+
+/// The partitions have no logs yet.
+fn examine(image: &ClusterImage, all: Vec<Evidence>, connections: &[Connection]) -> Vec<Examined> {
+    let members = all.iter().flat_map(|it| &it.detail.members).cloned();
+    let mut members = members::with_connections(members.collect(), connections).into_iter();
+    let (mut groups, mut partition_count) = (Vec::new(), 0);
+    for mut evidence in all {
+        let partitions = partitions(image, &evidence);
+        partition_count += partitions.len();
+        let members = members
+            .by_ref()
+            .take(evidence.detail.members.len())
+            .collect();
+        (evidence.detail.members, evidence.detail.commits) = Default::default();
+        groups.push(Examined {
+            evidence,
+            members,
+            partitions,
+        });
+        if PARTITIONS_MAX <= partition_count {
+            break;
+        }
+    }
+    groups
+}
+
+/// All partitions of the topics that the members read, and the others that have an offset or restarts.
+fn partitions(image: &ClusterImage, evidence: &Evidence) -> Vec<Partition> {
+    fn place(at: &Position) -> (&str, i32) {
+        (&at.topic, at.partition)
+    }
+    let mut subscribed: BTreeSet<&str> = evidence.subscribed.iter().map(String::as_str).collect();
+    let mut owners = BTreeMap::new();
+    for (owner, member) in evidence.detail.members.iter().enumerate() {
+        for (topic, indexes) in &member.assignment {
+            subscribed.insert(topic);
+            owners.extend(
+                indexes
+                    .iter()
+                    .map(|index| ((topic.as_str(), *index), owner)),
+            );
+        }
+    }
+    let commits: BTreeMap<_, _> = evidence
+        .detail
+        .commits
+        .iter()
+        .map(|it| (place(&it.position), it))
+        .collect();
+    let restarts: BTreeMap<_, _> = evidence
+        .restarts
+        .iter()
+        .map(|it| (place(&it.position), it))
+        .collect();
+    let mut places: BTreeSet<_> = commits.keys().chain(restarts.keys()).copied().collect();
+    for topic in subscribed.iter().filter_map(|name| image.topic(name)) {
+        places.extend(topic.partitions.keys().map(|index| (&*topic.name, *index)));
+    }
+    let partitions = places.into_iter().filter_map(|place @ (topic, partition)| {
+        let uncommitted = || Commit {
+            position: Position {
+                topic: topic.to_owned(),
+                partition,
+                offset: -1,
+            },
+            time_ms: -1,
+            ..Commit::default()
+        };
+        let commit = commits
+            .get(&place)
+            .copied()
+            .cloned()
+            .unwrap_or_else(uncommitted);
+        let restart = restarts
+            .get(&place)
+            .filter(|it| it.position == commit.position);
+        let (owner, is_subscribed) = (owners.get(&place).copied(), subscribed.contains(topic));
+        Some(Partition {
+            leader: image.topic(topic)?.partitions.get(&partition)?.leader,
+            log: None,
+            owner,
+            is_unassigned: owner.is_none() && (is_subscribed || !owners.is_empty()),
+            is_subscribed,
+            restart: restart.copied().cloned(),
+            commit,
+        })
+    });
+    partitions.collect()
+}

@@ -1,0 +1,114 @@
+//! The records that a group has lost to retention, or is about to (pure).
+
+use std::cmp::Reverse;
+
+use maud::html;
+
+use super::{Facts, NAMED, Partition, links, time_ms};
+use crate::{
+    pages::{
+        groups::{records, some_of},
+        words::finding,
+    },
+    ui::{Finding, Level, fmt, link},
+};
+
+/// A loss is critical for so long before and after it happens.
+const LOSS_SOON_MS: i64 = 3_600_000;
+
+impl Facts<'_> {
+    pub(super) fn skipped(&self) -> Option<Finding> {
+        let mut skips: Vec<_> = self.skips.iter().collect();
+        skips.sort_by_key(|it| Reverse(it.time_ms));
+        let last_ms = skips.first()?.time_ms;
+        let count = skips.iter().map(|it| it.count).fold(0, i64::saturating_add);
+        let ranges = skips.iter().map(|it| html! {
+            "offsets " (it.position.offset) " to " (it.end_offset - 1) " of " (link::partition(&it.position.topic, it.position.partition))
+        });
+        let level = match self.now.saturating_sub(last_ms) {
+            ..LOSS_SOON_MS => Level::Critical,
+            _ => Level::Info,
+        };
+        Some(finding(
+            level,
+            html! {
+                "The group has skipped up to " (records(count)) " that were deleted before it read them, last at " (fmt::time(last_ms)) ": "
+                (some_of(ranges, NAMED)) ". "
+                span.muted { "With " code { "auto.offset.reset=latest" } " it has also skipped the records that the log still had." }
+            },
+        ))
+    }
+
+    pub(super) fn lost(&self) -> Option<Finding> {
+        let deleted = |it: &Partition| {
+            Some(it.log?.start_offset - it.commit.position.offset).filter(|count| 0 < *count)
+        };
+        let passed = self
+            .partitions
+            .iter()
+            .filter(|it| it.is_committed() && self.is_read(it));
+        let passed: Vec<_> = passed.filter(|it| deleted(it).is_some()).collect();
+        let count = passed
+            .iter()
+            .filter_map(|it| deleted(it))
+            .reduce(i64::saturating_add)?;
+        // A consumer that has read a whole transaction commits the offset of its marker.
+        let may_be_markers = passed.iter().all(|it| deleted(it) == Some(1));
+        Some(finding(
+            if may_be_markers {
+                Level::Info
+            } else {
+                Level::Critical
+            },
+            html! {
+                "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
+                " that the group has not committed can no longer be read."
+            },
+        ))
+    }
+
+    /// Retention deletes whole segments, so a record may stay longer than this says.
+    pub(super) fn loss_ahead(&self) -> Option<Finding> {
+        let total = self.lag();
+        let losses = self
+            .unread()
+            .filter_map(|it| Some((self.loss_ms(it, total)?, it)));
+        let (ms, partition) = losses.min_by_key(|(ms, _)| *ms)?;
+        let level = if ms < LOSS_SOON_MS {
+            Level::Critical
+        } else {
+            Level::Info
+        };
+        Some(finding(
+            level,
+            html! {
+                @if ms <= 0 { "Retention may delete unread records of " (partition.link()) " at any moment." }
+                @else { "If nothing changes, retention may delete unread records of " (partition.link()) " in about " (fmt::duration(ms)) "." }
+            },
+        ))
+    }
+
+    /// The group's rates are shared out among its partitions by their lag.
+    fn loss_ms(&self, partition: &Partition, total_lag: i64) -> Option<i64> {
+        let (log, lag) = (partition.log?, partition.lag()?);
+        let (produced, consumed) = self
+            .rates
+            .map_or((0.0, 0.0), |it| (it.produced, it.consumed));
+        let is_standing =
+            self.members.is_empty() || 0 < partition.commit.standing_ms || consumed == 0.0;
+        // The share of the arriving records that stays unread. The first unread record ages by as much of each second.
+        let unread = if is_standing {
+            1.0
+        } else {
+            1.0 - consumed / produced
+        };
+        let by_time = log.retention_ms.zip(partition.age_ms(self.now));
+        let by_time = by_time
+            .and_then(|(limit_ms, age_ms)| time_ms((limit_ms - age_ms) as f64 / 1000.0, unread));
+        let growth = produced * unread * lag as f64 / total_lag as f64;
+        let by_size = log
+            .retention_records
+            .and_then(|limit| time_ms((limit - lag) as f64, growth));
+        by_time.into_iter().chain(by_size).min()
+    }
+}

@@ -1,0 +1,65 @@
+//! The findings of a group, a queue or a topic, as its page, its list and the overview show them.
+//!
+//! All three take them from the same function. The page shows each sentence, and the list each label. The sentences about trouble, and
+//! about what is not known, also head the list and the overview.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+
+use super::words::{count, finding};
+use crate::ui::{self, Finding, Level};
+
+/// The most sentences that head a list.
+const HEADLINES_MAX: usize = 8;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Verdict {
+    /// A word or two for a list.
+    pub(crate) label: &'static str,
+    pub(crate) finding: Finding,
+}
+
+impl Verdict {
+    pub(crate) fn new(label: &'static str, finding: Finding) -> Self {
+        Self { label, finding }
+    }
+
+    /// Whether it rules out a green sentence.
+    pub(crate) fn needs_attention(&self) -> bool {
+        Level::Unknown <= self.finding.level
+    }
+}
+
+pub(super) fn sentences(verdicts: Vec<Verdict>) -> Markup {
+    ui::findings(verdicts.into_iter().map(|it| it.finding).collect())
+}
+
+/// The worst come first.
+pub(super) fn badges(verdicts: &[Verdict]) -> Markup {
+    let mut labels: Vec<_> = verdicts
+        .iter()
+        .map(|it| (it.finding.level, it.label))
+        .collect();
+    labels.sort_by_key(|(level, _)| Reverse(*level));
+    html! { @for (level, label) in labels { (ui::badge(level, label)) " " } }
+}
+
+pub(super) fn worst(verdicts: &[Verdict]) -> Option<Level> {
+    verdicts.iter().map(|it| it.finding.level).max()
+}
+
+/// The worst of the findings, and one that counts the others. `list` is the URL of the list that has them all.
+pub(super) fn headlines(mut findings: Vec<Finding>, list: &str) -> Vec<Finding> {
+    findings.sort_by_key(|it| Reverse(it.level));
+    if let Some(next) = findings
+        .get(HEADLINES_MAX)
+        .filter(|_| HEADLINES_MAX + 1 < findings.len())
+    {
+        let sentence = html! { a href=(list) { "The list" } " has " (count(findings.len() - HEADLINES_MAX)) " more findings." };
+        let others = finding(next.level, sentence);
+        findings.truncate(HEADLINES_MAX);
+        findings.push(others);
+    }
+    findings
+}
