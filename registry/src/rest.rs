@@ -22,6 +22,8 @@ mod subjects;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 
+#[doc(hidden)]
+pub use self::access::topic as topic_of;
 pub use self::{
     access::{Authorizer, Operation, Resource},
     error::Error,
@@ -97,6 +99,15 @@ impl Request {
             query,
             media_type: MediaType::accepted(request.headers())?,
         })
+    }
+
+    /// The subject whose schemas the request is about, with its context.
+    #[doc(hidden)]
+    pub fn subject(&self) -> Option<&str> {
+        match &self.route {
+            Route::Subject(name, _) => Some(name),
+            _ => None,
+        }
     }
 
     /// The response, if it needs no parser and is right even from an old state: that of a constant route, or a known id or GUID.

@@ -162,7 +162,8 @@ impl<'a> Call<'a> {
     }
 }
 
-fn topic(subject: &str) -> &str {
+/// The topic whose ACLs hold for a subject.
+pub fn topic(subject: &str) -> &str {
     let topic = subject.strip_suffix("-key");
     topic.or(subject.strip_suffix("-value")).unwrap_or(subject)
 }
