@@ -9,6 +9,8 @@ pub mod history;
 #[doc(hidden)]
 pub mod last_state;
 pub mod records;
+#[doc(hidden)]
+pub mod refusals;
 pub mod status;
 #[doc(hidden)]
 pub mod telemetry;

@@ -12,6 +12,7 @@ mod history;
 mod inspect;
 mod kafka;
 mod records;
+mod refusals;
 mod status;
 mod telemetry;
 mod topics;
@@ -60,6 +61,7 @@ pub(crate) async fn handle(
             reports::records::Sample => encode::sample,
             reports::connections::Connections => connections::handle,
             reports::events::Events => events::handle,
+            reports::refusals::Refusals => refusals::handle,
             reports::history::Sampling => history::sampling,
             reports::last_state::LastStates => events::last_states,
             reports::status::FullDirectories => status::full_directories,
@@ -67,6 +69,7 @@ pub(crate) async fn handle(
             reports::status::HungDirectories => status::hung_directories,
             reports::telemetry::Telemetry => telemetry::handle,
             reports::topics::Check => topics::check,
+            reports::telemetry::Summaries => telemetry::summaries,
             reports::topics::DiskUsage => disk_usage::handle,
             reports::topics::Logs => topics::logs,
             reports::topics::RemoteSegments => topics::remote_segments,

@@ -50,6 +50,7 @@ use crate::{
         Context, Error,
         quotas::{QuotaUsage, Throttling, throttle_time},
     },
+    services::activity::refusals::fields::{ErrorFields, Named},
     services::share::{
         Content, Delivery, Limits, Share,
         acknowledgement::{self, Allowed},
@@ -430,6 +431,12 @@ impl Answer {
             slices: self.slices,
             encoded: None,
         }
+    }
+}
+
+impl ErrorFields for Acquired {
+    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
+        self.response.each_error(each);
     }
 }
 

@@ -14,7 +14,7 @@ use config::HttpListener;
 use console::node::Visitor;
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use registry::rest::{BODY_SIZE_MAX, Error};
-use security::http::Credentials;
+use security::{http::Credentials, principal::Principal};
 use tokio::{sync::Semaphore, time::timeout};
 
 use super::{
@@ -22,7 +22,10 @@ use super::{
     origin::{self, Hosts},
     with_permit,
 };
-use crate::{broker::Broker, services::registry::Call};
+use crate::{
+    broker::Broker,
+    services::{activity::connection::Activity, registry::Call},
+};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -34,14 +37,30 @@ const LARGE_RESPONSES_MAX: usize = 8;
 
 struct Service {
     broker: Arc<Broker>,
+    listener: Arc<str>,
     hosts: Hosts,
     authenticator: Authenticator,
     large_responses: Arc<Semaphore>,
 }
 
+/// What is known of a request, as far as it has come.
+#[derive(Default)]
+struct Known {
+    principal: Option<Principal>,
+    subject: Option<String>,
+}
+
+/// The body of a response that is no success.
+#[derive(serde::Deserialize)]
+struct ErrorBody {
+    error_code: u32,
+    message: String,
+}
+
 pub(crate) fn routes(broker: &Arc<Broker>, listener: &HttpListener) -> Router {
     let service = Service {
         broker: Arc::clone(broker),
+        listener: listener.security.name.as_str().into(),
         hosts: Hosts::new(broker.fixed_config(), listener).with_private_names(),
         authenticator: Authenticator::new(broker, listener),
         large_responses: Arc::new(Semaphore::new(LARGE_RESPONSES_MAX)),
@@ -55,7 +74,8 @@ async fn handle(
     request: Request,
 ) -> Response {
     let (head, mut body) = request.into_parts();
-    let served = service.serve(&client, head, &mut body).await;
+    let (is_read, mut known) = (head.method.is_safe(), Known::default());
+    let served = service.serve(&client, head, &mut body, &mut known).await;
     // A connection that is closed with unread bytes is reset, and the client would not see the error.
     let _ = timeout(BODY_TIMEOUT, async {
         while let Some(Ok(_)) = body.frame().await {}
@@ -63,6 +83,9 @@ async fn handle(
     .await;
     let mut response = served.unwrap_or_else(|err| err.response());
     let status = response.status();
+    if !status.is_success() {
+        service.record_error(&client, &known, is_read, &response);
+    }
     let headers = response.headers_mut();
     headers.insert(
         header::X_CONTENT_TYPE_OPTIONS,
@@ -82,6 +105,7 @@ impl Service {
         client: &Visitor,
         head: Parts,
         body: &mut Body,
+        known: &mut Known,
     ) -> Result<Response<Bytes>, Error> {
         if !self.hosts.allow(&head.headers) {
             let why = "The broker does not know the name in the Host header. Add it to sordini.registry.hosts.";
@@ -95,9 +119,11 @@ impl Service {
         let credentials = credentials.and_then(|it| Credentials::parse(it.to_str().ok()?));
         let identity = self.authenticator.authenticate(client, credentials).await;
         let identity = identity.map_err(|_| Error::new(40101, "Unauthorized"))?;
+        known.principal = Some(identity.principal.clone());
 
         let request = http::Request::from_parts(head, read(body).await?);
         let call = Call::new(request, identity.principal, client.address.ip())?;
+        known.subject = call.subject().map(str::to_owned);
         let response = self.broker.services.registry.serve(call).await?;
         if response.body().len() <= SMALL_RESPONSE_MAX {
             return Ok(response);
@@ -106,6 +132,26 @@ impl Service {
         let busy = |_| Error::new(503, "Too many large responses are being sent. Try again.");
         let permit = permit.map_err(busy)?;
         Ok(response.map(|body| with_permit(body, permit)))
+    }
+
+    /// Reads the error from the response, which may be that of the registry's leader on another broker.
+    fn record_error(
+        &self,
+        client: &Visitor,
+        known: &Known,
+        is_read: bool,
+        response: &Response<Bytes>,
+    ) {
+        let error = serde_json::from_slice(response.body()).unwrap_or_else(|_| ErrorBody {
+            error_code: response.status().as_u16().into(),
+            message: String::new(),
+        });
+        let activity = Activity::new(&self.broker.services.events, client.address, &self.listener);
+        if let Some(principal) = &known.principal {
+            activity.set_principal(principal);
+        }
+        let error = (error.error_code, &*error.message);
+        activity.record_registry_error(error, known.subject.as_deref(), is_read);
     }
 }
 

@@ -195,7 +195,7 @@ impl Connection {
             versions: &|header, body| {
                 self.activity.set_client_id(header.client_id.as_deref());
                 count_software(&broker, &self.activity, &body, &self.software_token);
-                dispatch::versions(&broker, &context, header, body)
+                dispatch::versions(&broker, &context, header, body, &self.activity)
             },
             take: &|exchange, message| {
                 let (image, config) = (broker.image(), broker.config());
@@ -518,9 +518,9 @@ impl Connection {
             count_software(&self.broker, &self.activity, body, &self.software_token);
         }
         if !self.role.serves(api_key) {
-            return Err(Close::Protocol(format!(
-                "{api_key:?} is not served on a listener of controllers"
-            )));
+            let reason = format!("{api_key:?} is not served on a listener of controllers");
+            self.activity.record_invalid_request(&reason);
+            return Err(Close::Protocol(reason));
         }
         let quotas = &self.broker.quotas;
         let usage = match self.role {
@@ -563,16 +563,11 @@ impl Connection {
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
         self.memory.hold(grant, &mut request);
+        let (broker, activity) = (&self.broker, Some(&self.activity));
         let dispatched =
-            match forwardable.filter(|_| forwarding::applies_to(&self.broker, &ctx, &request)) {
-                Some(frame) => forwarding::forward(&self.broker, ctx, request, frame),
-                None => dispatch::dispatch(
-                    &self.broker,
-                    ctx,
-                    request,
-                    Some(&self.activity),
-                    self.memory.held(),
-                ),
+            match forwardable.filter(|_| forwarding::applies_to(broker, &ctx, &request)) {
+                Some(frame) => forwarding::forward(broker, ctx, request, activity, frame),
+                None => dispatch::dispatch(broker, ctx, request, activity, self.memory.held()),
             };
         if !matches!(dispatched, Dispatched::InOrder(_)) {
             self.memory.finish(&mut self.inbox);

@@ -1,8 +1,8 @@
 //! The table that gives each request its handler.
 //!
 //! A handler takes a typed body and returns a [`Response`](crate::api::common::response::Response). Decoding, version checks, quotas,
-//! metrics, encoding and ordering happen around it. A key that is not here is not in `protocol::versions` either, so it never
-//! arrives.
+//! metrics, the record of refusals, encoding and ordering happen around it. A key that is not here is not in `protocol::versions`
+//! either, so it never arrives.
 //!
 //! Only Produce and Fetch bypass the table. Requests that nodes send to a controller are authorized here, once for all of them. Every
 //! other handler authorizes its own request.
@@ -36,7 +36,7 @@ use crate::{
         Context, Role,
         quotas::{QuotaUsage, throttle_time},
     },
-    services::activity::connection::Activity,
+    services::activity::{connection::Activity, refusals::Inputs},
 };
 
 /// Starts to serve a request. Produce and Fetch bypass the table: they allocate no future unless they have to wait.
@@ -53,20 +53,14 @@ pub(super) fn dispatch(
     match body {
         Codec(Req::Produce(req)) => produce(broker, &ctx, header, req, activity),
         Codec(Req::Fetch(req)) if ctx.role == Role::Broker => {
-            fetch(broker, &ctx, header, req, held)
+            fetch(broker, &ctx, header, req, activity, held)
         }
         // Clients ask another broker after a disconnect, but may ask the same one again after an error.
         Codec(Req::Metadata(_) | Req::FindCoordinator(_)) if broker.disks().is_metadata_stale() => {
             let reason = "this broker's metadata is out of date, because a directory hangs";
             Dispatched::Ready(Reply::Close(reason.to_owned()))
         }
-        body => handle(
-            Call {
-                activity: activity.cloned(),
-                ..Call::new(broker, ctx, header)
-            },
-            body,
-        ),
+        body => handle(Call::new(broker, ctx, (header, &body), activity), body),
     }
 }
 
@@ -220,6 +214,7 @@ pub(super) fn versions(
     ctx: &Context,
     header: &Header,
     req: ApiVersionsRequest,
+    activity: &Activity,
 ) -> Option<Bytes> {
     let ctx = Context {
         version: header.version,
@@ -231,11 +226,13 @@ pub(super) fn versions(
         node_id: ApiVersionsRequest::default().node_id,
         ..req
     };
+    let response = api_versions::handle(broker, &ctx, req);
     Reply::new(
         broker,
-        header,
+        (header, &Inputs::default()),
+        Some(activity),
         None,
-        api_versions::handle(broker, &ctx, req),
+        response,
     )
     .into_bytes()
 }
@@ -250,23 +247,29 @@ fn produce(
     let usage = ctx.usage.clone();
     match produce::start(broker, ctx, req, activity.map(Arc::as_ref)) {
         Produced::Done(outcome) => {
-            Dispatched::Ready(produced(broker, &header, usage.as_ref(), outcome))
+            Dispatched::Ready(produced(broker, &header, activity, usage.as_ref(), outcome))
         }
         Produced::Preparing(preparing) => {
             let (broker, activity) = (Arc::clone(broker), activity.cloned());
             Dispatched::InOrder(Box::pin(async move {
                 let outcome = preparing.respond(&broker, activity.as_deref()).await;
-                produced(&broker, &header, usage.as_ref(), outcome)
+                produced(&broker, &header, activity.as_ref(), usage.as_ref(), outcome)
             }))
         }
         Produced::Flushing(waiting) => {
             let broker = Arc::clone(broker);
             Dispatched::InOrder(Box::pin(async move {
-                produced(&broker, &header, usage.as_ref(), waiting.flush().await)
+                produced(
+                    &broker,
+                    &header,
+                    None,
+                    usage.as_ref(),
+                    waiting.flush().await,
+                )
             }))
         }
         Produced::Waiting(waiting) => {
-            let broker = Arc::clone(broker);
+            let (broker, activity) = (Arc::clone(broker), activity.cloned());
             // Charged now: the records are in the log, whether or not the client waits for the response.
             let throttling = usage.map(|usage| usage.produced(true));
             let throttle_time_ms = throttling
@@ -275,7 +278,9 @@ fn produce(
             let pending = Box::pin(async move {
                 let mut response = waiting.respond(&broker).await;
                 response.throttle_time_ms = throttle_time_ms;
-                Reply::new(&broker, &header, None, response).charged(throttling)
+                let request = (&header, &Inputs::default());
+                Reply::new(&broker, request, activity.as_deref(), None, response)
+                    .charged(throttling)
             });
             match throttle_time_ms {
                 0 => Dispatched::Later(pending),
@@ -288,11 +293,15 @@ fn produce(
 fn produced(
     broker: &Broker,
     header: &Header,
+    activity: Option<&Arc<Activity>>,
     usage: Option<&Arc<QuotaUsage>>,
     outcome: Outcome,
 ) -> Reply {
     match outcome {
-        Outcome::Response(response) => Reply::new(broker, header, usage, response),
+        Outcome::Response(response) => {
+            let request = (header, &Inputs::default());
+            Reply::new(broker, request, activity.map(Arc::as_ref), usage, response)
+        }
         Outcome::NoResponse => Reply::None.charged(usage.map(|usage| usage.produced(false))),
         Outcome::Close(reason) => Reply::Close(reason),
     }
@@ -303,34 +312,41 @@ fn fetch(
     ctx: &Context,
     header: Header,
     req: FetchRequest,
+    activity: Option<&Arc<Activity>>,
     held: Held,
 ) -> Dispatched {
     let is_follower = fetch::is_from_follower(ctx.version, &req);
-    let reply = move |broker: &Broker, fetched: fetch::Response| {
-        let response = &fetched.response;
-        let api = match is_follower {
-            true => Some(broker.metrics().follower_fetches()),
-            false => broker.metrics().api(ApiKey::Fetch),
+    let reply =
+        move |broker: &Broker, activity: Option<&Arc<Activity>>, fetched: fetch::Response| {
+            let response = &fetched.response;
+            if let Some(activity) = activity {
+                let inputs = Inputs::unnamed(is_follower);
+                activity.record_response(broker, ApiKey::Fetch, &inputs, response);
+            }
+            let api = match is_follower {
+                true => Some(broker.metrics().follower_fetches()),
+                false => broker.metrics().api(ApiKey::Fetch),
+            };
+            if let Some(api) = api {
+                api.answered_with(|each| {
+                    error_codes!(
+                        response,
+                        each,
+                        [error_code, responses.partitions.error_code]
+                    );
+                });
+            }
+            let encoded = protocol::response::encode_fetch(&header, response);
+            Reply::encoded(encoded.map(|it| (it, fetched.slices)), fetched.throttling)
         };
-        if let Some(api) = api {
-            api.answered_with(|each| {
-                error_codes!(
-                    response,
-                    each,
-                    [error_code, responses.partitions.error_code]
-                );
-            });
-        }
-        let encoded = protocol::response::encode_fetch(&header, response);
-        Reply::encoded(encoded.map(|it| (it, fetched.slices)), fetched.throttling)
-    };
     match fetch::start(broker, ctx, req) {
-        Fetched::Ready(fetched) => Dispatched::Ready(reply(broker, fetched)),
+        Fetched::Ready(fetched) => Dispatched::Ready(reply(broker, activity, fetched)),
         Fetched::Waiting(waiting) => {
-            let broker = Arc::clone(broker);
-            Dispatched::InOrder(Box::pin(
-                async move { reply(&broker, waiting.wait(held).await) },
-            ))
+            let (broker, activity) = (Arc::clone(broker), activity.cloned());
+            Dispatched::InOrder(Box::pin(async move {
+                let fetched = waiting.wait(held).await;
+                reply(&broker, activity.as_ref(), fetched)
+            }))
         }
     }
 }

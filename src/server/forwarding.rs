@@ -25,6 +25,10 @@ use crate::{
     broker::{Broker, budget::Held},
     host::{BACKOFF, CONTROLLER_TIMEOUT},
     request::{Context, Role, quotas::throttle_time},
+    services::activity::{
+        connection::Activity,
+        refusals::{Inputs, fields},
+    },
 };
 
 /// How long to wait for a remote controller beyond the request's timeout, which that controller enforces itself.
@@ -79,22 +83,26 @@ pub(super) fn forward(
     broker: &Arc<Broker>,
     ctx: Context,
     request: Request,
+    activity: Option<&Arc<Activity>>,
     frame: Bytes,
 ) -> Dispatched {
-    let broker = Arc::clone(broker);
+    let (broker, activity) = (Arc::clone(broker), activity.cloned());
     Dispatched::InOrder(Box::pin(async move {
+        let activity = activity.as_ref();
         let started = match &request.body {
             Body::Codec(body) => Started::by_request(&broker, body),
             _ => Started::default(),
         };
         if !started.refusals(&broker, &ctx).await.is_empty() {
-            return serve_here(&broker, ctx, request).await;
+            return serve_here(&broker, ctx, request, activity).await;
         }
         let link = broker.link();
         let deadline = ctx.received_at + timeout(&request).min(CONTROLLER_TIMEOUT);
         loop {
             let reply = match link.locate(deadline).await {
-                Ok(Location::Here) => serve_if_active(&broker, ctx.clone(), request.clone()).await,
+                Ok(Location::Here) => {
+                    serve_if_active(&broker, ctx.clone(), request.clone(), activity).await
+                }
                 Ok(remote) => {
                     let response = link.forward(&remote, frame.clone(), &ctx);
                     let response = tokio::time::timeout_at((deadline + GRACE).into(), response);
@@ -102,11 +110,13 @@ pub(super) fn forward(
                         .await
                         .unwrap_or_default()
                         .map(|response| match response {
-                            Ok(response) => relay(&ctx, &request.header, response),
+                            Ok(response) => {
+                                relay(&broker, &ctx, &request.header, activity, response)
+                            }
                             Err(why) => Reply::Close(why),
                         })
                 }
-                Err(_) => return serve_here(&broker, ctx, request).await,
+                Err(_) => return serve_here(&broker, ctx, request, activity).await,
             };
             match reply {
                 Some(reply) => return reply,
@@ -116,8 +126,13 @@ pub(super) fn forward(
     }))
 }
 
-async fn serve_here(broker: &Arc<Broker>, ctx: Context, request: Request) -> Reply {
-    dispatch(broker, ctx, request, None, Held::default())
+async fn serve_here(
+    broker: &Arc<Broker>,
+    ctx: Context,
+    request: Request,
+    activity: Option<&Arc<Activity>>,
+) -> Reply {
+    dispatch(broker, ctx, request, activity, Held::default())
         .reply()
         .await
 }
@@ -142,7 +157,20 @@ fn timeout(request: &Request) -> Duration {
 }
 
 /// Passes a remote controller's response on unchanged. The connection is muted for at least the throttle time in it.
-fn relay(ctx: &Context, header: &Header, response: Bytes) -> Reply {
+///
+/// Its errors are recorded here, because a node that is only a controller reports nothing to the console.
+fn relay(
+    broker: &Broker,
+    ctx: &Context,
+    header: &Header,
+    activity: Option<&Arc<Activity>>,
+    response: Bytes,
+) -> Reply {
+    if let Some(activity) = activity
+        && let Some(decoded) = fields::of_forwarded(header, response.clone())
+    {
+        activity.record_response(broker, header.api_key, &Inputs::default(), &*decoded);
+    }
     let throttling = ctx.usage.as_ref().map(|usage| {
         let mut remote_ms = throttle_time::of_controller(header.api_key, header.version, &response);
         throttle_time::raise(&mut remote_ms, usage.served())
@@ -159,8 +187,8 @@ pub(super) async fn serve_envelope(
     let frame = async {
         let (ctx, request) = envelope::unpack(broker, ctx, req)?;
         let reply = match is_for_controllers(&request) {
-            true => serve_if_active(broker, ctx, request).await,
-            false => Some(serve_here(broker, ctx, request).await),
+            true => serve_if_active(broker, ctx, request, None).await,
+            false => Some(serve_here(broker, ctx, request, None).await),
         };
         // On this error the broker tries another controller, and the client does not see it.
         let reply = reply.ok_or(ErrorCode::NotController)?;
@@ -170,8 +198,13 @@ pub(super) async fn serve_envelope(
 }
 
 /// The reply of this node's controller to a request that [`is_for_controllers`]. `None` if another controller is active.
-async fn serve_if_active(broker: &Arc<Broker>, ctx: Context, request: Request) -> Option<Reply> {
-    let mut call = Call::new(broker, ctx, request.header);
+async fn serve_if_active(
+    broker: &Arc<Broker>,
+    ctx: Context,
+    request: Request,
+    activity: Option<&Arc<Activity>>,
+) -> Option<Reply> {
+    let mut call = Call::new(broker, ctx, (request.header, &request.body), activity);
     call.withholds = is_from_inactive_controller;
     match dispatch::handle(call, request.body).reply().await {
         Reply::None => None,

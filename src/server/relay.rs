@@ -160,7 +160,7 @@ async fn serve_frame(
     };
     let dispatched =
         match !broker.link().is_alone() && forwarding::applies_to(broker, &ctx, &request) {
-            true => forwarding::forward(broker, ctx, request, frame),
+            true => forwarding::forward(broker, ctx, request, None, frame),
             false => dispatch(broker, ctx, request, None, Held::default()),
         };
     // A request that has begun to change something is finished, also if the browser has gone.

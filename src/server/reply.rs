@@ -3,7 +3,12 @@
 use std::{pin::Pin, sync::Arc};
 
 use bytes::Bytes;
-use protocol::{ApiKey, request::Header, response::Encoded, schema::EncodeError};
+use protocol::{
+    ApiKey,
+    request::{Body, Header},
+    response::Encoded,
+    schema::EncodeError,
+};
 use storage::log::Slice;
 
 use crate::{
@@ -13,7 +18,7 @@ use crate::{
         Context,
         quotas::{QuotaUsage, Throttling},
     },
-    services::activity::connection::Activity,
+    services::activity::{connection::Activity, refusals::Inputs},
 };
 
 /// The outcome of a request on the socket.
@@ -48,18 +53,23 @@ pub(super) struct Call {
     pub(super) header: Header,
     /// The activity of the connection that carried the request, if one did.
     pub(super) activity: Option<Arc<Activity>>,
+    inputs: Inputs,
     /// If this holds for the response, it is neither counted nor charged, and the reply is [`Reply::None`].
     pub(super) withholds: fn(&Call, &dyn Response) -> bool,
 }
 
 impl Reply {
-    /// Counts the response's error codes, charges the request to `usage`, and encodes the response.
+    /// Records the response's error codes in `activity` and counts them, charges the request to `usage`, and encodes the response.
     pub(super) fn new(
         broker: &Broker,
-        header: &Header,
+        (header, inputs): (&Header, &Inputs),
+        activity: Option<&Activity>,
         usage: Option<&Arc<QuotaUsage>>,
         mut response: impl Response,
     ) -> Reply {
+        if let Some(activity) = activity {
+            activity.record_response(broker, header.api_key, inputs, &response);
+        }
         let throttling = account(broker, header, usage, &mut response);
         Reply::encoded(response.into_frame(header), throttling)
     }
@@ -138,41 +148,32 @@ impl Dispatched {
 }
 
 impl Call {
-    pub(super) fn new(broker: &Arc<Broker>, ctx: Context, header: Header) -> Call {
+    pub(super) fn new(
+        broker: &Arc<Broker>,
+        ctx: Context,
+        (header, body): (Header, &Body),
+        activity: Option<&Arc<Activity>>,
+    ) -> Call {
         Call {
             broker: Arc::clone(broker),
             ctx,
+            inputs: Inputs::of(&header, body),
             header,
-            activity: None,
+            activity: activity.cloned(),
             withholds: |_, _| false,
         }
     }
 
     pub(super) fn reply(&self, response: impl Response) -> Reply {
-        self.note_error(&response);
         match (self.withholds)(self, &response) {
             true => Reply::None,
             false => Reply::new(
                 &self.broker,
-                &self.header,
+                (&self.header, &self.inputs),
+                self.activity.as_deref(),
                 self.ctx.usage.as_ref(),
                 response,
             ),
-        }
-    }
-
-    fn note_error(&self, response: &dyn Response) {
-        let Some(activity) = &self.activity else {
-            return;
-        };
-        let mut error = 0;
-        response.error_codes(&mut |code| {
-            if error == 0 {
-                error = code;
-            }
-        });
-        if error != 0 {
-            activity.record_error(&self.header, error, self.ctx.now);
         }
     }
 

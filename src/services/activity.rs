@@ -6,4 +6,6 @@ pub(crate) mod expired;
 pub(crate) mod history;
 pub(crate) mod lag;
 pub(crate) mod last_states;
+pub(crate) mod refusals;
+mod ring;
 pub(crate) mod starts;

@@ -218,6 +218,10 @@ impl Call {
         })
     }
 
+    pub(crate) fn subject(&self) -> Option<&str> {
+        self.request.subject()
+    }
+
     fn permissions(&self, host: &Host) -> Permissions {
         Permissions::new(
             host,

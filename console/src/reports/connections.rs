@@ -46,7 +46,6 @@ pub struct Connection {
     /// For each second of the last 10 to 20.
     pub rates: Traffic<f64>,
     pub throttling: Option<Throttling>,
-    /// Of any response but Fetch's.
     pub last_error: Option<LastError>,
     /// The few topics that it last appended to, newest first.
     pub topics: Vec<Written>,

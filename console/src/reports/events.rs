@@ -1,7 +1,8 @@
 //! Events: the refusals and the changes that a broker has seen lately.
 
-use std::net::IpAddr;
+use std::{collections::HashMap, net::IpAddr, sync::LazyLock};
 
+use protocol::error::ErrorCode;
 use security::acl::Acl;
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +39,7 @@ pub struct Event {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Kind {
     /// Also a topic or a leader that a client has asked for in vain. `partition` is -1 if the whole topic is meant. `topic` is empty
-    /// if the transaction coordinator has refused a producer's epoch.
+    /// if a broker of an earlier release reports a fenced producer.
     RefusedBatch {
         client: Client,
         topic: String,
@@ -199,15 +200,31 @@ impl Kind {
 }
 
 impl Reason {
+    /// The error that the client got. `None` for a name from a newer release.
+    pub(crate) fn code(&self) -> Option<ErrorCode> {
+        static BY_NAME: LazyLock<HashMap<String, ErrorCode>> = LazyLock::new(|| {
+            let codes = (-1..=255).filter_map(ErrorCode::try_from_code);
+            codes.map(|code| (format!("{code:?}"), code)).collect()
+        });
+        match self {
+            Self::TooLarge { .. } => Some(ErrorCode::MessageTooLarge),
+            Self::NotEnoughReplicas { .. } => Some(ErrorCode::NotEnoughReplicas),
+            Self::SchemaViolation(_) => Some(ErrorCode::InvalidRecord),
+            Self::Other { code, .. } => BY_NAME.get(code).copied(),
+        }
+    }
+
     /// Whether the topic or its leader is missing, so that the client may have had no batch to send.
     pub(crate) fn is_unavailable(&self) -> bool {
-        const CODES: [&str; 4] = [
-            "UnknownTopicOrPartition",
-            "InvalidTopicException",
-            "LeaderNotAvailable",
-            "ListenerNotFound",
-        ];
-        matches!(self, Self::Other { code, .. } if CODES.contains(&&**code))
+        matches!(
+            self.code(),
+            Some(
+                ErrorCode::UnknownTopicOrPartition
+                    | ErrorCode::InvalidTopicException
+                    | ErrorCode::LeaderNotAvailable
+                    | ErrorCode::ListenerNotFound
+            )
+        )
     }
 }
 

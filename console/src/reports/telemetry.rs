@@ -9,6 +9,38 @@ use super::Query;
 /// The most instances in a report.
 pub const INSTANCES_MAX: usize = 200;
 
+/// The most instances in the [`Summaries`] of a broker.
+pub const SUMMARIZED_MAX: usize = 5000;
+
+/// The metrics that the findings about a client rest on.
+pub const SUMMARIZED: [&str; 7] = [
+    "producer_record_send_rate",
+    "producer_record_error_total",
+    "producer_record_error_rate",
+    "producer_record_queue_time_max",
+    "producer_bufferpool_wait_ratio",
+    "consumer_poll_idle_ratio_avg",
+    "consumer_time_between_poll_max",
+];
+
+/// [`Telemetry`] for all clients, with only the [`SUMMARIZED`] values. Needs DESCRIBE on the cluster.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Summaries;
+
+impl Query for Summaries {
+    const NAME: &'static str = "telemetry-summaries";
+    type Report = ByClient;
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ByClient {
+    /// By client id and principal.
+    pub clients: Vec<((String, String), Report)>,
+    /// The instances beyond [`SUMMARIZED_MAX`].
+    pub unlisted: usize,
+}
+
 /// Needs DESCRIBE on the cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Telemetry {

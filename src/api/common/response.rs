@@ -6,13 +6,16 @@
 use std::sync::Arc;
 
 use kafka_protocol::messages::ResponseKind;
-use protocol::{request::Header, response::Encoded, schema::EncodeError};
+use protocol::{error::ErrorCode, request::Header, response::Encoded, schema::EncodeError};
 use storage::log::Slice;
 
-use crate::request::quotas::{QuotaUsage, Throttling};
+use crate::{
+    request::quotas::{QuotaUsage, Throttling},
+    services::activity::refusals::fields::{ErrorFields, Named},
+};
 
 /// What a handler returns.
-pub(crate) trait Response {
+pub(crate) trait Response: ErrorFields {
     /// Calls `each` with every error code that the request metrics count, 0 for a success.
     fn error_codes(&self, each: &mut dyn FnMut(i16));
 
@@ -98,6 +101,12 @@ pub(crate) struct NodesOnly(pub(crate) ResponseKind);
 impl From<NodesOnly> for ResponseKind {
     fn from(refusal: NodesOnly) -> Self {
         refusal.0
+    }
+}
+
+impl ErrorFields for NodesOnly {
+    fn each_error<'a>(&'a self, each: &mut dyn FnMut(ErrorCode, Named<'a>)) {
+        self.0.each_error(each);
     }
 }
 

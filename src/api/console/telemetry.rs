@@ -1,10 +1,12 @@
-//! The query for a client's own metrics. Points of topics and partitions are left out, because the user may not see those.
+//! The queries for clients' own metrics. Points of topics and partitions are left out, because the user may not see those.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use console::reports::{
     Refusal,
-    telemetry::{INSTANCES_MAX, Instance, Report, Telemetry},
+    telemetry::{
+        ByClient, INSTANCES_MAX, Instance, Report, SUMMARIZED, SUMMARIZED_MAX, Summaries, Telemetry,
+    },
 };
 use storage::properties::encode_uuid;
 
@@ -28,13 +30,18 @@ pub(super) async fn handle(
         let pushes = broker.services.telemetry.instances().pushes().into_iter();
         let pushes = pushes.filter(|it| it.client_id == client_id && *it.principal == *principal);
         let mut report = Report {
-            instances: pushes.take(INSTANCES_MAX).map(|it| instance(&it)).collect(),
+            instances: pushes
+                .take(INSTANCES_MAX)
+                .map(|it| instance(&it, |_| true))
+                .collect(),
             ..Report::default()
         };
         for activity in broker.connections.activities() {
-            if let Some(ms) = activity.request_ms(&client_id, &principal) {
-                let slowest = report.request_ms.entry(activity.address.ip()).or_default();
-                *slowest = slowest.max(ms);
+            if let Some((id, name, ms)) = activity.request_ms()
+                && id == client_id
+                && name == principal
+            {
+                note_time(&mut report, activity.address.ip(), ms);
             }
         }
         report
@@ -42,8 +49,44 @@ pub(super) async fn handle(
     .await
 }
 
-fn instance(push: &Push) -> Instance {
-    let values = push.points.iter().filter(|it| it.labels().next().is_none());
+pub(super) async fn summaries(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: Summaries,
+) -> Result<ByClient, Refusal> {
+    describe_cluster(ctx)?;
+    blocking(broker, ctx, |broker, _| {
+        let mut clients: BTreeMap<(String, String), Report> = BTreeMap::new();
+        let pushes = broker.services.telemetry.instances().pushes_in_turns();
+        for push in pushes.iter().take(SUMMARIZED_MAX) {
+            let client = clients.entry((push.client_id.clone(), push.principal.to_string()));
+            let summary = instance(push, |name| SUMMARIZED.contains(&name));
+            client.or_default().instances.push(summary);
+        }
+        for activity in broker.connections.activities() {
+            if let Some((id, principal, ms)) = activity.request_ms() {
+                let report = clients.entry((id, principal)).or_default();
+                note_time(report, activity.address.ip(), ms);
+            }
+        }
+        ByClient {
+            clients: clients.into_iter().collect(),
+            unlisted: pushes.len().saturating_sub(SUMMARIZED_MAX),
+        }
+    })
+    .await
+}
+
+fn note_time(report: &mut Report, host: IpAddr, request_ms: f64) {
+    let slowest = report.request_ms.entry(host).or_default();
+    *slowest = slowest.max(request_ms);
+}
+
+fn instance(push: &Push, is_wanted: fn(&str) -> bool) -> Instance {
+    let values = push
+        .points
+        .iter()
+        .filter(|it| it.labels().next().is_none() && is_wanted(it.name()));
     let latencies = push
         .points
         .iter()

@@ -7,6 +7,7 @@ mod failures;
 
 use std::{
     cmp::Reverse,
+    hash::{BuildHasher, Hash},
     net::SocketAddr,
     sync::{
         Arc, Mutex,
@@ -15,13 +16,16 @@ use std::{
     time::Duration,
 };
 
-use console::reports::connections::{Connection, LastError, Throttling, Traffic, Written};
+use console::reports::{
+    connections::{Connection, LastError, Throttling, Traffic, Written},
+    events::Client,
+};
 use network::clock;
 use protocol::ApiKey;
 use security::principal::Principal;
 use uuid::Uuid;
 
-use super::events::{Events, cut};
+use super::events::{Events, TEXT_MAX, cut};
 use crate::process::lock;
 
 /// The interval between the samples that rates are computed from.
@@ -129,7 +133,23 @@ impl Activity {
         lock(&self.state).software.clone()
     }
 
-    fn set_last_error(&self, api_key: ApiKey, code: i16, now: i64) {
+    /// Calls `record` with the hash of `key` and this client, and with a function that describes the client. The connections of one
+    /// client on one host have the same hashes, so their repeats are merged.
+    pub(super) fn with_client(
+        &self,
+        key: impl Hash,
+        record: impl FnOnce(&Events, u64, &dyn Fn() -> Client),
+    ) {
+        let (state, host) = (lock(&self.state), self.address.ip());
+        let key = (&state.client_id, &state.principal, host, key);
+        record(&self.events, self.events.hasher.hash_one(key), &|| Client {
+            id: state.client_id.to_string(),
+            principal: cut(state.principal.as_str(), TEXT_MAX),
+            host,
+        });
+    }
+
+    pub(super) fn set_last_error(&self, api_key: ApiKey, code: i16, now: i64) {
         lock(&self.state).last_error = Some((now, api_key, code));
     }
 
@@ -226,16 +246,15 @@ impl Activity {
         })
     }
 
-    /// The mean time of the recent requests. `None` if there were none, or the connection is another client's.
+    /// The client id, the principal, and the mean time of the recent requests. `None` if there were none.
     #[expect(clippy::cast_precision_loss, reason = "a mean is approximate")]
-    pub(crate) fn request_ms(&self, client_id: &str, principal: &str) -> Option<f64> {
+    pub(crate) fn request_ms(&self) -> Option<(String, String, f64)> {
         let state = lock(&self.state);
         let ([count, micros], before) = (self.served(), state.served[0]);
-        let is_known = *state.client_id == *client_id
-            && state.principal.as_str() == principal
-            && before[0] < count;
-        is_known
-            .then(|| micros.wrapping_sub(before[1]) as f64 / (count - before[0]) as f64 / 1000.0)
+        (before[0] < count).then(|| {
+            let ms = micros.wrapping_sub(before[1]) as f64 / (count - before[0]) as f64 / 1000.0;
+            (state.client_id.to_string(), state.principal.to_string(), ms)
+        })
     }
 
     fn served(&self) -> [u64; 2] {

@@ -1,119 +1,69 @@
 //! The broker's latest events, for the console.
 //!
-//! Clients control the number of events and their texts. So repeats are merged, texts are truncated, and a full buffer evicts an event of
-//! the most frequent kind.
+//! Clients control the texts of events, so those are truncated.
 
 mod cluster;
 
 use std::{
-    collections::VecDeque,
-    hash::{BuildHasher, Hash, RandomState},
+    hash::{BuildHasher, RandomState},
     mem::{self, Discriminant},
     sync::Mutex,
 };
 
-use console::reports::events::{EVENTS_MAX, Event, Kind, Reason};
+use console::reports::events::{Event, Kind, Reason};
 use network::clock;
 
-use super::starts::Starts;
+use super::{
+    refusals::Refusals,
+    ring::{Item, Ring},
+    starts::Starts,
+};
 use crate::process::lock;
 
-/// After a longer pause, a repeat is a new event.
-const PAUSE_MAX_MS: i64 = 300_000;
-
-/// A repeat updates the details of its event at most this often.
-const RENEWAL_MS: i64 = 1000;
-
 /// The size limit of a text in bytes. Every valid topic name fits.
-const TEXT_MAX: usize = 512;
+pub(super) const TEXT_MAX: usize = 512;
 
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     /// Seeded at random, so that a client cannot make its key collide with another event's.
-    hasher: RandomState,
-    ring: Mutex<Ring>,
+    pub(super) hasher: RandomState,
+    ring: Mutex<Ring<Kind>>,
+    pub(crate) refusals: Mutex<Refusals>,
     pub(crate) starts: Mutex<Starts>,
-}
-
-/// Ordered by the last repeat, oldest first.
-#[derive(Debug, Default)]
-struct Ring(VecDeque<Entry>);
-
-#[derive(Debug)]
-struct Entry {
-    key: u64,
-    variant: Discriminant<Kind>,
-    /// Boxed, so that a search reads little memory.
-    event: Box<Event>,
 }
 
 impl Events {
     /// Records an event, or a repeat of an equal one.
     pub(crate) fn record(&self, kind: Kind) {
-        let key = self.hasher.hash_one(&kind);
-        lock(&self.ring).record(key, || kind, clock::now());
+        self.record_keyed(self.hasher.hash_one(&kind), || kind);
     }
 
-    /// Records an event, or a repeat of the one with an equal `key`. Most repeats do not call `describe`, and allocate nothing.
-    pub(crate) fn record_keyed(&self, key: impl Hash, describe: impl FnOnce() -> Kind) {
-        let key = self.hasher.hash_one(key);
-        lock(&self.ring).record(key, describe, clock::now());
+    /// Records an event, or a repeat of the one with this `key`. Most repeats do not call `describe`, and allocate nothing.
+    pub(super) fn record_keyed(&self, key: u64, describe: impl FnOnce() -> Kind) {
+        lock(&self.ring).record(key, || with_cut_texts(describe()), clock::now());
     }
 
     /// At most `count` of the events that `is_wanted` selects, newest first.
     pub(crate) fn newest(&self, is_wanted: impl Fn(&Kind) -> bool, count: usize) -> Vec<Event> {
         let ring = lock(&self.ring);
-        let events = ring.0.iter().rev().map(|entry| &*entry.event);
-        events
-            .filter(|it| is_wanted(&it.kind))
-            .take(count)
-            .cloned()
-            .collect()
+        let wanted = ring.newest_first().filter(|it| is_wanted(&it.item));
+        let events = wanted.take(count).map(|it| Event {
+            first_ms: it.first_ms,
+            last_ms: it.last_ms,
+            count: it.count,
+            kind: it.item.clone(),
+        });
+        events.collect()
     }
 }
 
-impl Ring {
-    fn record(&mut self, key: u64, describe: impl FnOnce() -> Kind, now: i64) {
-        let known = self.0.iter().rposition(|entry| entry.key == key);
-        let known = known.filter(|at| now - self.0[*at].event.last_ms <= PAUSE_MAX_MS);
-        if let Some(mut entry) = known.and_then(|at| self.0.remove(at)) {
-            let event = &mut entry.event;
-            if event.last_ms / RENEWAL_MS != now / RENEWAL_MS {
-                event.kind = with_cut_texts(describe());
-            }
-            event.last_ms = now;
-            event.count += 1;
-            return self.0.push_back(entry);
-        }
-        if EVENTS_MAX <= self.0.len() {
-            self.evict();
-        }
-        let kind = with_cut_texts(describe());
-        self.0.push_back(Entry {
-            key,
-            variant: mem::discriminant(&kind),
-            event: Box::new(Event {
-                first_ms: now,
-                last_ms: now,
-                count: 1,
-                kind,
-            }),
-        });
-    }
+impl Item for Kind {
+    const PAUSE_MAX_MS: i64 = 300_000;
 
-    /// Drops the oldest event of the most numerous kind.
-    fn evict(&mut self) {
-        // For each kind: its count, and the position of its oldest event.
-        let mut kinds: Vec<(Discriminant<Kind>, usize, usize)> = Vec::new();
-        for (at, entry) in self.0.iter().enumerate() {
-            match kinds.iter_mut().find(|kind| kind.0 == entry.variant) {
-                Some((_, count, _)) => *count += 1,
-                None => kinds.push((entry.variant, 1, at)),
-            }
-        }
-        if let Some((_, _, oldest)) = kinds.into_iter().max_by_key(|(_, count, _)| *count) {
-            self.0.remove(oldest);
-        }
+    type Class = Discriminant<Self>;
+
+    fn class(&self) -> Self::Class {
+        mem::discriminant(self)
     }
 }
 
@@ -175,6 +125,8 @@ fn with_cut_texts(mut kind: Kind) -> Kind {
 
 #[cfg(test)]
 mod tests {
+    use console::reports::events::EVENTS_MAX;
+
     use super::*;
 
     fn rebalance(cause: &str) -> Kind {
@@ -192,10 +144,10 @@ mod tests {
         ring.record(2, || rebalance("other"), 1);
         ring.record(1, || unreachable!("a quick repeat is not described"), 2);
         ring.record(1, || rebalance("renewed"), 1500);
-        ring.record(1, || rebalance("later"), 1501 + PAUSE_MAX_MS);
-        let events = ring.0.iter().map(|entry| &entry.event);
-        let events: Vec<_> = events.map(|it| (it.kind.clone(), it.count)).collect();
-        let expected = [("other", 1), ("renewed", 3), ("later", 1)];
+        ring.record(1, || rebalance("later"), 1501 + Kind::PAUSE_MAX_MS);
+        let events = ring.newest_first();
+        let events: Vec<_> = events.map(|it| (it.item.clone(), it.count)).collect();
+        let expected = [("later", 1), ("renewed", 3), ("other", 1)];
         assert_eq!(events, expected.map(|(it, count)| (rebalance(it), count)));
     }
 

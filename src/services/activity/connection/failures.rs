@@ -3,7 +3,7 @@
 use std::{fmt::Display, hash::Hash};
 
 use console::reports::events::{Client, Kind, Reason};
-use protocol::{ApiKey, error::ErrorCode, frame::TooLarge, request::Header};
+use protocol::{ApiKey, error::ErrorCode, frame::TooLarge};
 use replication::{admission::Refusal, partition};
 use security::acl::{
     access::{Denial, Observer},
@@ -11,9 +11,10 @@ use security::acl::{
 };
 
 use super::Activity;
-use crate::{process::lock, request::Error};
+use crate::request::Error;
 
 impl Activity {
+    /// Records why a batch was refused. The response has only the code, and with `acks=0` there is none.
     pub(crate) fn record_refusal(&self, (topic, partition): (&str, i32), err: &Error, now: i64) {
         let code = err.code();
         self.set_last_error(ApiKey::Produce, code.code(), now);
@@ -48,32 +49,6 @@ impl Activity {
                 message: message.to_owned(),
             },
         });
-    }
-
-    /// Notes the first error of a response. A fenced producer closes its connections, so that error is also an event.
-    pub(crate) fn record_error(&self, header: &Header, code: i16, now: i64) {
-        self.set_last_error(header.api_key, code, now);
-        let is_of_producer = match header.api_key {
-            // Later versions are between brokers.
-            ApiKey::AddPartitionsToTxn => header.version < 4,
-            ApiKey::InitProducerId
-            | ApiKey::AddOffsetsToTxn
-            | ApiKey::EndTxn
-            | ApiKey::TxnOffsetCommit => true,
-            _ => false,
-        };
-        let code = ErrorCode::try_from_code(code).filter(|_| is_of_producer);
-        if let Some(code @ (ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch)) = code {
-            self.record("fenced", |client| Kind::RefusedBatch {
-                client,
-                topic: String::new(),
-                partition: -1,
-                reason: Reason::Other {
-                    code: format!("{code:?}"),
-                    message: "another producer has the same transactional.id, or the transaction has timed out".to_owned(),
-                },
-            });
-        }
     }
 
     /// `arrived` is the beginning of the frame, with its size.
@@ -111,16 +86,9 @@ impl Activity {
         });
     }
 
-    /// Merges the events of one client on one host that have an equal `key`, whichever connections they come from.
     fn record(&self, key: impl Hash, describe: impl FnOnce(Client) -> Kind) {
-        let (state, host) = (lock(&self.state), self.address.ip());
-        let key = (&state.client_id, &state.principal, host, key);
-        self.events.record_keyed(key, || {
-            describe(Client {
-                id: state.client_id.to_string(),
-                principal: state.principal.to_string(),
-                host,
-            })
+        self.with_client(key, |events, key, client| {
+            events.record_keyed(key, || describe(client()));
         });
     }
 }

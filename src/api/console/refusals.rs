@@ -1,0 +1,43 @@
+//! The query for the errors that this broker has sent to its clients.
+
+use std::sync::Arc;
+
+use console::reports::{
+    Refusal,
+    refusals::{Refusals, Refused, Report, Resource},
+};
+use security::acl::access::Access;
+
+use super::topics::describe_cluster;
+use crate::{broker::Broker, process::lock, request::Context};
+
+pub(super) async fn handle(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: Refusals,
+) -> Result<Report, Refusal> {
+    describe_cluster(ctx)?;
+    let mut report = lock(&broker.services.events.refusals).report(&query);
+    report.refusals.retain_mut(|it| {
+        redact(&mut it.item, &ctx.access);
+        query.selects(&it.item)
+    });
+    Ok(report)
+}
+
+/// Removes what the user may not see. The error itself stays, or its client would look healthy.
+fn redact(refused: &mut Refused, access: &Access) {
+    let is_visible = match &refused.resource {
+        // A message may name anything.
+        Resource::Unnamed => !access.is_guarded(),
+        Resource::Topic(name) => access.sees_topic(name),
+        Resource::Group(id) => access.sees_group(id),
+        Resource::TransactionalId(id) => access.sees_transactional_id(id),
+        Resource::Subject(name) => access.sees_topic(registry::rest::topic_of(name)),
+    };
+    if !is_visible {
+        refused.resource = Resource::Unnamed;
+        refused.settings.clear();
+        refused.message.clear();
+    }
+}
