@@ -9,6 +9,7 @@ mod listener;
 mod login;
 mod permissions;
 mod records;
+mod refusals;
 mod topics;
 
 use crate::common::{http::Http, wait::until_ok};

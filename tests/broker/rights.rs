@@ -6,6 +6,7 @@
 //!
 //! All clients are `User:ANONYMOUS`; the administrator comes from another address than the client.
 
+mod console;
 mod requests;
 
 use std::{

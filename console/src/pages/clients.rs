@@ -1,61 +1,32 @@
 //! Clients, by client id and principal: their connections to all brokers, and why they are refused.
 
 mod diagnosis;
+mod of_groups;
 mod own_view;
+mod refusals;
+mod survey;
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::cmp::Reverse;
 
 use axum::{Router, routing::get};
-use cluster::ClusterImage;
 use maud::{Markup, html};
 use network::clock;
 use protocol::error::ErrorCode;
-use security::acl::Operation;
 
+pub(super) use self::of_groups::GroupRefusals;
 use self::{
-    diagnosis::{Cause, Facts},
-    own_view::OwnView,
+    diagnosis::Cause,
+    survey::{Client, Survey},
 };
-use super::{
-    access::require,
-    changes::client_metrics::is_subscribed,
-    events::{self, Seen},
-};
+use super::{changes::client_metrics::is_subscribed, events, words::counted};
 use crate::{
     context::Cx,
-    reports::{
-        Refusal,
-        connections::{Connection, Connections, LastError, Traffic},
-        events::{EVENTS_MAX, Events},
-        telemetry::Telemetry,
-    },
+    reports::connections::{Connection, LastError, Traffic},
     ui::{self, Failure, Finding, Level, Page, Section, Table, fmt, link},
 };
 
-/// The most findings above the list of all clients, and on the page of one.
-const LIST_FINDINGS_MAX: usize = 5;
-const CLIENT_FINDINGS_MAX: usize = 20;
-
-/// What the brokers know of one client id with one principal.
-#[derive(Default)]
-struct Client {
-    id: String,
-    /// Empty for a client that has failed to authenticate.
-    principal: String,
-    /// With the id of each one's broker.
-    connections: Vec<(i32, Connection)>,
-    /// Newest first.
-    events: Vec<Seen>,
-    /// Worst first.
-    causes: Vec<Cause>,
-}
-
-struct Gathered {
-    clients: Vec<Client>,
-    /// Connections beyond the limit of a report.
-    unlisted: usize,
-    missing: Vec<(i32, Refusal)>,
-}
+/// The most findings about clients on one page.
+const FINDINGS_MAX: usize = 20;
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -67,35 +38,39 @@ pub(super) fn tabs() -> [(&'static str, String); 2] {
     [("Clients", "/clients".into()), ("Events", "/events".into())]
 }
 
-/// A card with the worst troubles of clients. Nothing if there is none, or if the user may not see them.
-pub(super) async fn in_trouble(cx: &Cx) -> Markup {
-    let clients = gather(cx, None).await.map(|it| it.clients);
-    let mut troubles: Vec<&Cause> = clients
-        .iter()
-        .flatten()
-        .filter_map(Client::trouble)
-        .collect();
-    troubles.sort_by_key(|it| Reverse(it.level));
-    let worst = troubles.iter().take(LIST_FINDINGS_MAX);
-    let findings = ui::findings(worst.map(|it| finding(cx, it)).collect());
-    html! { @if !troubles.is_empty() { (ui::card("Clients in trouble", findings)) } }
+/// The troubles of all clients, for Overview. None if the user may not see them.
+pub(super) async fn findings(cx: &Cx) -> Vec<Finding> {
+    let survey = Survey::take(cx, None).await;
+    survey.map_or_else(|_| Vec::new(), |it| troubles(cx, &it.clients))
+}
+
+/// Each client's worst trouble comes before the second of any other, so that one client cannot hide the rest.
+fn troubles(cx: &Cx, clients: &[Client]) -> Vec<Finding> {
+    let mut troubles = Vec::from_iter(clients.iter().flat_map(|it| it.troubles().enumerate()));
+    troubles.sort_by_key(|(rank, it)| (*rank, Reverse(it.level)));
+    let shown = troubles.iter().take(FINDINGS_MAX);
+    let mut findings: Vec<Finding> = shown.map(|(_, it)| finding(cx, it)).collect();
+    let more = troubles.len() - findings.len();
+    findings.extend((0 < more).then(|| Finding {
+        level: Level::Warning,
+        sentence: html! { "The " a href="/clients" { "list of clients" } " has " (counted(more, "more finding", "more findings")) "." },
+    }));
+    findings
 }
 
 async fn list(cx: Cx) -> Result<Page, Failure> {
-    let Gathered {
+    let Survey {
         mut clients,
         unlisted,
         missing,
-    } = gather(&cx, None).await?;
+    } = Survey::take(&cx, None).await?;
     // The bits of floats that are not negative have the order of their values.
     clients.sort_by_cached_key(|it| {
-        let (level, rates) = (it.trouble().map(|it| it.level), it.rates());
+        let (level, rates) = (it.troubles().next().map(|it| it.level), it.rates());
         let bytes = (rates.bytes_in + rates.bytes_out).to_bits();
         Reverse((level, !it.is_broker(), !it.connections.is_empty(), bytes))
     });
-    let troubles = clients.iter().filter_map(Client::trouble);
-    let findings = troubles.take(LIST_FINDINGS_MAX).map(|it| finding(&cx, it));
-    let findings = ui::findings(findings.collect());
+    let findings = ui::findings(troubles(&cx, &clients));
     let empty = ui::empty(
         html! { "No client is connected. A producer appears here as soon as it connects." },
         None,
@@ -129,54 +104,12 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
 
 async fn one(cx: Cx) -> Result<Page, Failure> {
     let (id, name) = (cx.params.get("id"), cx.params.get("principal"));
-    let telemetry = Telemetry {
-        client_id: id.to_owned(),
-        principal: name.to_owned(),
-    };
-    let (gathered, pushed) = tokio::join!(
-        gather(&cx, Some((id.to_owned(), name.to_owned()))),
-        cx.query_all(&telemetry)
-    );
-    let is_complete = pushed.missing.is_empty();
-    let (gathered, own_view) = (gathered?, OwnView::new(pushed.reports));
-    let (mut client, mut findings) = (Client::default(), Vec::new());
-    for other in gathered.clients.into_iter().filter(|it| it.id == id) {
-        if other.principal == name {
-            client = other;
-        } else if other.principal.is_empty() && !id.is_empty() {
-            // A client that fails to authenticate has no principal, and may be this one.
-            findings.extend(other.trouble().map(|it| finding(&cx, it)));
-        }
-    }
-    let causes = client.causes.iter().take(CLIENT_FINDINGS_MAX);
-    findings.extend(causes.map(|it| finding(&cx, it)));
-    findings.extend(
-        own_view.findings(
-            client
-                .connections
-                .iter()
-                .any(|(_, it)| it.throttling.is_some()),
-        ),
-    );
-    if findings.is_empty() && is_complete && !own_view.is_served() {
-        findings.extend(client.only_bootstraps(&cx.image()));
-    }
-    if findings.is_empty() {
-        let (level, text) = match client.connections.is_empty() {
-            true => (
-                Level::Info,
-                "This client is not connected, and the brokers remember no refusal of it.",
-            ),
-            false => (
-                Level::Good,
-                "The brokers remember no refusal of this client, and no quota throttles it.",
-            ),
-        };
-        findings.push(Finding {
-            level,
-            sentence: html! { (text) },
-        });
-    }
+    let survey = Survey::take(&cx, Some((id.to_owned(), name.to_owned()))).await?;
+    let mut clients = survey.clients.into_iter();
+    let client = clients.find(|it| it.id == id && it.principal == name);
+    let client = client.unwrap_or_default();
+    let causes = client.causes.iter().take(FINDINGS_MAX);
+    let findings = causes.map(|it| finding(&cx, it)).collect();
     let rates = client.rates();
     let stats = ui::stats(&[
         ("Connections", html! { (client.connections.len()) }),
@@ -203,91 +136,24 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
     let body = html! {
         (ui::findings(findings))
         (stats)
-        @if !own_view.is_empty() { (own_view.table(&cx)) }
+        @if !client.own_view.is_empty() { (client.own_view.table(&cx)) }
         @else if is_subscribed {
             p.muted { "No metrics have arrived yet. The Java client pushes them from 3.7 on, and librdkafka after 2.5.0, within 45 s." }
         }
-        (ui::card("Connections", html! { (connections(&cx, client.connections)) (unlisted_note(gathered.unlisted)) }))
+        (ui::card("Connections", html! { (connections(&cx, client.connections)) (unlisted_note(survey.unlisted)) }))
+        (ui::card("Errors in responses", refusals::table(&cx, client.refusals)))
         (ui::card("Events", events::table(&cx, "events", client.events, none)))
     };
     let title = if id.is_empty() { "No client id" } else { id };
     Ok(Page::new(&cx, Section::Clients, title)
         .subtitle(subtitle)
         .actions(actions)
-        .missing(&gathered.missing)
+        .missing(&survey.missing)
         .live()
         .body(body))
 }
 
-/// The clients that have a connection or an event. `client` limits the connections to those of one client id and principal.
-async fn gather(cx: &Cx, client: Option<(String, String)>) -> Result<Gathered, Failure> {
-    require(cx, Operation::DESCRIBE)?;
-    let connections = Connections {
-        client,
-        topic: None,
-    };
-    let events = Events {
-        limit: EVENTS_MAX,
-        ..Events::default()
-    };
-    let (connections, (events, mut missing)) =
-        futures_util::future::join(cx.query_all(&connections), events::gather(cx, &events)).await;
-    missing.extend(connections.missing);
-
-    let mut clients: BTreeMap<(String, String), Client> = BTreeMap::new();
-    let mut unlisted = 0;
-    for (node, report) in connections.reports {
-        unlisted += report.unlisted;
-        for it in report.connections {
-            let client = clients.entry((it.client_id.clone(), it.principal.clone()));
-            client.or_default().connections.push((node, it));
-        }
-    }
-    for (node, event) in events {
-        if let Some(it) = event.kind.client() {
-            let client = clients.entry((it.id.clone(), it.principal.clone()));
-            client.or_default().events.push((node, event));
-        }
-    }
-    let (image, config, access) = (cx.image(), cx.config(), cx.access());
-    let facts = Facts::new(&image, config.authorizer.as_ref(), &access, clock::now());
-    let clients = clients.into_iter().map(|((id, principal), client)| Client {
-        causes: facts.causes(&client.events, &client.connections),
-        id,
-        principal,
-        ..client
-    });
-    Ok(Gathered {
-        clients: clients.collect(),
-        unlisted,
-        missing,
-    })
-}
-
 impl Client {
-    /// The worst cause that may still hold.
-    fn trouble(&self) -> Option<&Cause> {
-        self.causes.first().filter(|it| Level::Warning <= it.level)
-    }
-
-    /// For a client that has lately asked for nothing but metadata. No broker sees the connections that fail on their way.
-    fn only_bootstraps(&self, image: &ClusterImage) -> Option<Finding> {
-        let (_, connection) = self.connections.first()?;
-        let has_written = self.connections.iter().any(|(_, it)| !it.topics.is_empty());
-        let endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
-        let addresses = endpoints
-            .filter(|it| it.name == connection.listener)
-            .map(|it| it.address().to_string());
-        let sentence = html! {
-            "The brokers remember no refusal of this client, but it asks only for metadata. It is idle, or it cannot reach what the listener "
-            (connection.listener) " advertises: " (few(addresses.collect())) "."
-        };
-        (!has_written).then_some(Finding {
-            level: Level::Info,
-            sentence,
-        })
-    }
-
     /// By the client ids that brokers give their own connections. Any client may use them, so this decides only the order.
     fn is_broker(&self) -> bool {
         self.id.starts_with("sordini-broker-")
@@ -295,11 +161,18 @@ impl Client {
             || self.id.starts_with("broker-") && self.id.contains("-fetcher-")
     }
 
+    /// A badge for each kind of trouble, or else for the first finding of the client's page.
     fn state(&self) -> Markup {
-        match self.trouble() {
-            Some(cause) => ui::badge(cause.level, cause.label),
-            None if self.connections.is_empty() => html! { span.muted { "Not connected" } },
-            None => ui::badge(Level::Good, "Connected"),
+        let mut causes: Vec<&Cause> = Vec::new();
+        for cause in self.causes.iter().take(1).chain(self.troubles()) {
+            if causes.iter().all(|it| it.label != cause.label) {
+                causes.push(cause);
+            }
+        }
+        html! {
+            @for cause in causes {
+                @if cause.level == Level::Info { span.muted { (cause.label) } } @else { (ui::badge(cause.level, cause.label)) " " }
+            }
         }
     }
 
@@ -315,6 +188,7 @@ impl Client {
     fn hosts(&self) -> Vec<String> {
         let connected = self.connections.iter().map(|(_, it)| it.address.ip());
         let refused = self.events.iter().filter_map(|(_, it)| it.kind.client());
+        let refused = refused.chain(self.refusals.iter().map(|(_, it)| &it.item.client));
         let hosts = connected.chain(refused.map(|it| it.host));
         distinct(hosts.map(|host| host.to_string()))
     }

@@ -44,14 +44,15 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         Listing::examined(&cx, None),
         Checks::gather(&cx, None),
         transactions::headlines(&cx),
-        clients::in_trouble(&cx)
+        clients::findings(&cx)
     );
     let mut findings = findings::of_cluster(&survey);
     findings.extend(checks.headlines(&cx));
     findings.extend(of_transactions);
     findings.extend(listing.headlines("/groups"));
+    findings.extend(clients);
     findings.extend(unreported(&[&checks.missing, &listing.missing, &silent]));
-    if findings.is_empty() && clients.0.is_empty() {
+    if findings.is_empty() {
         findings.push(all_is_well(&survey));
     }
     let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
@@ -106,7 +107,6 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
             }
             (ui::card("Disks", disk::table(&cx, disks)))
         }
-        (clients)
         (groups::furthest_behind(&cx, listing))
         (events)
     };

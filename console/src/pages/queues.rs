@@ -15,6 +15,7 @@ use network::clock;
 use security::acl::{Operation, ResourceType};
 
 use super::{
+    clients::GroupRefusals,
     groups::{
         coordinator_of, inspect,
         list::{Age, Listing, Row, age_cell, age_ms},
@@ -133,6 +134,10 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
     let members = members::with_connections(detail.members, &connections);
 
     let params = [("group", id), ("kind", SHARE)];
+    let mut verdicts = verdicts(members.len(), length.unwrap_or(0), is_partial, &total);
+    GroupRefusals::gather(&cx, Some(id))
+        .await
+        .add(id, &mut verdicts);
     let page = Page::new(&cx, Section::Queues, id)
         .subtitle(html! { (state_badge(&detail.state)) " A share group, coordinated by node " (link::node(coordinator)) })
         .actions(html! {
@@ -141,7 +146,7 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
             (ui::action(&cx, "Delete", "delete-group", &params))
         })
         .body(html! {
-            (sentences(verdicts(members.len(), length.unwrap_or(0), is_partial, &total)))
+            (sentences(verdicts))
             (ui::stats(&[
                 ("Length", known(length.map(fmt::count))),
                 ("Oldest", known(oldest)),

@@ -42,6 +42,7 @@ pub(super) fn badges(verdicts: &[Verdict]) -> Markup {
         .map(|it| (it.finding.level, it.label))
         .collect();
     labels.sort_by_key(|(level, _)| Reverse(*level));
+    labels.dedup();
     html! { @for (level, label) in labels { (ui::badge(level, label)) " " } }
 }
 

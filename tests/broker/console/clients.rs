@@ -29,11 +29,11 @@ use crate::{
     telemetry::{gauge, new_push},
 };
 
-const ANONYMOUS: &str = "/client?id=test&principal=User:ANONYMOUS";
+pub(super) const ANONYMOUS: &str = "/client?id=test&principal=User:ANONYMOUS";
 const ALICE: &str = "/client?id=test&principal=User:alice";
 
 /// `broker.client()` and root are super users, and alice has no ACL.
-fn start_guarded() -> TestBroker {
+pub(super) fn start_guarded() -> TestBroker {
     let own = [
         CONSOLE,
         (
@@ -49,7 +49,7 @@ fn start_guarded() -> TestBroker {
     TestBroker::start_with(&[&SASL[..], &own].concat())
 }
 
-fn console_of(broker: &TestBroker, user: &str) -> Http {
+pub(super) fn console_of(broker: &TestBroker, user: &str) -> Http {
     let form = format!("user={user}&password=geheim");
     let response = broker.console().call("POST", "/login", &form);
     let cookie = response.header("Set-Cookie").expect("a session");
@@ -72,7 +72,12 @@ fn connect_alice(broker: &TestBroker, password: &str) -> Client {
 }
 
 /// Adds an ACL for alice, on the cluster or on the topics that begin with `name`.
-fn add_acl(broker: &TestBroker, permission: Permission, operation: Operation, name: &'static str) {
+pub(super) fn add_acl(
+    broker: &TestBroker,
+    permission: Permission,
+    operation: Operation,
+    name: &'static str,
+) {
     let (kind, pattern) = match name {
         CLUSTER_NAME => (ResourceType::CLUSTER, PatternType::LITERAL),
         _ => (ResourceType::TOPIC, PatternType::PREFIXED),
@@ -327,7 +332,7 @@ fn a_missing_topic_and_a_missing_leader_are_named_with_their_errors() {
     look_up("odrers");
     until_shown(&console, ANONYMOUS, missing);
     // One request may be a tool's.
-    assert!(!console.get("/").text().contains("Clients in trouble"));
+    assert!(!console.get("/").text().contains(missing));
     (0..2).for_each(|_| look_up("odrers"));
     until_shown(&console, "/", missing);
 
@@ -384,6 +389,20 @@ fn a_clients_page_subscribes_to_it_and_shows_its_view_beside_the_brokers() {
         "{text}"
     );
     assert!(!console.get(ALICE).text().contains("17 since"));
+
+    for page in ["/", "/clients"] {
+        let text = until_shown(&console, page, "test: The producer has given up records");
+        assert!(
+            text.contains("test: The time goes to the network"),
+            "{text}"
+        );
+        assert!(!text.contains("is healthy"), "{text}");
+    }
+    until_shown(
+        &console,
+        "/clients",
+        "test User:ANONYMOUS Records given up Slow network",
+    );
 }
 
 #[test]
@@ -406,7 +425,7 @@ fn a_fenced_producer_is_named_after_it_has_gone() {
         broker.client().call(3, &end).error_code,
         ErrorCode::ProducerFenced.code()
     );
-    let fenced = "The client test (User:ANONYMOUS at 127.0.0.1) could not go on with its transaction: another producer has the same transactional.id";
+    let fenced = "The client test (User:ANONYMOUS at 127.0.0.1) was refused at EndTxn for the transactional id shop: ProducerFenced. Another producer has the same transactional.id";
     until_shown(&broker.console(), "/", fenced);
 }
 

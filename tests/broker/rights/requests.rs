@@ -754,10 +754,10 @@ pub(super) fn of_controllers() -> Vec<Row> {
     rows.0
 }
 
-struct Rows(Vec<Row>);
+pub(super) struct Rows(pub(super) Vec<Row>);
 
 impl Rows {
-    fn add<R: Request + 'static>(&mut self, title: &str, version: i16, request: R)
+    pub(super) fn add<R: Request + 'static>(&mut self, title: &str, version: i16, request: R)
     where
         R::Response: std::fmt::Debug,
     {

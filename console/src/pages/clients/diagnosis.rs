@@ -8,6 +8,7 @@ use std::{
 
 use cluster::{ClusterImage, ResourceKind};
 use maud::{Markup, html};
+use protocol::error::ErrorCode;
 use security::{
     acl::{
         Operation, ResourceType,
@@ -35,7 +36,10 @@ use crate::{
 };
 
 /// What has not happened for this long is history.
-const RECENT_MS: i64 = 300_000;
+pub(super) const RECENT_MS: i64 = 300_000;
+
+/// The label of a refusal that is history.
+pub(super) const EARLIER: &str = "Refused earlier";
 
 /// A client that has asked for a missing topic this often is in trouble.
 const LOOKUPS_MAX: u64 = 3;
@@ -64,6 +68,18 @@ enum Outlook {
     Resolved(&'static str),
     /// With further sentences, if the state explains more.
     Open(Markup, Vec<Remedy>),
+}
+
+impl Cause {
+    /// Without remedies.
+    pub(super) fn new(level: Level, label: &'static str, sentence: Markup) -> Self {
+        Self {
+            level,
+            label,
+            sentence,
+            remedies: Vec::new(),
+        }
+    }
 }
 
 impl<'a> Facts<'a> {
@@ -103,7 +119,10 @@ impl<'a> Facts<'a> {
         };
         Cause {
             level,
-            label: label(&event.kind).1,
+            label: match level {
+                Level::Info => EARLIER,
+                _ => label(&event.kind).1,
+            },
             sentence: html! {
                 (sentence(&event.kind)) (more) " " span.muted { "Last at " (fmt::time(event.last_ms)) "." } (repeats(event))
             },
@@ -119,15 +138,13 @@ impl<'a> Facts<'a> {
                 partition,
                 reason,
                 ..
-            } => match *reason {
-                Reason::Other { ref code, .. } if code == "UnknownTopicOrPartition" => {
-                    self.of_missing(topic, *partition)
+            } => match (reason, reason.code()) {
+                (Reason::TooLarge { size, .. }, _) => self.of_size(topic, *size),
+                (Reason::NotEnoughReplicas { required, .. }, _) => {
+                    self.of_replicas(topic, *required)
                 }
-                Reason::Other { ref code, .. } if code == "LeaderNotAvailable" => {
-                    self.of_leaders(topic)
-                }
-                Reason::TooLarge { size, .. } => self.of_size(topic, size),
-                Reason::NotEnoughReplicas { required, .. } => self.of_replicas(topic, required),
+                (_, Some(ErrorCode::UnknownTopicOrPartition)) => self.of_missing(topic, *partition),
+                (_, Some(ErrorCode::LeaderNotAvailable)) => self.of_leaders(topic),
                 _ => open(Vec::new()),
             },
             Kind::Denial {

@@ -4,11 +4,12 @@ use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
 
 use maud::{Markup, html};
 
+use super::diagnosis::Cause;
 use crate::{
     context::Cx,
-    pages::words::{finding, known},
-    reports::telemetry::{Instance, Report},
-    ui::{self, Finding, Level, Table, fmt, link},
+    pages::words::known,
+    reports::telemetry::{Instance, Report, SUMMARIZED},
+    ui::{self, Level, Table, fmt, link},
 };
 
 /// An application that waits in `poll` for less than this share of its time is what limits its consumer.
@@ -94,7 +95,7 @@ impl OwnView {
     }
 
     /// Each cause once, for the first instance that has it. A quota's delay looks like the network's, so `is_throttled` leaves that out.
-    pub(super) fn findings(&self, is_throttled: bool) -> Vec<Finding> {
+    pub(super) fn causes(&self, is_throttled: bool) -> Vec<Cause> {
         let open = || self.instances.iter().filter(|it| !it.is_closed);
         let causes = [
             self.instances
@@ -136,7 +137,7 @@ impl OwnView {
         )
     }
 
-    fn slow_network(&self, instance: &Instance) -> Option<Finding> {
+    fn slow_network(&self, instance: &Instance) -> Option<Cause> {
         let is_producer = instance.values.keys().any(|it| it.starts_with("producer_"));
         // A consumer's requests wait at the broker for records, and the two sides average over different periods.
         let factor = if is_producer { IN_FLIGHT } else { 2.0 };
@@ -148,7 +149,7 @@ impl OwnView {
             ", which takes " (duration(broker_ms)) " itself. "
             span.muted { "A client whose threads get too little CPU time looks the same." }
         };
-        Some(finding(Level::Warning, sentence))
+        Some(Cause::new(Level::Warning, "Slow network", sentence))
     }
 
     /// Each broker that both sides have a time for: its id, the client's time, and its own.
@@ -160,24 +161,21 @@ impl OwnView {
     }
 }
 
-fn given_up(instance: &Instance) -> Option<Finding> {
+fn given_up(instance: &Instance) -> Option<Cause> {
     let total = value(instance, "producer_record_error_total").filter(|it| 0.0 < *it)?;
     let is_recent = value(instance, "producer_record_error_rate").is_some_and(|it| 0.0 < it);
     let sentence = html! {
         "The producer has given up records: " (name(instance)) " has failed " (count(total)) " since its start"
         @if is_recent { ", some in the last minute" } ". No broker may have seen them. The application's callbacks got the errors."
     };
-    Some(finding(
-        if is_recent {
-            Level::Critical
-        } else {
-            Level::Warning
-        },
-        sentence,
-    ))
+    let level = match is_recent {
+        true => Level::Critical,
+        false => Level::Warning,
+    };
+    Some(Cause::new(level, "Records given up", sentence))
 }
 
-fn full_buffer(instance: &Instance) -> Option<Finding> {
+fn full_buffer(instance: &Instance) -> Option<Cause> {
     let ratio =
         value(instance, "producer_bufferpool_wait_ratio").filter(|it| BUFFER_WAIT_RATIO_MAX < *it);
     let queued_ms =
@@ -193,10 +191,10 @@ fn full_buffer(instance: &Instance) -> Option<Finding> {
         },
         (None, None) => return None,
     };
-    Some(finding(Level::Warning, sentence))
+    Some(Cause::new(Level::Warning, "Buffer full", sentence))
 }
 
-fn slow_application(instance: &Instance) -> Option<Finding> {
+fn slow_application(instance: &Instance) -> Option<Cause> {
     let idle = value(instance, "consumer_poll_idle_ratio_avg").filter(|it| *it < IDLE_RATIO_MIN);
     let Some(pause_ms) = value(instance, "consumer_time_between_poll_max") else {
         // librdkafka returns one record from a poll, and its ratio is the mean of all polls. A burst of records makes it small.
@@ -204,7 +202,7 @@ fn slow_application(instance: &Instance) -> Option<Finding> {
             "The application may be slow: " (name(instance)) " seldom waits in " code { "poll" } ". "
             span.muted { "With librdkafka, one that keeps up with bursts of records looks the same. The lag of its group tells." }
         };
-        return idle.map(|_| finding(Level::Info, sentence));
+        return idle.map(|_| Cause::new(Level::Info, "May be slow", sentence));
     };
     let pause_ms = Some(pause_ms).filter(|it| BETWEEN_POLLS_MAX_MS < *it);
     let sentence = html! {
@@ -214,10 +212,15 @@ fn slow_application(instance: &Instance) -> Option<Finding> {
         @if let Some(ms) = pause_ms { " takes up to " (duration(ms)) " between two polls" }
         "."
     };
-    idle.or(pause_ms).map(|_| finding(Level::Warning, sentence))
+    idle.or(pause_ms)
+        .map(|_| Cause::new(Level::Warning, "Slow application", sentence))
 }
 
 fn value(instance: &Instance, name: &str) -> Option<f64> {
+    debug_assert!(
+        SUMMARIZED.contains(&name),
+        "the list of clients would lack {name}"
+    );
     instance.values.get(name).copied()
 }
 
@@ -251,7 +254,7 @@ fn percent(ratio: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::pages::words::texts;
+    use crate::pages::words::{finding, texts};
 
     /// The findings for an instance with these values and this latency at node 1, which takes 10 ms itself.
     fn findings(values: &[(&str, f64)], latency_ms: f64) -> String {
@@ -284,7 +287,11 @@ mod tests {
                 },
             ),
         ]);
-        texts(&view.findings(false)).join(" ")
+        let causes = view.causes(false).into_iter();
+        texts(&Vec::from_iter(
+            causes.map(|it| finding(it.level, it.sentence)),
+        ))
+        .join(" ")
     }
 
     #[test]

@@ -140,7 +140,7 @@ pub(in crate::pages) fn nodes(ids: &[i32]) -> Markup {
     }
 }
 
-fn subject(client: &Client) -> Markup {
+pub(in crate::pages) fn subject(client: &Client) -> Markup {
     let Client {
         id,
         principal,

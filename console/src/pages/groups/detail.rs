@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     context::Cx,
-    pages::words::known,
+    pages::{clients::GroupRefusals, verdicts::sentences, words::known},
     reports::{
         groups::{CONSUMED, Evidence, Examine, Group, LAG, Next, SHARE},
         history::{Line, Lines},
@@ -54,12 +54,13 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
         ..Evidence::default()
     });
     let examination = Examination::new(&cx, vec![evidence], &connections, &mut missing).await;
+    let refusals = GroupRefusals::gather(&cx, Some(id)).await;
 
     let mut page = Page::new(&cx, Section::Groups, id).missing(&missing).live();
     if let Some(group) = examination.groups.first() {
         let (detail, params) = (&group.evidence.detail, group.params());
-        let verdicts = examination.with_facts(&cx, group, verdict::verdicts);
-        let findings = Vec::from_iter(verdicts.into_iter().map(|it| it.finding));
+        let mut verdicts = examination.with_facts(&cx, group, verdict::verdicts);
+        refusals.add(id, &mut verdicts);
         page = page
             .subtitle(html! {
                 (state_badge(&detail.state)) " A " (detail.kind) " group, coordinated by node " (link::node(coordinator))
@@ -70,7 +71,7 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
                 (ui::action(&cx, "Delete", "delete-group", &params))
             })
             .body(examination.with_facts(&cx, group, |facts| html! {
-                (ui::findings(findings))
+                (sentences(verdicts))
                 (stats(facts))
                 (charts(&lines))
                 (partitions_card(&cx, facts))

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     context::Cx,
     pages::{
+        clients::GroupRefusals,
         queues,
         verdicts::{self, Verdict},
         words::{counted, finding, key, known},
@@ -180,7 +181,8 @@ impl Listing {
         let queries = ids
             .into_iter()
             .map(|(node, ids)| async move { cx.query(node, &Examine { ids }).await });
-        let reports = join_all(queries.collect::<Vec<_>>()).await;
+        let reports = join_all(queries.collect::<Vec<_>>());
+        let (reports, refusals) = join(reports, GroupRefusals::gather(cx, None)).await;
         // The groups of a coordinator that does not report, such as one of an earlier release, stay without verdicts.
         let mut evidence: Vec<Evidence> = reports.into_iter().flatten().flatten().collect();
         evidence.sort_by_key(|it| {
@@ -204,6 +206,9 @@ impl Listing {
                         .fold(0, i64::saturating_add);
                     row.verdicts = Some(verdict::verdicts(facts));
                 });
+            }
+            if let Some(verdicts) = &mut row.verdicts {
+                refusals.add(&row.group.id, verdicts);
             }
         }
         self.rows.sort_by_cached_key(|row| {

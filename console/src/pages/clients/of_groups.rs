@@ -1,0 +1,52 @@
+//! The refusals of clients that name a group, as verdicts on that group.
+
+use std::collections::BTreeMap;
+
+use network::clock;
+
+use super::{FINDINGS_MAX, finding, refusals};
+use crate::{
+    context::Cx,
+    pages::verdicts::Verdict,
+    reports::refusals::{Refusals, Resource},
+    ui::Level,
+};
+
+/// By group id.
+pub(in crate::pages) struct GroupRefusals(BTreeMap<String, Vec<Verdict>>);
+
+impl GroupRefusals {
+    /// Of one group, or of all. It is empty for a user without DESCRIBE on the cluster.
+    pub(in crate::pages) async fn gather(cx: &Cx, group: Option<&str>) -> Self {
+        let query = Refusals {
+            group: group.map(str::to_owned),
+        };
+        let mut clients: BTreeMap<_, Vec<refusals::Seen>> = BTreeMap::new();
+        for (node, report) in cx.query_all(&query).await.reports {
+            for series in report.refusals {
+                let client = &series.item.client;
+                if let Resource::Group(id) = &series.item.resource {
+                    let key = (id.clone(), client.id.clone(), client.principal.clone());
+                    clients.entry(key).or_default().push((node, series));
+                }
+            }
+        }
+        let mut groups: BTreeMap<_, Vec<Verdict>> = BTreeMap::new();
+        for ((id, ..), seen) in clients {
+            let causes = refusals::causes(&seen, &[], clock::now());
+            let troubles = causes.iter().filter(|it| Level::Warning <= it.level);
+            let verdicts = groups.entry(id).or_default();
+            verdicts.extend(troubles.map(|it| Verdict::new("refused", finding(cx, it))));
+            verdicts.truncate(FINDINGS_MAX);
+        }
+        Self(groups)
+    }
+
+    /// The group's refusals take the place of a green verdict.
+    pub(in crate::pages) fn add(&self, group: &str, verdicts: &mut Vec<Verdict>) {
+        if let Some(refused) = self.0.get(group).filter(|it| !it.is_empty()) {
+            verdicts.retain(|it| it.finding.level != Level::Good);
+            verdicts.extend_from_slice(refused);
+        }
+    }
+}

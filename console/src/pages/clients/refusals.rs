@@ -1,0 +1,298 @@
+//! The errors in responses to clients: which of them are trouble, and their sentences.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use maud::{Markup, html};
+use protocol::{
+    ApiKey,
+    error::{self, ErrorCode},
+};
+
+use super::diagnosis::{Cause, EARLIER, RECENT_MS};
+use crate::{
+    context::Cx,
+    pages::{
+        events::{self, sentence::subject},
+        words::count,
+    },
+    reports::{
+        events::Kind,
+        refusals::{Error, PAUSE_MAX_MS, Refused, Resource, Series, Severity},
+    },
+    ui::{Level, Table, fmt, link},
+};
+
+/// A client that has got the same transient error for this long does not recover.
+const PERSISTENT_MS: i64 = 60_000;
+
+/// An event and the response that it has led to are at most this far apart.
+const SAME_REQUEST_MS: i64 = 5000;
+
+/// A series of refusals, and the broker that has recorded it.
+pub(super) type Seen = (i32, Series<Refused>);
+
+/// One cause for each error and resource of one client, newest first. `refusals` are newest first. A refusal is left out if one of the
+/// client's `events` tells more about it.
+pub(super) fn causes(refusals: &[Seen], events: &[events::Seen], now: i64) -> Vec<Cause> {
+    let mut merged: BTreeMap<_, Series<Refused>> = BTreeMap::new();
+    for (_, series) in refusals {
+        if is_trouble(series, now) && !events.iter().any(|it| explains(it, series)) {
+            merged
+                .entry((series.item.error, &series.item.resource))
+                .and_modify(|newest| {
+                    newest.count = newest.count.saturating_add(series.count);
+                    newest.first_ms = newest.first_ms.min(series.first_ms);
+                })
+                .or_insert_with(|| series.clone());
+        }
+    }
+    let mut merged = Vec::from_iter(merged.into_values());
+    merged.sort_by_key(|it| Reverse(it.last_ms));
+    merged.iter().map(|it| cause(it, now)).collect()
+}
+
+/// Every error, also those that are no trouble.
+pub(super) fn table(cx: &Cx, refusals: Vec<Seen>) -> Markup {
+    let rows = refusals.into_iter().map(|(node, series)| {
+        let (request, error) = names(series.item.error);
+        (request, error, node, series)
+    });
+    Table::new(cx, "errors", rows.collect())
+        .search(|(request, ..)| request)
+        .search(|(_, error, ..)| error)
+        .search(|(.., it)| it.item.resource.name())
+        .column("Time", |(.., it)| fmt::time(it.last_ms))
+        .sorted_by(|(.., it)| it.last_ms)
+        .column("Request", |(request, ..)| request.clone())
+        .column("Error", |(_, error, ..)| error.clone())
+        .column("For", |(.., it)| resource(&it.item.resource))
+        .number("Count", |(.., it)| count(it.count))
+        .sorted_by(|(.., it)| it.count)
+        .number("Node", |(_, _, node, _)| link::node(*node))
+        .empty(html! { p.muted { "None." } })
+        .render()
+}
+
+fn is_trouble(series: &Series<Refused>, now: i64) -> bool {
+    match series.item.severity {
+        Severity::Expected => false,
+        Severity::Transient => {
+            PERSISTENT_MS <= series.last_ms.saturating_sub(series.first_ms)
+                && now.saturating_sub(series.last_ms) <= PAUSE_MAX_MS
+        }
+        Severity::Lasting => true,
+    }
+}
+
+fn explains((_, event): &events::Seen, series: &Series<Refused>) -> bool {
+    use ErrorCode as E;
+    let Some((_, code)) = series.item.error.of_kafka() else {
+        return false;
+    };
+    let is_denial = matches!(
+        code,
+        E::TopicAuthorizationFailed
+            | E::GroupAuthorizationFailed
+            | E::ClusterAuthorizationFailed
+            | E::TransactionalIdAuthorizationFailed
+            | E::DelegationTokenAuthorizationFailed
+    );
+    series.last_ms.saturating_sub(event.last_ms) <= SAME_REQUEST_MS
+        && match &event.kind {
+            Kind::Denial { .. } => is_denial,
+            Kind::RefusedBatch { topic, reason, .. } => {
+                topic == series.item.resource.name() && reason.code() == Some(code)
+            }
+            _ => false,
+        }
+}
+
+fn cause(series: &Series<Refused>, now: i64) -> Cause {
+    let (level, label) = match now.saturating_sub(series.last_ms) < RECENT_MS {
+        true => label(&series.item),
+        false => (Level::Info, EARLIER),
+    };
+    let sentence = html! {
+        (sentence(&series.item)) " "
+        span.muted {
+            "Last at " (fmt::time(series.last_ms)) "."
+            @if 1 < series.count { " " (count(series.count)) " times since " (fmt::time(series.first_ms)) "." }
+        }
+    };
+    Cause::new(level, label, sentence)
+}
+
+/// Critical is what keeps an application from writing or reading.
+fn label(refused: &Refused) -> (Level, &'static str) {
+    use ApiKey as A;
+    use Level::{Critical, Warning};
+    match (refused.error, refused.error.of_kafka()) {
+        _ if refused.severity == Severity::Transient => (Warning, "Keeps failing"),
+        (Error::Registry(_), _) => (Critical, "Refused by the registry"),
+        (_, Some((A::Fetch, ErrorCode::OffsetOutOfRange))) => (Warning, "Offset out of range"),
+        (_, Some((A::Produce, _))) => (Critical, "Batch refused"),
+        (_, Some((A::Fetch | A::ShareFetch | A::ShareAcknowledge, _))) => {
+            (Critical, "Fetch refused")
+        }
+        (_, Some((A::OffsetCommit, _))) => (Critical, "Commit refused"),
+        (
+            _,
+            Some((
+                A::JoinGroup
+                | A::SyncGroup
+                | A::Heartbeat
+                | A::ConsumerGroupHeartbeat
+                | A::ShareGroupHeartbeat
+                | A::StreamsGroupHeartbeat,
+                _,
+            )),
+        ) => (Critical, "Member refused"),
+        (
+            _,
+            Some((
+                A::InitProducerId
+                | A::AddPartitionsToTxn
+                | A::AddOffsetsToTxn
+                | A::TxnOffsetCommit
+                | A::EndTxn,
+                _,
+            )),
+        ) => (Critical, "Producer refused"),
+        _ => (Warning, "Request refused"),
+    }
+}
+
+fn sentence(refused: &Refused) -> Markup {
+    let (request, error) = names(refused.error);
+    html! {
+        (subject(&refused.client))
+        @if let Error::Registry(_) = refused.error { " was refused by the schema registry" } @else { " was refused at " (request) }
+        @if refused.resource != Resource::Unnamed { " for " (resource(&refused.resource)) }
+        ": " (error) "."
+        @if let Some((api_key, code)) = refused.error.of_kafka() { " " (explanation(api_key, code)) }
+        @if !refused.message.is_empty() { " " (refused.message.trim_end_matches('.')) "." }
+        @for (at, (key, value)) in refused.settings.iter().enumerate() {
+            @if at == 0 { " " } @else { ", and " }
+            code { (key) } " is " (value)
+        }
+        @if !refused.settings.is_empty() { "." }
+    }
+}
+
+fn explanation(api_key: ApiKey, code: ErrorCode) -> Markup {
+    use ErrorCode as E;
+    html! {
+        @match (api_key, code) {
+            (_, E::InconsistentGroupProtocol) => {
+                "The client has no assignor in common with the group's members, or the group is of another type."
+            }
+            (_, E::UnsupportedAssignor) => { "The brokers do not have this assignor." }
+            (_, E::InvalidSessionTimeout | E::InvalidTransactionTimeout) => { "The broker does not allow this timeout." }
+            (_, E::FencedInstanceId | E::UnreleasedInstanceId) => { "Another member has the same instance id." }
+            (_, E::ProducerFenced | E::InvalidProducerEpoch) => {
+                "Another producer has the same " code { "transactional.id" } ", or the transaction has exceeded "
+                code { "transaction.timeout.ms" } "."
+            }
+            (_, E::OffsetMetadataTooLarge) => { "The commit's metadata exceeds " code { "offset.metadata.max.bytes" } "." }
+            (_, E::GroupIdNotFound) => { "The group does not exist, or is of another type." }
+            (ApiKey::Fetch, E::OffsetOutOfRange) => {
+                "The log does not have the consumer's offset. The consumer continues as its " code { "auto.offset.reset" } " says."
+            }
+            (ApiKey::ConsumerGroupHeartbeat, E::UnsupportedVersion) => {
+                "The cluster does not offer " code { "group.protocol=consumer" } "."
+            }
+            _ => { (error::sentence(code).unwrap_or_default()) }
+        }
+    }
+}
+
+/// Of the API and of the error.
+fn names(error: Error) -> (String, String) {
+    match (error, error.of_kafka()) {
+        (_, Some((api_key, code))) => (format!("{api_key:?}"), format!("{code:?}")),
+        (Error::Kafka { api_key, code }, _) => (format!("API {api_key}"), format!("error {code}")),
+        (Error::Registry(code), _) => ("Schema registry".to_owned(), format!("error {code}")),
+    }
+}
+
+fn resource(resource: &Resource) -> Markup {
+    html! {
+        @match resource {
+            Resource::Unnamed => {}
+            Resource::Topic(name) => { "the topic " (link::topic(name)) }
+            Resource::Group(id) => { "the group " (link::group(id)) }
+            Resource::TransactionalId(id) => { "the transactional id " (link::transaction(id)) }
+            Resource::Subject(name) => { "the subject " (link::subject(name)) }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reports::events::{Client, Event, Reason};
+
+    const NOW: i64 = 1_000_000;
+
+    fn series(code: ErrorCode, severity: Severity, first_ms: i64, last_ms: i64) -> Seen {
+        let item = Refused {
+            client: Client {
+                id: "shop".to_owned(),
+                principal: "User:alice".to_owned(),
+                host: [10, 0, 0, 1].into(),
+            },
+            error: Error::Kafka {
+                api_key: ApiKey::Produce as i16,
+                code: code.code(),
+            },
+            severity,
+            resource: Resource::Topic("orders".to_owned()),
+            settings: Vec::new(),
+            message: String::new(),
+        };
+        let series = Series {
+            first_ms,
+            last_ms,
+            count: 2,
+            item,
+        };
+        (1, series)
+    }
+
+    #[test]
+    fn a_transient_error_is_trouble_only_while_it_persists() {
+        use Severity::{Expected, Lasting, Transient};
+        for (severity, first_ms, last_ms, expected) in [
+            (Expected, 0, NOW, None),
+            (Transient, NOW - PERSISTENT_MS + 1, NOW, None),
+            (Transient, NOW - PERSISTENT_MS, NOW, Some(Level::Warning)),
+            (Transient, 0, NOW - PAUSE_MAX_MS - 1, None),
+            (Lasting, NOW, NOW, Some(Level::Critical)),
+            (Lasting, 0, NOW - RECENT_MS, Some(Level::Info)),
+        ] {
+            let series = series(ErrorCode::RequestTimedOut, severity, first_ms, last_ms);
+            let level = causes(&[series], &[], NOW).first().map(|it| it.level);
+            assert_eq!(level, expected, "{severity:?} from {first_ms} to {last_ms}");
+        }
+    }
+
+    #[test]
+    fn an_event_replaces_only_the_refusal_that_it_explains() {
+        let refusals = [ErrorCode::MessageTooLarge, ErrorCode::InvalidTimestamp]
+            .map(|code| series(code, Severity::Lasting, NOW, NOW));
+        let event = Event {
+            first_ms: NOW,
+            last_ms: NOW,
+            count: 2,
+            kind: Kind::RefusedBatch {
+                client: refusals[0].1.item.client.clone(),
+                topic: "orders".to_owned(),
+                partition: 0,
+                reason: Reason::TooLarge { size: 2, max: 1 },
+            },
+        };
+        let causes = causes(&refusals, &[(1, event)], NOW);
+        assert_eq!(causes.len(), 1);
+        assert!(causes[0].sentence.0.contains("InvalidTimestamp"));
+    }
+}

@@ -1,0 +1,290 @@
+//! What all brokers know of their clients, with the causes that follow from it. The list, a client's page and Overview all show these.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    slice,
+};
+
+use cluster::ClusterImage;
+use maud::{Markup, html};
+use network::clock;
+use security::acl::Operation;
+
+use super::{
+    diagnosis::{Cause, Facts, RECENT_MS},
+    few,
+    own_view::OwnView,
+    refusals,
+};
+use crate::{
+    context::{Cx, Gathered},
+    pages::{
+        access::require,
+        events::{self, sentence::nodes},
+    },
+    reports::{
+        Refusal,
+        connections::{Connection, Connections},
+        events::{EVENTS_MAX, Events},
+        refusals::{Error, Refusals},
+        telemetry::{self, ByClient, INSTANCES_MAX, Summaries, Telemetry},
+    },
+    ui::{Failure, Level, link},
+};
+
+/// The label of the green verdict.
+const CONNECTED: &str = "Connected";
+
+pub(super) struct Survey {
+    pub(super) clients: Vec<Client>,
+    /// Connections beyond the limit of a report.
+    pub(super) unlisted: usize,
+    pub(super) missing: Vec<(i32, Refusal)>,
+}
+
+/// What the brokers know of one client id with one principal.
+#[derive(Default)]
+pub(super) struct Client {
+    pub(super) id: String,
+    /// Empty for a client that has failed to authenticate.
+    pub(super) principal: String,
+    /// With the id of each one's broker.
+    pub(super) connections: Vec<(i32, Connection)>,
+    /// Newest first.
+    pub(super) events: Vec<events::Seen>,
+    /// Newest first.
+    pub(super) refusals: Vec<refusals::Seen>,
+    pub(super) own_view: OwnView,
+    /// Worst first. Never empty.
+    pub(super) causes: Vec<Cause>,
+}
+
+/// A client id and a principal.
+type Key = (String, String);
+
+/// The troubles that brokers cannot attribute to a client, because its id or its principal is missing.
+#[derive(Default)]
+struct Unattributed {
+    /// Failed authentications, by client id.
+    of_ids: BTreeMap<String, Markup>,
+    /// The schema registry's refusals, by principal and host.
+    of_hosts: BTreeMap<(String, IpAddr), Markup>,
+}
+
+impl Survey {
+    /// The clients that have a connection, an event, a refusal or metrics. With `only`, the result has that client, and the others lack
+    /// their connections and metrics.
+    pub(super) async fn take(cx: &Cx, only: Option<Key>) -> Result<Self, Failure> {
+        require(cx, Operation::DESCRIBE)?;
+        let connections = Connections {
+            client: only.clone(),
+            topic: None,
+        };
+        let events = Events {
+            limit: EVENTS_MAX,
+            ..Events::default()
+        };
+        let refusals = Refusals::default();
+        let (connections, (events, mut missing), refusals, pushed) = tokio::join!(
+            cx.query_all(&connections),
+            events::gather(cx, &events),
+            cx.query_all(&refusals),
+            pushed(cx, only.as_ref())
+        );
+        missing.extend(connections.missing);
+        // A broker of an earlier release lacks the last two queries, and is not reported as silent for that.
+        let silent = (missing.iter().chain(&refusals.missing)).chain(&pushed.missing);
+        let mut incomplete: BTreeSet<i32> = silent.map(|(node, _)| *node).collect();
+
+        let mut clients: BTreeMap<Key, Client> = BTreeMap::new();
+        clients.extend(only.map(|key| (key, Client::default())));
+        let (now, mut unlisted) = (clock::now(), 0);
+        for (node, report) in connections.reports {
+            unlisted += report.unlisted;
+            for it in report.connections {
+                let client = clients.entry((it.client_id.clone(), it.principal.clone()));
+                client.or_default().connections.push((node, it));
+            }
+        }
+        for (node, event) in events {
+            if let Some(it) = event.kind.client() {
+                let client = clients.entry((it.id.clone(), it.principal.clone()));
+                client.or_default().events.push((node, event));
+            }
+        }
+        for (node, report) in refusals.reports {
+            incomplete.extend((now.saturating_sub(report.dropped_ms) < RECENT_MS).then_some(node));
+            for series in report.refusals {
+                let it = &series.item.client;
+                let client = clients.entry((it.id.clone(), it.principal.clone()));
+                client.or_default().refusals.push((node, series));
+            }
+        }
+        let mut views: BTreeMap<Key, Vec<(i32, telemetry::Report)>> = BTreeMap::new();
+        for (node, report) in pushed.reports {
+            incomplete.extend((0 < report.unlisted).then_some(node));
+            for (key, report) in report.clients {
+                views.entry(key).or_default().push((node, report));
+            }
+        }
+        for (key, reports) in views {
+            let view = OwnView::new(reports);
+            if !view.is_empty() || clients.contains_key(&key) {
+                clients.entry(key).or_default().own_view = view;
+            }
+        }
+
+        let (image, config, access) = (cx.image(), cx.config(), cx.access());
+        let facts = Facts::new(&image, config.authorizer.as_ref(), &access, now);
+        let clients = clients.into_iter().map(|((id, principal), client)| Client {
+            id,
+            principal,
+            ..client
+        });
+        let mut clients: Vec<Client> = clients.collect();
+        let mut unattributed = Unattributed::default();
+        for client in &mut clients {
+            client.diagnose(&facts, now);
+            unattributed.add(client, now);
+        }
+        let incomplete = Vec::from_iter(incomplete);
+        for client in &mut clients {
+            client.causes.extend(unattributed.causes(client));
+            client.causes.extend(client.verdict(&image, &incomplete));
+            // The verdict goes before the refusals that no longer hold.
+            client
+                .causes
+                .sort_by_key(|it| Reverse((it.level, it.label == CONNECTED)));
+        }
+        Ok(Self {
+            clients,
+            unlisted,
+            missing,
+        })
+    }
+}
+
+impl Client {
+    /// The causes that may still hold, worst first.
+    pub(super) fn troubles(&self) -> impl Iterator<Item = &Cause> {
+        self.causes.iter().filter(|it| Level::Warning <= it.level)
+    }
+
+    fn diagnose(&mut self, facts: &Facts<'_>, now: i64) {
+        self.refusals.sort_by_key(|(_, it)| Reverse(it.last_ms));
+        let is_throttled = (self.connections.iter()).any(|(_, it)| it.throttling.is_some());
+        let own = self
+            .own_view
+            .causes(is_throttled)
+            .into_iter()
+            .map(|it| Cause {
+                sentence: html! { (link::client(&self.id, &self.principal)) ": " (it.sentence) },
+                ..it
+            });
+        let mut causes = facts.causes(&self.events, &self.connections);
+        causes.extend(refusals::causes(&self.refusals, &self.events, now));
+        causes.extend(own);
+        self.causes = causes;
+    }
+
+    /// Green only if every broker has reported all that it knows. `incomplete` are the others.
+    fn verdict(&self, image: &ClusterImage, incomplete: &[i32]) -> Option<Cause> {
+        let info = |label, sentence| Some(Cause::new(Level::Info, label, sentence));
+        if !incomplete.is_empty() {
+            let sentence = html! {
+                "What this client meets at " (nodes(incomplete)) " is not known, because a report is missing or incomplete."
+            };
+            return Some(Cause::new(Level::Unknown, "Not known", sentence));
+        }
+        if self.causes.iter().any(|it| Level::Good < it.level) {
+            return None;
+        }
+        let Some((_, connection)) = self.connections.first() else {
+            let sentence = html! { "This client is not connected, and no broker refuses it." };
+            return info("Not connected", sentence);
+        };
+        let has_written = self.connections.iter().any(|(_, it)| !it.topics.is_empty());
+        // No broker sees the connections that fail on their way.
+        if !has_written && !self.own_view.is_served() {
+            let endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
+            let addresses = endpoints
+                .filter(|it| it.name == connection.listener)
+                .map(|it| it.address().to_string());
+            let sentence = html! {
+                "No broker refuses this client, but it asks only for metadata. It is idle, or it cannot reach what the listener "
+                (connection.listener) " advertises: " (few(addresses.collect())) "."
+            };
+            return info("Only metadata", sentence);
+        }
+        let sentence = html! {
+            "No broker refuses this client, apart from errors that clients recover from, and no quota throttles it. "
+            @if self.own_view.is_empty() { span.muted { "It pushes no metrics, so its own errors are not known." } }
+            @else { "Its own metrics show no trouble." }
+        };
+        Some(Cause::new(Level::Good, CONNECTED, sentence))
+    }
+}
+
+impl Unattributed {
+    fn add(&mut self, client: &Client, now: i64) {
+        match (client.id.is_empty(), client.principal.is_empty()) {
+            (false, true) => {
+                let troubles = client.troubles().take(1);
+                (self.of_ids).extend(troubles.map(|it| (client.id.clone(), it.sentence.clone())));
+            }
+            (true, false) => {
+                // Oldest first, so that the newest stays.
+                for seen @ (_, series) in client.refusals.iter().rev() {
+                    if let Error::Registry(_) = series.item.error
+                        && let Some(cause) = refusals::causes(slice::from_ref(seen), &[], now).pop()
+                        && Level::Warning <= cause.level
+                    {
+                        let key = (client.principal.clone(), series.item.client.host);
+                        self.of_hosts.insert(key, cause.sentence);
+                    }
+                }
+            }
+            _ => (),
+        }
+    }
+
+    fn causes(&self, client: &Client) -> Vec<Cause> {
+        if client.id.is_empty() || client.principal.is_empty() {
+            return Vec::new();
+        }
+        let mut hosts = client.connections.iter().map(|(_, it)| it.address.ip());
+        let of_host = hosts.find_map(|host| self.of_hosts.get(&(client.principal.clone(), host)));
+        let sentences = self.of_ids.get(&client.id).into_iter().chain(of_host);
+        let causes = sentences.map(|sentence| {
+            let sentence = html! { (sentence) " That may be this client." };
+            Cause::new(Level::Info, "May be refused", sentence)
+        });
+        causes.collect()
+    }
+}
+
+/// All metrics of one client, or the summaries of all clients.
+async fn pushed(cx: &Cx, only: Option<&Key>) -> Gathered<ByClient> {
+    let Some(key) = only else {
+        return cx.query_all(&Summaries).await;
+    };
+    let (client_id, principal) = key.clone();
+    let query = Telemetry {
+        client_id,
+        principal,
+    };
+    let Gathered { reports, missing } = cx.query_all(&query).await;
+    let reports = reports.into_iter().map(|(node, report)| {
+        let report = ByClient {
+            unlisted: usize::from(report.instances.len() == INSTANCES_MAX),
+            clients: vec![(key.clone(), report)],
+        };
+        (node, report)
+    });
+    Gathered {
+        reports: reports.collect(),
+        missing,
+    }
+}
