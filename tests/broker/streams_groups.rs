@@ -346,7 +346,7 @@ fn the_tool_describes_the_lag_the_state_and_the_members_of_a_group() {
     assert_eq!(table("--describe"), lags);
     let state = format!("words {} (1) Stable 1", broker.address);
     assert_eq!(table("--describe --state")[1], state);
-    let member = "words me process ACTIVE: 0:[0,1];";
+    let member = "words me process test ACTIVE: 0:[0,1];";
     assert_eq!(table("--describe --members")[1], member);
 }
 

@@ -264,7 +264,8 @@ impl Client {
         let header = RequestHeader::default()
             .with_request_api_key(key as i16)
             .with_request_api_version(version)
-            .with_correlation_id(self.correlation_id);
+            .with_correlation_id(self.correlation_id)
+            .with_client_id(Some("test".into()));
         let mut frame = BytesMut::new();
         header.encode(&mut frame, 2).expect("a header encodes");
         frame.extend_from_slice(body);
