@@ -191,6 +191,27 @@ fn commit_first(client: &mut Client, group: &str, count: i32) {
 }
 
 #[test]
+fn a_group_that_subscribes_to_a_misspelt_topic_is_not_green() {
+    let (broker, mut client) = start();
+    let join = ConsumerGroupHeartbeatRequest::default()
+        .with_group_id(GroupId("billing".into()))
+        .with_member_id("member".into())
+        .with_rebalance_timeout_ms(LONG_MS)
+        .with_subscribed_topic_names(Some(vec![topic_name("ordres")]))
+        .with_topic_partitions(Some(Vec::new()));
+    until("the member has joined", || {
+        client.call(1, &join).error_code == 0
+    });
+    let root = console_of(&broker, "root");
+    check_everywhere(
+        &root,
+        "billing",
+        "no partitions",
+        "Compare the names and patterns",
+    );
+}
+
+#[test]
 fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
     let (broker, mut client) = start();
     begin_transaction(&mut client, "payer");

@@ -88,6 +88,7 @@ pub(super) fn verdicts(facts: &Facts<'_>) -> Vec<Verdict> {
     let dropouts = facts.dropouts().filter(|_| crash_loop.is_none());
     let causes = [
         ("no leader", facts.without_leader()),
+        ("beyond the end", facts.beyond_end()),
         ("open transaction", facts.behind_transaction()),
         ("no members", facts.without_members()),
         ("rebalancing", facts.rebalancing()),
@@ -247,7 +248,7 @@ impl Facts<'_> {
         let is_moving =
             self.rates.is_some_and(|it| 0.0 < it.consumed) && silent_ms < Some(6 * PAUSE_MS);
         let lag = self.lag();
-        let level = if 0 < lag && !is_moving {
+        let level = if 0 < lag && (!is_moving || self.is_trailing()) {
             Level::Warning
         } else {
             Level::Info
@@ -346,8 +347,11 @@ impl Facts<'_> {
         let is_dropout = |it: &&Rebalance| {
             let has_dropped_out = match it.departure {
                 Some(Departure::TimedOut) => true,
-                // Members also leave when they are done or redeployed, but they have committed before.
-                Some(Departure::Left) => has_work && last_commit_ms < Some(it.first_ms),
+                // Members also leave when they are done or redeployed, but they have committed before. librdkafka commits when it
+                // leaves for `max.poll.interval.ms`, and then the group falls behind.
+                Some(Departure::Left) => {
+                    has_work && last_commit_ms < Some(it.first_ms) || self.is_trailing()
+                }
                 None => false,
             };
             has_dropped_out && self.now - it.time_ms < LOOP_MS
@@ -460,6 +464,15 @@ impl Facts<'_> {
             html! { "it commits " (fmt::rate(consumed)) " while " (fmt::rate(produced)) " arrive" };
         let not_behind = "The group is not behind: each partition of its topics has a member, and ";
         let (label, level, sentence) = match self.catch_up_ms() {
+            // Such a member asks for no metadata of a missing topic, so no refusal shows it. A classic group may be no consumer at all.
+            _ if self.partitions.is_empty() && self.kind == "consumer" => (
+                "no partitions",
+                Level::Warning,
+                html! {
+                    "No member is assigned a partition of a topic that you may see. Compare the names and patterns that the members "
+                    "subscribe to with the " a href="/topics" { "topics" } "."
+                },
+            ),
             _ if self.partitions.is_empty() => (
                 "no partitions",
                 Level::Info,

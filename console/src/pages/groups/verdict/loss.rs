@@ -1,4 +1,4 @@
-//! The records that a group has lost to retention, or is about to (pure).
+//! The records that a group has missed, or is about to (pure).
 
 use std::cmp::Reverse;
 
@@ -65,6 +65,26 @@ impl Facts<'_> {
                 " that the group has not committed can no longer be read."
             },
         ))
+    }
+
+    /// The lag of such a partition is 0, although the group reads nothing.
+    pub(super) fn beyond_end(&self) -> Option<Finding> {
+        let is_beyond = |it: &&Partition| {
+            let offset = it.commit.position.offset;
+            self.is_read(it) && it.log.is_some_and(|log| log.high_watermark < offset)
+        };
+        let beyond: Vec<_> = self.partitions.iter().filter(is_beyond).collect();
+        let first = beyond.first()?;
+        let (offset, end) = (first.commit.position.offset, first.log?.high_watermark);
+        let sentence = html! {
+            "The group has committed offset " (offset) " in " (first.link()) ", whose log ends at " (end)
+            @if 1 < beyond.len() { ", and is beyond the end in " (beyond.len() - 1) " more" } ". "
+            span.muted {
+                "A consumer that starts there does what its " code { "auto.offset.reset" } " says. "
+                "Once the log has reached the offset, such a consumer skips all earlier records."
+            }
+        };
+        Some(finding(Level::Critical, sentence))
     }
 
     /// Retention deletes whole segments, so a record may stay longer than this says.

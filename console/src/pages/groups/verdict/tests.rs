@@ -150,6 +150,38 @@ fn a_group_is_stuck_only_after_a_longer_pause_than_its_own() {
 }
 
 #[test]
+fn a_commit_beyond_the_end_is_not_taken_for_no_lag() {
+    let committed =
+        |offset| verdict(|it| (it.commit.position.offset, it.log.next) = (offset, Next::Nothing));
+    assert!(committed(100).starts_with("Good: The group is not behind"));
+    let text = committed(101);
+    let beyond = "Critical: The group has committed offset 101 in t-0, whose log ends at 100.";
+    assert!(text.starts_with(beyond) && !text.contains("Good"), "{text}");
+}
+
+/// librdkafka commits before it leaves, and joins again at its next poll.
+#[test]
+fn a_group_whose_member_exceeds_the_poll_interval_is_in_trouble_also_between_two_joins() {
+    let text = verdict(|it| {
+        (it.commit.time_ms, it.commit.trailing_ms) = (NOW, 60_000);
+        (it.members, it.state, it.rates) = (Vec::new(), "Empty", rates(10.0, 0.1));
+        it.rebalances.push(Rebalance {
+            time_ms: NOW,
+            count: DROPOUTS_MIN,
+            first_ms: 1,
+            member: "app at host".to_owned(),
+            cause: String::new(),
+            departure: Some(Departure::Left),
+        });
+    });
+    assert!(
+        text.starts_with("Warning: The group has no members"),
+        "{text}"
+    );
+    assert!(text.contains("max.poll.interval.ms"), "{text}");
+}
+
+#[test]
 fn markers_and_partitions_of_an_old_subscription_make_no_group_stuck() {
     let markers = verdict(|it| (it.commit.standing_ms, it.log.next) = (60_000, Next::Nothing));
     assert!(
