@@ -60,6 +60,10 @@ pub enum Error {
     },
     /// Confluent's `error_code`: an HTTP status, or one with two more digits.
     Registry(u32),
+    /// No error code, but a quota's delay. A throttled client may time out and reconnect, so its connections do not show that.
+    Throttled {
+        api_key: i16,
+    },
 }
 
 /// What an error means for its client.
@@ -92,13 +96,13 @@ impl Refusals {
 }
 
 impl Error {
-    /// `None` for an error of the schema registry, and for an API of a newer release.
+    /// `None` without an error code of Kafka, and for an API of a newer release.
     pub fn of_kafka(self) -> Option<(ApiKey, ErrorCode)> {
         match self {
             Self::Kafka { api_key, code } => {
                 Some((api_key.try_into().ok()?, ErrorCode::try_from_code(code)?))
             }
-            Self::Registry(_) => None,
+            Self::Registry(_) | Self::Throttled { .. } => None,
         }
     }
 }

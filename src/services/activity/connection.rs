@@ -188,10 +188,11 @@ impl Activity {
     }
 
     pub(crate) fn count_throttling(&self, api_key: ApiKey, delay: Duration) {
-        let delay_ms = clock::millis(delay);
+        let (now, delay_ms) = (clock::now(), clock::millis(delay));
+        self.record_throttling(api_key, now);
         let throttling = &mut lock(&self.state).throttling;
         let before_ms = throttling.map_or(0, |(_, _, total_ms)| total_ms);
-        *throttling = Some((clock::now(), api_key, before_ms.saturating_add(delay_ms)));
+        *throttling = Some((now, api_key, before_ms.saturating_add(delay_ms)));
     }
 
     /// `None` before the first request, when the client may not have authenticated yet. `topic_name` resolves a [`topic_key`].

@@ -63,6 +63,7 @@ impl Item for Refused {
         match self.error {
             Error::Kafka { code, .. } => code.into(),
             Error::Registry(code) => code.into(),
+            Error::Throttled { .. } => 0,
         }
     }
 }
@@ -126,6 +127,21 @@ impl Activity {
             message: cut(message, TEXT_MAX),
         };
         self.record_refused((error, subject, is_read), describe, clock::now());
+    }
+
+    pub(super) fn record_throttling(&self, api_key: ApiKey, now: i64) {
+        let error = Error::Throttled {
+            api_key: api_key as i16,
+        };
+        let describe = |client| Refused {
+            client,
+            error,
+            severity: Severity::Expected,
+            resource: Resource::Unnamed,
+            settings: Vec::new(),
+            message: String::new(),
+        };
+        self.record_refused(error, describe, now);
     }
 
     fn record_refused(&self, key: impl Hash, describe: impl FnOnce(Client) -> Refused, now: i64) {

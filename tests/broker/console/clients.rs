@@ -21,6 +21,7 @@ use crate::{
         produce_request,
         roaming::{Bootstrap, Link, Wanted},
         topic_name,
+        wait::until_ok,
     },
     registry::{
         cluster::until,
@@ -285,6 +286,14 @@ fn a_throttled_producer_is_shown_with_its_quota_and_its_topic() {
         "/access/quotas",
         "<default> producer_byte_rate 100 B/s",
     );
+
+    // A throttled producer times out, and closes its connection.
+    drop(client);
+    let text = until_ok(|| match console.get("/").text() {
+        text if text.contains("One connection has waited") => Err(text),
+        text => Ok(text),
+    });
+    assert!(text.contains("is throttled by a quota"), "{text}");
 }
 
 #[test]

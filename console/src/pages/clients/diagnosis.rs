@@ -29,7 +29,7 @@ use crate::{
         words::counted,
     },
     reports::{
-        connections::Connection,
+        connections::Throttling,
         events::{Client, Event, Kind, Reason},
     },
     ui::{Level, fmt, link},
@@ -98,11 +98,10 @@ impl<'a> Facts<'a> {
         }
     }
 
-    /// The causes of one client's trouble, worst first and then newest first. `events` are newest first.
-    pub(super) fn causes(&self, events: &[Seen], connections: &[(i32, Connection)]) -> Vec<Cause> {
+    /// The causes of one client's refusals, worst first and then newest first. `events` are newest first.
+    pub(super) fn causes(&self, events: &[Seen]) -> Vec<Cause> {
         let events = merged(events);
         let mut causes: Vec<Cause> = events.iter().map(|it| self.refusal(it)).collect();
-        causes.extend(self.throttling(connections));
         causes.sort_by_key(|cause| Reverse(cause.level));
         causes
     }
@@ -274,19 +273,8 @@ impl<'a> Facts<'a> {
         Some(is_allowed || operation == Operation::IDEMPOTENT_WRITE && writes_any())
     }
 
-    fn throttling(&self, connections: &[(i32, Connection)]) -> Option<Cause> {
-        let throttled = connections
-            .iter()
-            .filter_map(|(_, it)| Some((it, it.throttling.as_ref()?)));
-        let (connection, last) = throttled.max_by_key(|(_, it)| it.last_ms)?;
-        if RECENT_MS <= self.now - last.last_ms {
-            return None;
-        }
-        let Connection {
-            client_id,
-            principal,
-            ..
-        } = connection;
+    /// `last` is the client's latest delay.
+    pub(super) fn throttling(&self, client_id: &str, principal: &str, last: &Throttling) -> Cause {
         let user = principal.split_once(':').map_or("", |(_, name)| name);
         let own_key = match &*last.request {
             "Produce" => Some(Key::ProducerByteRate),
@@ -313,7 +301,8 @@ impl<'a> Facts<'a> {
                 @if at == 0 { ": " } @else { ", or " }
                 code { (key.name()) } " is " (limit(*key, rule.limit)) " for each broker"
             }
-            ". One connection has waited " (fmt::duration(last.total_ms)) " in all. "
+            ". "
+            @if 0 < last.total_ms { "One connection has waited " (fmt::duration(last.total_ms)) " in all. " }
             span.muted { "Last at " (fmt::time(last.last_ms)) ", after " (last.request) "." }
         };
         let remedies = rules.iter().map(|(key, rule)| Remedy {
@@ -326,7 +315,7 @@ impl<'a> Facts<'a> {
                 ("value", rule.limit.to_string()),
             ],
         });
-        Some(Cause {
+        Cause {
             level: if has_quota {
                 Level::Warning
             } else {
@@ -335,7 +324,7 @@ impl<'a> Facts<'a> {
             label: "Throttled",
             sentence,
             remedies: remedies.collect(),
-        })
+        }
     }
 }
 
@@ -405,7 +394,7 @@ mod tests {
 
     fn causes(authorizer: &Authorizer, events: &[Seen]) -> Vec<Cause> {
         let (image, access) = (ClusterImage::empty("cluster"), Access::default());
-        Facts::new(&image, Some(authorizer), &access, NOW).causes(events, &[])
+        Facts::new(&image, Some(authorizer), &access, NOW).causes(events)
     }
 
     #[test]

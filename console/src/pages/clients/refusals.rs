@@ -1,6 +1,6 @@
 //! The errors in responses to clients: which of them are trouble, and their sentences.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};
 
 use maud::{Markup, html};
 use protocol::{
@@ -16,6 +16,7 @@ use crate::{
         words::count,
     },
     reports::{
+        connections::Throttling,
         events::Kind,
         refusals::{Error, PAUSE_MAX_MS, Refused, Resource, Series, Severity},
     },
@@ -24,6 +25,9 @@ use crate::{
 
 /// A client that has got the same transient error for this long does not recover.
 const PERSISTENT_MS: i64 = 60_000;
+
+/// A client is in trouble if so many of its recent commits on one host were refused in the same way, with pauses between them.
+const COMMITS_MIN: usize = 4;
 
 /// An event and the response that it has led to are at most this far apart.
 const SAME_REQUEST_MS: i64 = 5000;
@@ -34,9 +38,15 @@ pub(super) type Seen = (i32, Series<Refused>);
 /// One cause for each error and resource of one client, newest first. `refusals` are newest first. A refusal is left out if one of the
 /// client's `events` tells more about it.
 pub(super) fn causes(refusals: &[Seen], events: &[events::Seen], now: i64) -> Vec<Cause> {
+    let mut commits: BTreeMap<_, usize> = BTreeMap::new();
+    for key in refusals.iter().filter_map(|(_, it)| recent_commit(it, now)) {
+        *commits.entry(key).or_default() += 1;
+    }
     let mut merged: BTreeMap<_, Series<Refused>> = BTreeMap::new();
     for (_, series) in refusals {
-        if is_trouble(series, now) && !events.iter().any(|it| explains(it, series)) {
+        let repeats = recent_commit(series, now).and_then(|key| commits.get(&key));
+        let is_trouble = is_trouble(series, now) || Some(&COMMITS_MIN) <= repeats;
+        if is_trouble && !events.iter().any(|it| explains(it, series)) {
             merged
                 .entry((series.item.error, &series.item.resource))
                 .and_modify(|newest| {
@@ -49,6 +59,20 @@ pub(super) fn causes(refusals: &[Seen], events: &[events::Seen], now: i64) -> Ve
     let mut merged = Vec::from_iter(merged.into_values());
     merged.sort_by_key(|it| Reverse(it.last_ms));
     merged.iter().map(|it| cause(it, now)).collect()
+}
+
+/// When a quota last delayed the client, on any connection. The sum of the delays is not known, and is 0.
+pub(super) fn throttling(refusals: &[Seen]) -> Option<Throttling> {
+    refusals
+        .iter()
+        .find_map(|(_, series)| match series.item.error {
+            Error::Throttled { api_key } => Some(Throttling {
+                last_ms: series.last_ms,
+                request: api_name(api_key),
+                total_ms: 0,
+            }),
+            _ => None,
+        })
 }
 
 /// Every error, also those that are no trouble.
@@ -82,6 +106,18 @@ fn is_trouble(series: &Series<Refused>, now: i64) -> bool {
         }
         Severity::Lasting => true,
     }
+}
+
+/// What a refused commit has in common with its repeats. A client may commit so rarely that each refusal is a series of its own.
+fn recent_commit(series: &Series<Refused>, now: i64) -> Option<(Error, &Resource, IpAddr)> {
+    let it = &series.item;
+    let is_commit = matches!(it.error.of_kafka(), Some((ApiKey::OffsetCommit, _)));
+    let is_recent = now.saturating_sub(series.last_ms) < RECENT_MS;
+    (is_commit && is_recent && it.severity == Severity::Transient).then_some((
+        it.error,
+        &it.resource,
+        it.client.host,
+    ))
 }
 
 fn explains((_, event): &events::Seen, series: &Series<Refused>) -> bool {
@@ -210,9 +246,14 @@ fn explanation(api_key: ApiKey, code: ErrorCode) -> Markup {
 fn names(error: Error) -> (String, String) {
     match (error, error.of_kafka()) {
         (_, Some((api_key, code))) => (format!("{api_key:?}"), format!("{code:?}")),
-        (Error::Kafka { api_key, code }, _) => (format!("API {api_key}"), format!("error {code}")),
+        (Error::Kafka { api_key, code }, _) => (api_name(api_key), format!("error {code}")),
         (Error::Registry(code), _) => ("Schema registry".to_owned(), format!("error {code}")),
+        (Error::Throttled { api_key }, _) => (api_name(api_key), "Throttled".to_owned()),
     }
+}
+
+fn api_name(api_key: i16) -> String {
+    ApiKey::try_from(api_key).map_or_else(|_| format!("API {api_key}"), |it| format!("{it:?}"))
 }
 
 fn resource(resource: &Resource) -> Markup {
@@ -274,6 +315,27 @@ mod tests {
             let level = causes(&[series], &[], NOW).first().map(|it| it.level);
             assert_eq!(level, expected, "{severity:?} from {first_ms} to {last_ms}");
         }
+    }
+
+    #[test]
+    fn commits_that_are_refused_again_and_again_are_trouble_despite_their_pauses() {
+        let level = |api_key: ApiKey, count: i64| {
+            let refusals = (0..count).map(|at| {
+                let (code, ms) = (ErrorCode::UnknownMemberId, NOW - at * 30_000);
+                let mut seen = series(code, Severity::Transient, ms, ms);
+                seen.1.item.error = Error::Kafka {
+                    api_key: api_key as i16,
+                    code: code.code(),
+                };
+                seen
+            });
+            causes(&Vec::from_iter(refusals), &[], NOW)
+                .first()
+                .map(|it| it.level)
+        };
+        assert_eq!(level(ApiKey::OffsetCommit, 4), Some(Level::Warning));
+        assert_eq!(level(ApiKey::OffsetCommit, 3), None);
+        assert_eq!(level(ApiKey::Heartbeat, 4), None);
     }
 
     #[test]

@@ -174,16 +174,27 @@ impl Client {
 
     fn diagnose(&mut self, facts: &Facts<'_>, now: i64) {
         self.refusals.sort_by_key(|(_, it)| Reverse(it.last_ms));
-        let is_throttled = (self.connections.iter()).any(|(_, it)| it.throttling.is_some());
+        let of_connections = self
+            .connections
+            .iter()
+            .filter_map(|(_, it)| it.throttling.clone());
+        // A connection also knows the sum of its delays, so it comes last, and wins a tie.
+        let throttlings = refusals::throttling(&self.refusals)
+            .into_iter()
+            .chain(of_connections);
+        let throttling = throttlings
+            .filter(|it| now.saturating_sub(it.last_ms) < RECENT_MS)
+            .max_by_key(|it| it.last_ms);
         let own = self
             .own_view
-            .causes(is_throttled)
+            .causes(throttling.is_some())
             .into_iter()
             .map(|it| Cause {
                 sentence: html! { (link::client(&self.id, &self.principal)) ": " (it.sentence) },
                 ..it
             });
-        let mut causes = facts.causes(&self.events, &self.connections);
+        let mut causes = facts.causes(&self.events);
+        causes.extend(throttling.map(|it| facts.throttling(&self.id, &self.principal, &it)));
         causes.extend(refusals::causes(&self.refusals, &self.events, now));
         causes.extend(own);
         self.causes = causes;
