@@ -49,7 +49,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
     let mut findings = findings::of_cluster(&survey);
     findings.extend(checks.headlines(&cx));
     findings.extend(of_transactions);
-    findings.extend(listing.headlines("/groups"));
+    findings.extend(listing.headlines_without_refusals());
     findings.extend(clients);
     findings.extend(unreported(&[&checks.missing, &listing.missing, &silent]));
     if findings.is_empty() {

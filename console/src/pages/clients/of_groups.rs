@@ -16,6 +16,8 @@ use crate::{
 pub(in crate::pages) struct GroupRefusals(BTreeMap<String, Vec<Verdict>>);
 
 impl GroupRefusals {
+    pub(in crate::pages) const LABEL: &str = "refused";
+
     /// Of one group, or of all. It is empty for a user without DESCRIBE on the cluster.
     pub(in crate::pages) async fn gather(cx: &Cx, group: Option<&str>) -> Self {
         let query = Refusals {
@@ -36,7 +38,7 @@ impl GroupRefusals {
             let causes = refusals::causes(&seen, &[], clock::now());
             let troubles = causes.iter().filter(|it| Level::Warning <= it.level);
             let verdicts = groups.entry(id).or_default();
-            verdicts.extend(troubles.map(|it| Verdict::new("refused", finding(cx, it))));
+            verdicts.extend(troubles.map(|it| Verdict::new(Self::LABEL, finding(cx, it))));
             verdicts.truncate(FINDINGS_MAX);
         }
         Self(groups)

@@ -220,6 +220,15 @@ impl Listing {
 
     /// The worst verdicts, each after its group's name, and what could not be checked. `list` is the URL of the rows.
     pub(in crate::pages) fn headlines(&self, list: &str) -> Vec<Finding> {
+        self.headlines_of(list, |_| true)
+    }
+
+    /// For the overview, which has the refusals among the findings on clients.
+    pub(in crate::pages) fn headlines_without_refusals(&self) -> Vec<Finding> {
+        self.headlines_of("/groups", |it| it.label != GroupRefusals::LABEL)
+    }
+
+    fn headlines_of(&self, list: &str, is_wanted: fn(&Verdict) -> bool) -> Vec<Finding> {
         let (mut findings, mut unchecked) = (Vec::new(), 0_usize);
         for row in &self.rows {
             let is_in_use = row.has_members() || Some(0) < row.lag() || row.group.is_partial;
@@ -228,7 +237,7 @@ impl Listing {
                 .verdicts
                 .iter()
                 .flatten()
-                .filter(|it| it.needs_attention())
+                .filter(|it| it.needs_attention() && is_wanted(it))
             {
                 findings.push(finding(
                     it.finding.level,
