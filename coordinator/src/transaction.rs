@@ -47,7 +47,7 @@ use tracing::info;
 
 use self::{
     request::{ListFilter, Request, Response},
-    state::{Next, Partitions, State, Status, Transaction},
+    state::{Aborts, Next, Partitions, State, Status, Transaction},
 };
 use crate::{Env, Machine, Origin, Outcome, Producer, Ticket, timers::Timers};
 
@@ -233,7 +233,10 @@ impl Machine for TransactionCoordinator {
                     let (append, tasks) = prepare(&transactional_id, &aborted, env.now);
                     let (producer, timeout_ms) = (known.state().producer, aborted.timeout_ms);
                     // Not before it is written: until then it is tried again.
-                    let then = move |_: &mut Self, _: &mut Env<'_>| {
+                    let then = move |this: &mut Self, env: &mut Env<'_>| {
+                        if let Some(known) = this.transactions.get_mut(&transactional_id) {
+                            known.aborts.timed_out_ms = env.now;
+                        }
                         info!(
                             target: LOG,
                             ?transactional_id,
@@ -495,6 +498,16 @@ impl TransactionCoordinator {
         self.transactions
             .iter()
             .map(|(id, known)| (id, known.state()))
+    }
+
+    /// The transactional ids that have aborted since their last commit.
+    #[doc(hidden)]
+    pub fn aborts(&self) -> impl Iterator<Item = (&Arc<str>, &State, Aborts)> {
+        let aborted = self
+            .transactions
+            .iter()
+            .filter(|(_, it)| 0 < it.aborts.count);
+        aborted.map(|(id, known)| (id, known.state(), known.aborts))
     }
 }
 

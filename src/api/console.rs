@@ -81,6 +81,7 @@ pub(crate) async fn handle(
             reports::groups::Offsets => groups::offsets,
             reports::groups::Queues => groups::queues,
             reports::groups::Inspect => inspect::handle,
+            reports::transactions::Failures => transactions::failures,
             reports::transactions::Transactions => transactions::handle,
         }
         // The console is of a newer release.

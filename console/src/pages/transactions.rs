@@ -1,8 +1,11 @@
-//! Open transactions, and the partitions and groups that they hold back.
+//! Open transactions, the partitions and groups that they hold back, and the producers whose transactions fail.
 //!
 //! A transaction is *hanging* if it is open in a partition and its coordinator has ended it. No timeout ends such a transaction.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, HashMap},
+};
 
 use axum::{Router, http::StatusCode, routing::get};
 use futures_util::future::join_all;
@@ -10,13 +13,13 @@ use maud::{Markup, html};
 use network::clock;
 
 use super::groups::{Missing, reader_link, records, some_of, topic_links};
-use super::words::{finding, known};
+use super::words::{counted, finding, known};
 use crate::{
     context::Cx,
     reports::{
         Query, Refusal,
         groups::{Offsets, Reader},
-        transactions::{Hold, Transaction, Transactions},
+        transactions::{self, Failures, Hold, Transaction, Transactions},
     },
     ui::{self, Descending, Failure, Finding, Level, Page, Section, Table, fmt, link},
 };
@@ -65,7 +68,8 @@ async fn all(cx: Cx) -> Page {
     let open = Open::gather(&cx, None, &[]).await;
     let (readers, now) = (Readers::gather(&cx, &open).await, clock::now());
     let (rows, unowned) = (open.rows(&readers), open.unowned(now));
-    let findings = open.findings(&rows, now);
+    let mut findings = open.findings(&rows, now);
+    findings.extend(failures(&cx, None, &open.missing).await);
     let empty = html! { "No transaction that you may see is open. One appears here from a transactional producer's first write until its commit or abort." };
     let has_table = !rows.is_empty() || unowned.is_empty();
     let table = Table::new(&cx, "", rows)
@@ -108,7 +112,37 @@ async fn all(cx: Cx) -> Page {
 pub(super) async fn headlines(cx: &Cx) -> (Vec<Finding>, Missing) {
     let open = Open::gather(cx, None, &[]).await;
     let (readers, now) = (Readers::gather(cx, &open).await, clock::now());
-    (open.findings(&open.rows(&readers), now), open.missing)
+    let mut findings = open.findings(&open.rows(&readers), now);
+    findings.extend(failures(cx, None, &open.missing).await);
+    (findings, open.missing)
+}
+
+/// The latest failures of one transactional id, or of all. A broker of an earlier release reports none.
+async fn failures(cx: &Cx, id: Option<&str>, silent: &[(i32, Refusal)]) -> Vec<Finding> {
+    let query = Failures {
+        id: id.map(str::to_owned),
+    };
+    let (reports, _) = query_others(cx, &query, silent).await;
+    let mut failures = Vec::from_iter(reports.into_iter().flatten());
+    failures.sort_unstable_by_key(|it| Reverse(it.last_ms));
+    failures
+        .iter()
+        .take(FINDINGS_MAX)
+        .map(failure_finding)
+        .collect()
+}
+
+fn failure_finding(failure: &transactions::Failure) -> Finding {
+    let sentence = html! {
+        (link::transaction(&failure.id)) " has " (counted(failure.count, "aborted transaction", "aborted transactions"))
+        " and no commit since, last at " (fmt::time(failure.last_ms)) ". "
+        @if let Some(ms) = failure.exceeded_timeout_ms {
+            "The coordinator has aborted one that was open for longer than its " code { "transaction.timeout.ms" } " of "
+            (fmt::duration(ms.into())) ". "
+        }
+        span.muted { "A read_committed consumer does not get their records." }
+    };
+    finding(Level::Warning, sentence)
 }
 
 async fn one(cx: Cx) -> Result<Page, Failure> {
@@ -149,12 +183,15 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
             html! { (ended) ". Whether it has ended in every partition is not known yet." },
         )),
     };
+    let mut findings = failures(&cx, Some(id), &open.missing).await;
+    let has_failed = !findings.is_empty();
+    findings.extend(finding.filter(|it| !has_failed || it.level != Level::Good));
     let start_ms = Some(transaction.start_ms).filter(|_| transaction.is_open);
     let ends_ms = start_ms
         .filter(|_| transaction.state == "Ongoing")
         .map(|ms| ms + i64::from(transaction.timeout_ms));
     let body = html! {
-        (ui::findings(finding.into_iter().collect()))
+        (ui::findings(findings))
         (ui::stats(&[
             ("Open for", known(start_ms.map(|ms| fmt::duration(now - ms)))),
             ("Times out in", known(ends_ms.map(|ms| fmt::duration(ms - now)))),

@@ -54,3 +54,28 @@ pub struct Hold {
     /// The producer's last write to the partition.
     pub written_ms: i64,
 }
+
+/// The transactional ids that have lately timed out, or that keep aborting. Each needs DESCRIBE on its id.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Failures {
+    /// Only this transactional id.
+    pub id: Option<String>,
+}
+
+impl Query for Failures {
+    const NAME: &'static str = "transaction-failures";
+    /// Newest first.
+    type Report = Vec<Failure>;
+}
+
+#[doc(hidden)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub struct Failure {
+    pub id: String,
+    /// The aborts since the id's last commit, and the time of the last one.
+    pub count: u32,
+    pub last_ms: i64,
+    /// The producer's `transaction.timeout.ms`, if a recent abort was for exceeding it.
+    pub exceeded_timeout_ms: Option<i32>,
+}

@@ -85,6 +85,18 @@ pub struct Transaction {
     last_epoch: i16,
     /// The producer that got a new epoch from a request that named its previous epoch, and that previous epoch.
     resumed: Option<(Producer, i16)>,
+    pub(super) aborts: Aborts,
+}
+
+/// The aborts since the id's last commit, as far as this coordinator has seen them. No decision depends on them.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Aborts {
+    pub count: u32,
+    /// When the last one was decided (ms since the epoch).
+    pub last_ms: i64,
+    /// When a transaction last timed out (ms since the epoch), or 0.
+    pub timed_out_ms: i64,
 }
 
 /// The outcome of a request that is not refused.
@@ -161,6 +173,7 @@ impl Transaction {
             state,
             last_epoch: NO_EPOCH,
             resumed: None,
+            aborts: Aborts::default(),
         }
     }
 
@@ -383,6 +396,14 @@ impl Transaction {
             }
             Status::PrepareCommit | Status::PrepareAbort if before.epoch < after.epoch => {
                 self.last_epoch = before.epoch;
+            }
+            _ => (),
+        }
+        match state.status {
+            Status::PrepareCommit => self.aborts = Aborts::default(),
+            Status::PrepareAbort => {
+                self.aborts.count = self.aborts.count.saturating_add(1);
+                self.aborts.last_ms = state.last_update_timestamp;
             }
             _ => (),
         }

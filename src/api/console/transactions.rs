@@ -1,10 +1,10 @@
-//! The console's query for open transactions. It authorizes as DescribeTransactions and DescribeProducers do.
+//! The console's queries for open and failed transactions. They authorize as DescribeTransactions and DescribeProducers do.
 
-use std::sync::Arc;
+use std::{cmp::Reverse, sync::Arc};
 
 use console::reports::{
     Refusal,
-    transactions::{Hold, Report, Transaction, Transactions},
+    transactions::{Failure, Failures, Hold, Report, Transaction, Transactions},
 };
 use coordinator::transaction::state::{State, Status};
 use network::clock;
@@ -18,6 +18,12 @@ const ROWS_MAX: usize = 5000;
 
 /// The most partitions whose producers are read, which takes each partition's write lock for a moment.
 const PARTITIONS_MAX: usize = 1000;
+
+/// An older abort is history.
+const RECENT_MS: i64 = 300_000;
+
+/// A producer that restarts aborts once. So many aborts in a row are a failure.
+const ABORTS_MIN: u32 = 3;
 
 pub(super) async fn handle(
     broker: &Arc<Broker>,
@@ -49,6 +55,37 @@ pub(super) async fn handle(
                 .collect(),
             holds: holds(broker, access),
         }
+    })
+    .await
+}
+
+pub(super) async fn failures(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    query: Failures,
+) -> Result<Vec<Failure>, Refusal> {
+    blocking(broker, ctx, move |broker, access| {
+        let (since_ms, mut found) = (clock::now() - RECENT_MS, Vec::new());
+        broker.transactions().runtime().each(|coordinator| {
+            for (id, state, aborts) in coordinator.aborts() {
+                let has_timed_out = since_ms < aborts.timed_out_ms;
+                let keeps_aborting = since_ms < aborts.last_ms && ABORTS_MIN <= aborts.count;
+                if (has_timed_out || keeps_aborting)
+                    && query.id.as_deref().is_none_or(|it| it == &**id)
+                {
+                    found.push(Failure {
+                        id: id.to_string(),
+                        count: aborts.count,
+                        last_ms: aborts.last_ms,
+                        exceeded_timeout_ms: has_timed_out.then_some(state.timeout_ms),
+                    });
+                }
+            }
+        });
+        found.retain(|it| access.sees_transactional_id(&it.id));
+        found.sort_unstable_by_key(|it| Reverse(it.last_ms));
+        found.truncate(ROWS_MAX);
+        found
     })
     .await
 }

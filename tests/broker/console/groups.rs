@@ -2,8 +2,9 @@
 
 use kafka_protocol::messages::{
     AlterShareGroupOffsetsRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest,
-    CreatePartitionsRequest, FindCoordinatorRequest, GroupId, InitProducerIdRequest,
-    JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest, SyncGroupRequest, TransactionalId,
+    CreatePartitionsRequest, EndTxnRequest, FindCoordinatorRequest, GroupId, InitProducerIdRequest,
+    InitProducerIdResponse, JoinGroupRequest, OffsetCommitRequest, OffsetFetchRequest,
+    SyncGroupRequest, TransactionalId,
     alter_share_group_offsets_request::{
         AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
     },
@@ -131,11 +132,15 @@ pub(super) fn consume_to(client: &mut Client, group: &'static str, offset: i64) 
 }
 
 /// Writes one record in a transaction that stays open.
-fn begin_transaction(client: &mut Client, id: &'static str) {
+fn begin_transaction(
+    client: &mut Client,
+    id: &'static str,
+    timeout_ms: i32,
+) -> InitProducerIdResponse {
     let id = Some(TransactionalId(id.into()));
     let init = InitProducerIdRequest::default()
         .with_transactional_id(id.clone())
-        .with_transaction_timeout_ms(LONG_MS);
+        .with_transaction_timeout_ms(timeout_ms);
     let mut producer = client.call(4, &init);
     until("the coordinator is loaded", || {
         producer = client.call(4, &init);
@@ -151,6 +156,7 @@ fn begin_transaction(client: &mut Client, id: &'static str) {
         client.call(12, &request).responses[0].partition_responses[0].error_code,
         0
     );
+    producer
 }
 
 /// The group's page, its list and the overview have the sentence, the list has the label, and nothing is green.
@@ -212,9 +218,43 @@ fn a_group_that_subscribes_to_a_misspelt_topic_is_not_green() {
 }
 
 #[test]
+fn transactions_that_time_out_or_keep_aborting_are_named_until_one_commits() {
+    let (broker, mut client) = start();
+    let root = console_of(&broker, "root");
+    let mut run = |committed| {
+        let producer = begin_transaction(&mut client, "payer", LONG_MS);
+        let end = EndTxnRequest::default()
+            .with_transactional_id(TransactionalId("payer".into()))
+            .with_producer_id(producer.producer_id)
+            .with_producer_epoch(producer.producer_epoch)
+            .with_committed(committed);
+        assert_eq!(client.call(5, &end).error_code, 0);
+    };
+    let is_named = || root.get("/").text().contains("aborted transaction");
+    run(false);
+    run(false);
+    assert!(!is_named());
+    run(false);
+    for target in ["/transaction?id=payer", "/transactions", "/"] {
+        until_shown(
+            &root,
+            target,
+            "payer has 3 aborted transactions and no commit since",
+        );
+    }
+    let to_bob = console_of(&broker, "bob").get("/transactions").text();
+    assert!(!to_bob.contains("payer"), "{to_bob}");
+    run(true);
+    assert!(!is_named());
+
+    begin_transaction(&mut client, "sleeper", 2000);
+    until_shown(&root, "/", "longer than its transaction.timeout.ms of 2");
+}
+
+#[test]
 fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
     let (broker, mut client) = start();
-    begin_transaction(&mut client, "payer");
+    begin_transaction(&mut client, "payer", LONG_MS);
     consume_to(&mut client, "billing", 1);
     consume_to(&mut client, "ledger", 3);
 
