@@ -146,10 +146,10 @@ impl Balancer {
         self.note_load(input, &model, &outcome);
         // The controller drops the election of a broker whose disk is full. A repetition would keep the balancing from ending.
         model.moves.retain(|it| {
-            !is_election(it) || self.elections.get(&it.key()) != Some(&it.partition_epoch)
+            it.before != it.after || self.elections.get(&it.key()) != Some(&it.partition_epoch)
         });
         let start = schedule::startable(&model, input.image, &copying);
-        let elections = start.iter().filter(|it| is_election(it));
+        let elections = start.iter().filter(|it| it.before == it.after);
         self.elections
             .extend(elections.map(|it| (it.key(), it.partition_epoch)));
         for started in start
