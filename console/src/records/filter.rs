@@ -84,6 +84,12 @@ impl Filter {
         parser::parse(text)
     }
 
+    /// Whether it has parentheses or `not`.
+    #[doc(hidden)]
+    pub fn is_nested(&self) -> bool {
+        self.syntax == Syntax::Nested
+    }
+
     pub(crate) fn syntax(&self) -> Syntax {
         self.syntax
     }

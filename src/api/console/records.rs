@@ -18,8 +18,11 @@ use console::{
         scan::{self, Found, READ_SIZE, Scanner},
     },
     reports::{
-        Refusal,
-        records::{Bounded, Bounds, Decoders, Hit, Outcome, Scan, ScanAs, Scanned, Span, Surplus},
+        Query, Refusal,
+        records::{
+            Bounded, Bounds, Decoders, Hit, Outcome, Scan, ScanAs, ScanNested, Scanned, Span,
+            Surplus,
+        },
     },
     slots::Slot,
 };
@@ -107,20 +110,20 @@ pub(super) async fn bounds(
     Ok(bounded)
 }
 
-pub(super) async fn scan(
+pub(super) async fn scan<Q: Query + Into<ScanAs>>(
     broker: &Arc<Broker>,
     ctx: &Context,
-    query: impl Into<ScanAs>,
+    query: Q,
 ) -> Result<Scanned, Refusal> {
-    step(broker, None, ctx, query.into()).await
+    step(broker, None, ctx, query.into(), Q::NAME).await
 }
 
-pub(super) async fn scan_kafka(
+pub(super) async fn scan_kafka<Q: Query + Into<ScanAs>>(
     kafka: &Kafka,
     ctx: &Context,
-    query: impl Into<ScanAs>,
+    query: Q,
 ) -> Result<Scanned, Refusal> {
-    step(&kafka.broker, Some(kafka), ctx, query.into()).await
+    step(&kafka.broker, Some(kafka), ctx, query.into(), Q::NAME).await
 }
 
 async fn step(
@@ -131,6 +134,7 @@ async fn step(
         scan: mut query,
         decoders,
     }: ScanAs,
+    name: &str,
 ) -> Result<Scanned, Refusal> {
     authorize(ctx, &query.topic)?;
     query.hits_max = query.hits_max.min(HITS_MAX);
@@ -147,6 +151,12 @@ async fn step(
         // Regular expressions can take long to compile.
         let filter = block_in_place(|| Filter::parse(&query.filter));
         let filter = filter.map_err(|err| Refusal::Failed(err.to_string()))?;
+        // The console of an earlier release means the text, and would get the opposite of `not found`.
+        if filter.is_nested() && name != ScanNested::NAME {
+            let why =
+                "This leader takes \"not\" and parentheses for operators. Put the text in quotes.";
+            return Err(Refusal::Failed(why.to_owned()));
+        }
         let step = Step {
             broker: Arc::clone(broker),
             kafka: kafka.cloned(),
