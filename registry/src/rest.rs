@@ -101,11 +101,11 @@ impl Request {
         })
     }
 
-    /// The subject whose schemas the request is about, with its context.
+    /// The subject whose schemas the request is about, with its context. That is the target of an alias.
     #[doc(hidden)]
-    pub fn subject(&self) -> Option<&str> {
+    pub fn subject<'a>(&'a self, state: &'a State) -> Option<&'a str> {
         match &self.route {
-            Route::Subject(name, _) => Some(name),
+            Route::Subject(name, _) => Some(state.follow_alias(name)),
             _ => None,
         }
     }

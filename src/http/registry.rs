@@ -123,7 +123,7 @@ impl Service {
 
         let request = http::Request::from_parts(head, read(body).await?);
         let call = Call::new(request, identity.principal, client.address.ip())?;
-        known.subject = call.subject().map(str::to_owned);
+        known.subject = call.subject(&self.broker.services.registry.state());
         let response = self.broker.services.registry.serve(call).await?;
         if response.body().len() <= SMALL_RESPONSE_MAX {
             return Ok(response);

@@ -218,8 +218,8 @@ impl Call {
         })
     }
 
-    pub(crate) fn subject(&self) -> Option<&str> {
-        self.request.subject()
+    pub(crate) fn subject(&self, state: &State) -> Option<String> {
+        self.request.subject(state).map(str::to_owned)
     }
 
     fn permissions(&self, host: &Host) -> Permissions {
