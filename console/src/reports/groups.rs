@@ -153,6 +153,8 @@ pub struct Evidence {
     pub detail: Detail,
     /// The topics to which the members of a classic group subscribe. In other groups the broker assigns, and overlooks no topic.
     pub subscribed: Vec<String>,
+    /// A member has a partition, possibly of a topic that the user may not see.
+    pub has_assignment: bool,
     pub restarts: Vec<Restart>,
     pub skips: Vec<Skip>,
     /// Newest first. They need DESCRIBE on the cluster.

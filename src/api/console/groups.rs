@@ -185,7 +185,10 @@ pub(super) async fn examine(
             let Some((group, mut subscribed)) = found else {
                 continue;
             };
-            row_count += group.commits.len() + group.members.len() + subscribed.len();
+            let assignments = group.members.iter().flat_map(|it| &it.assignment);
+            let assigned: usize = assignments.map(|(_, indexes)| indexes.len()).sum();
+            // An assigned partition mostly has a commit, and then counts once.
+            row_count += group.commits.len().max(assigned) + group.members.len() + subscribed.len();
             let mut detail = detail_of(broker, access, &id, group);
             detail.lines.clear();
             subscribed.retain(|topic| access.sees_topic(topic));
@@ -200,6 +203,7 @@ pub(super) async fn examine(
                 id,
                 detail,
                 subscribed,
+                has_assignment: 0 < assigned,
                 skips,
             });
             if INSPECTED_MAX <= row_count {

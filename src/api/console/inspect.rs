@@ -43,6 +43,10 @@ fn inspect(broker: &Broker, access: &Access, at: &Position, deadline: Instant) -
     if partition.leadership().leader != broker.node_id() || !access.sees_topic(&at.topic) {
         return None;
     }
+    // A new leader's high watermark may be below a valid commit.
+    if !partition.knows_end() {
+        return None;
+    }
     let (log, high_watermark) = (partition.log(), partition.high_watermark());
     let (start_offset, config) = (log.start_offset(), log.config());
     let has_retention = config.delete && access.sees_configs(&at.topic);

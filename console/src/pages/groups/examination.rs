@@ -103,6 +103,7 @@ impl Examination {
             usual_standing_ms: detail.usual_standing_ms,
             members: &group.members,
             partitions: &group.partitions,
+            has_assignment: group.evidence.has_assignment,
             rebalances,
             skips,
             open: &self.open,

@@ -50,6 +50,8 @@ pub(super) struct Facts<'a> {
     pub(super) usual_standing_ms: i64,
     pub(super) members: &'a [Member],
     pub(super) partitions: &'a [Partition],
+    /// Also if the user may see none of the assigned partitions.
+    pub(super) has_assignment: bool,
     /// Newest first.
     pub(super) rebalances: &'a [Rebalance],
     pub(super) skips: &'a [Skip],
@@ -465,11 +467,11 @@ impl Facts<'_> {
         let not_behind = "The group is not behind: each partition of its topics has a member, and ";
         let (label, level, sentence) = match self.catch_up_ms() {
             // Such a member asks for no metadata of a missing topic, so no refusal shows it. A classic group may be no consumer at all.
-            _ if self.partitions.is_empty() && self.kind == "consumer" => (
+            _ if self.partitions.is_empty() && self.kind == "consumer" && !self.has_assignment => (
                 "no partitions",
                 Level::Warning,
                 html! {
-                    "No member is assigned a partition of a topic that you may see. Compare the names and patterns that the members "
+                    "No member is assigned a partition. Compare the names and patterns that the members "
                     "subscribe to with the " a href="/topics" { "topics" } "."
                 },
             ),

@@ -106,6 +106,7 @@ pub(in crate::api::console) async fn examine(
     let (described, _) = kafka.groups(is_wanted).await?;
     let all = described.into_iter().map(|(id, group)| Evidence {
         id: id.to_string(),
+        has_assignment: group.members.iter().any(|it| !it.assignment.is_empty()),
         detail: detail_of(&kafka.broker, &ctx.access, &id, group),
         ..Evidence::default()
     });

@@ -89,6 +89,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         usual_standing_ms: scene.usual_standing_ms,
         members: &scene.members,
         partitions: &partitions,
+        has_assignment: true,
         rebalances: &scene.rebalances,
         skips: &scene.skips,
         open: &scene.open,
