@@ -8,7 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use kafka_protocol::messages::{MetadataRequest, metadata_response::MetadataResponsePartition};
+use kafka_protocol::messages::{
+    DescribeClusterRequest, MetadataRequest, metadata_response::MetadataResponsePartition,
+};
 
 use crate::{
     PATIENCE, Run, SETTINGS,
@@ -232,8 +234,7 @@ fn check(mut nodes: Nodes, faults: &[Fault]) {
     // Nothing has happened yet, so that everything is answered.
     let calm = Shared::new(nodes.addresses(), PATIENCE);
     wait("three brokers serve", || {
-        let client = calm.try_client(1);
-        client.is_some_and(|mut client| brokers(&mut client) == IDS)
+        broker_count(&calm, 1) == Some(IDS.len())
     });
     let mut client = calm.try_client(1).expect("it serves");
     let workload = Workload::prepare(&mut client);
@@ -505,6 +506,13 @@ impl Cluster<'_> {
         });
         found.expect("somebody")
     }
+}
+
+/// `None` while the node does not respond. A proxy can accept a connection that it then cannot pass on.
+fn broker_count(shared: &Shared, id: i32) -> Option<usize> {
+    let request = DescribeClusterRequest::default();
+    let cluster = shared.try_client(id)?.try_call(2, &request).ok()?;
+    Some(cluster.brokers.len())
 }
 
 /// The node that is asked may not answer in time: its connections may still back off after a cut.

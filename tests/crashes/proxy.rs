@@ -10,6 +10,7 @@ use std::{
     collections::BTreeMap,
     io,
     net::{Ipv4Addr, SocketAddr},
+    sync::atomic::{AtomicU8, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -46,28 +47,32 @@ struct Ways {
 }
 
 pub(crate) struct Proxy {
+    /// Different for each proxy of this process, whose tests run side by side.
+    number: u8,
     runtime: Runtime,
     ways: watch::Sender<Ways>,
 }
 
 impl Proxy {
     pub(crate) fn new() -> Self {
+        static COUNT: AtomicU8 = AtomicU8::new(0);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .enable_all()
             .build();
         Self {
+            number: COUNT.fetch_add(1, Relaxed),
             runtime: runtime.expect("a runtime"),
             ways: watch::Sender::default(),
         }
     }
 
     pub(crate) fn add(&self, node: i32) -> Addresses {
-        // The system gives free ports. They stay free while a node is down, because nobody else uses these hosts.
+        // The system gives free ports. They stay free while a node is down, because no other test uses these hosts.
         let [.., process] = std::process::id().to_be_bytes();
         let [own, advertised] = [200, 201].map(|part| {
             let id = u8::try_from(node).expect("few nodes");
-            let host = Ipv4Addr::new(127, process | 1, part, id);
+            let host = Ipv4Addr::new(127, process | 1, part, self.number * 8 + id);
             let bound =
                 [(); 2].map(|()| std::net::TcpListener::bind((host, 0)).expect("a free port"));
             bound.map(|it| it.local_addr().expect("its address"))
