@@ -56,7 +56,7 @@ hold a password";
 #[derive(Debug, Parser)]
 #[command(
     name = "sordini",
-    version,
+    version = crate::version::text(),
     propagate_version = true,
     about = "A broker that speaks Apache Kafka's wire protocol",
     after_help = EXIT_CODES,
@@ -248,7 +248,7 @@ fn completions(shell: Shell) -> ExitCode {
         // The script for zsh would expect each command behind the node's file, and so complete nothing after it.
         let options = command.get_arguments().filter(|it| !it.is_positional());
         command = clap::Command::new("sordini")
-            .version(env!("CARGO_PKG_VERSION"))
+            .version(crate::version::text())
             .propagate_version(true)
             .args(options.cloned())
             .subcommands(command.get_subcommands().cloned());

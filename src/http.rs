@@ -245,7 +245,12 @@ mod tests {
         let token = "Authorization: Bearer t0ken\r\n";
         for (target, header, status, text) in [
             ("GET /metrics", token, 200, "process_threads "),
-            ("GET /metrics?a=b", token, 200, "process_threads "),
+            (
+                "GET /metrics?a=b",
+                token,
+                200,
+                "sordini_build_info{version=",
+            ),
             ("GET /", token, 404, "at /metrics\n"),
             ("POST /metrics", token, 405, "only GET"),
             ("HEAD /metrics", token, 405, ""),

@@ -36,6 +36,8 @@ mod process;
 mod request;
 mod server;
 mod services;
+#[doc(hidden)]
+pub mod version;
 
 /// A node's metrics, and the HTTP endpoint that serves them to Prometheus.
 pub mod metrics {

@@ -8,7 +8,7 @@ use controller::error::Error;
 use sordini::{
     Config, Failure, StartError,
     cli::{self, Exit},
-    descriptors, logging, memory, resident, workers,
+    descriptors, logging, memory, resident, version, workers,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
@@ -36,6 +36,7 @@ fn start(config: Config) -> Exit {
     #[cfg(target_env = "gnu")]
     save_address_space();
     logging::init();
+    info!("sordini {}", version::text());
     for warning in config.warnings() {
         warn!("{warning}");
     }

@@ -532,6 +532,8 @@ metrics! {
     REGISTRY_RESPONSES = "sordini_registry_responses_total", Counter, Count;
         "Responses of the schema registry, by the class of their HTTP status.";
 
+    BUILD_INFO = "sordini_build_info", Gauge, Count;
+        "Always 1, with the version and the commit of this node's binary.";
     PROCESS_CPU_SECONDS = "process_cpu_seconds_total", Counter, Seconds;
         "Processor time used, in user and kernel mode.";
     PROCESS_RESIDENT_MEMORY = "process_resident_memory_bytes", Gauge, Bytes;

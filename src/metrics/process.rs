@@ -1,8 +1,9 @@
-//! What Linux knows about this process, under the names every Prometheus client uses.
+//! The metrics of this process: its build, and what Linux reports, under the names that every Prometheus client uses.
 
 use std::fs;
 
 use super::{Scrape, list};
+use crate::version::{COMMIT, VERSION};
 
 /// USER_HZ is 100 on every Linux that Rust runs on; the kernel scales to it.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -18,6 +19,8 @@ pub(crate) struct Usage {
 struct Stat(Vec<Option<f64>>);
 
 pub(super) fn scrape(to: &mut Scrape<'_>) {
+    let build = [("version", VERSION), ("commit", COMMIT)];
+    to.gauge(&list::BUILD_INFO, &build, 1.0);
     if let Some(stat) = Stat::read() {
         scrape_stat(to, &stat);
     }

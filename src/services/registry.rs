@@ -325,8 +325,8 @@ fn server(host: &Host) -> Server {
     let batch_size_max = replica.map_or(usize::MAX, |it| it.max_message_bytes());
     Server {
         cluster_id: host.image().cluster_id.to_string(),
-        version: env!("CARGO_PKG_VERSION").to_owned(),
-        commit_id: "unknown".to_owned(),
+        version: crate::version::VERSION.to_owned(),
+        commit_id: crate::version::COMMIT.to_owned(),
         compatibility: (config.compatibility_level.parse()).expect("the config checks the level"),
         records_size_max: batch_size_max.saturating_sub(BATCH_OVERHEAD),
     }

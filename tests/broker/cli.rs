@@ -162,7 +162,7 @@ fn help_and_version_say_what_they_are_asked() {
     let version = sordini(&["--version"], &[]);
     assert_eq!(
         text(&version.stdout),
-        format!("sordini {}\n", env!("CARGO_PKG_VERSION"))
+        format!("sordini {}\n", sordini::version::text())
     );
 }
 
@@ -209,6 +209,19 @@ fn a_malformed_override_is_not_shown() {
     assert!(text(&missing.stderr).contains("/no/kafka.conf"));
     let mistyped = sordini(&["--overide", "a=b"], &[]);
     assert!(text(&mistyped.stderr).contains("--overide"));
+}
+
+#[test]
+fn the_first_line_of_the_log_names_the_version_and_the_commit() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut broker = broker_in(dir.path())
+        .args(["--override", "a.key.that.causes.a.warning=1"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let said = lines_of_start(&mut broker);
+    let version = sordini(&["--version"], &[]);
+    assert!(said[0].ends_with(text(&version.stdout).trim()), "{said:#?}");
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn status(broker: &Broker, access: &Access) -> NodeStatus {
         (listener, seconds.saturating_mul(1000))
     };
     let mut status = NodeStatus {
-        version: env!("CARGO_PKG_VERSION").to_owned(),
+        version: crate::version::text().to_owned(),
         directories: directories(broker, &partitions),
         certificates: broker.certificates.ends().into_iter().map(in_ms).collect(),
         fenced_at: broker.services.history.fenced_at(),
