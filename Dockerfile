@@ -1,17 +1,31 @@
 # An image that can replace apache/kafka: it has the same variables, user, paths and start command.
 
-# The binary is built on the same Debian release that it runs on, because a binary from a newer system may need a newer C
-# library. The cache keeps compiled crates for the next build.
-FROM rust:1-bookworm AS build
+# The stage that has the binary: `compiled` from this checkout, or `ready` in the context that packaging/image makes.
+ARG BINARY=compiled
+
+# The compiler runs on the builder's own architecture, also for the other one of amd64 and arm64. The cache keeps compiled crates for the
+# next build.
+FROM --platform=$BUILDPLATFORM rust:1-bookworm AS compiled
 WORKDIR /build
-# Logins by Kerberos (the feature gssapi) need the first two, and its library below. Tiered storage needs the last three.
 RUN apt-get update \
- && apt-get install --yes --no-install-recommends libkrb5-dev libclang-dev librocksdb-dev libsnappy-dev
+ && apt-get install --yes --no-install-recommends libkrb5-dev libclang-dev librocksdb-dev libsnappy-dev python3
 COPY . .
+ARG TARGETARCH
+ARG SORDINI_VERSION
+ARG SORDINI_COMMIT
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/build/target \
-    scripts/with-rocksdb cargo build --profile dist --locked --features gssapi,tiered --bin sordini \
- && install -m 755 target/dist/sordini /usr/local/bin/sordini
+    export CARGO_TARGET_DIR=/build/target \
+ && arch=$(echo "$TARGETARCH" | sed 's/amd64/x86_64/; s/arm64/aarch64/') \
+ && scripts/portable "$arch" \
+        cargo build --profile dist --locked --features gssapi,tiered --target "$arch-unknown-linux-gnu" --bin sordini \
+ && "$arch-linux-gnu-strip" -o /sordini "target/$arch-unknown-linux-gnu/dist/sordini" \
+ && packaging/materials "$arch" /NOTICES
+
+FROM scratch AS ready
+COPY sordini NOTICES /
+
+FROM $BINARY AS binary
 
 FROM debian:bookworm-slim
 
@@ -55,7 +69,9 @@ RUN for tool in /opt/kafka/bin/*.sh; do ln -s "$tool" "/usr/bin/$(basename "$too
     done \
  && $put /dev/null /etc/kafka/kafka.properties \
  && $put /dev/null /opt/bitnami/kafka/config/server.properties
-COPY --from=build /usr/local/bin/sordini /usr/local/bin/sordini
+COPY LICENSE /usr/share/doc/sordini/
+COPY --from=binary /NOTICES /usr/share/doc/sordini/
+COPY --from=binary /sordini /usr/local/bin/
 # Fail now if the binary cannot run on this image.
 RUN sordini --version
 

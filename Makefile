@@ -19,7 +19,10 @@ FEATURES =
 PROFILE = dist
 bench: PROFILE = pgo
 
-# For `make package`: the directory of the result.
+# For `make package`: x86_64 or aarch64.
+ARCH := $(shell uname -m)
+
+# For `make package` and `make release`: the directory of the result.
 PACKAGES = packages
 
 # For `make s3`: the server's port. It takes the next seven too.
@@ -30,14 +33,18 @@ cargo = scripts/with-rocksdb cargo
 PRODUCT = --locked --features tiered
 TESTS = $(PRODUCT) --workspace --exclude sordini-bench
 
-.PHONY: help run s3 test lint verify fmt soak semver upgrade compat bench image package kerberos
+# The binary of the packages and the image has all features.
+SHIPPED = --locked --features gssapi,tiered
+SHIPPED_BINARY = $(CARGO_TARGET_DIR)/$(if $(filter pgo,$(PROFILE)),,$(ARCH)-unknown-linux-gnu/)$(PROFILE)/sordini
+
+.PHONY: help run s3 test lint verify fmt soak semver upgrade compat bench image package release kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 run: prerequisites ## Build and start a broker on port 9092 with its data in ./data (ARGS="--override key=value", FEATURES=tiered)
 	@for feature in $$(echo "$(FEATURES)" | tr , ' '); do scripts/prerequisites $$feature || exit; done
-	$(cargo) run --release --locked $(if $(FEATURES),--features "$(FEATURES)") --bin sordini -- $(ARGS)
+	scripts/with-version $(cargo) run --release --locked $(if $(FEATURES),--features "$(FEATURES)") --bin sordini -- $(ARGS)
 
 s3: ## Install SeaweedFS and start it as an S3 server on 127.0.0.1:8333, with the bucket `tiered` in ./s3-data
 	scripts/seaweedfs run s3-data $(S3_PORT)
@@ -89,20 +96,26 @@ compat: binary ## Test with real clients, see compat-tests/README.md (ARGS="--br
 
 bench: packaged-binary ## Measure this broker and Apache Kafka, and write the figures into docs/benchmarks.md
 	@scripts/prerequisites go
-	SORDINI=$${SORDINI:-$(CARGO_TARGET_DIR)/$(PROFILE)/sordini} cargo run --release --locked -p sordini-bench --features tls -- $(ARGS)
+	SORDINI=$${SORDINI:-$(SHIPPED_BINARY)} cargo run --release --locked -p sordini-bench --features tls -- $(ARGS)
 
 image: ## Build the container image `sordini`, which can replace apache/kafka; needs only Docker with BuildKit
-	DOCKER_BUILDKIT=1 docker build -t sordini .
+	DOCKER_BUILDKIT=1 scripts/with-version docker build --build-arg SORDINI_VERSION --build-arg SORDINI_COMMIT -t sordini .
 
-package: packaged-binary ## Build a Debian package and a tarball in ./packages
-	packaging/build $(CARGO_TARGET_DIR)/$(PROFILE)/sordini $(PACKAGES)
+package: packaged-binary ## Build a Debian package and a tarball in ./packages (ARCH=aarch64)
+	packaging/build $(ARCH) $(SHIPPED_BINARY) $(PACKAGES)
+
+release: ## Build the packages, tarballs and images for x86-64 and arm64, and the chart, in ./packages/VERSION
+	scripts/with-version packaging/release $(PACKAGES)
 
 .PHONY: binary packaged-binary tiered-prerequisites prerequisites
 binary: tiered-prerequisites
-	$(cargo) build $(PRODUCT) --release --bin sordini
+	scripts/with-version $(cargo) build $(PRODUCT) --release --bin sordini
 
-packaged-binary: tiered-prerequisites
-	$(if $(filter pgo,$(PROFILE)),scripts/pgo $(PRODUCT),$(cargo) build $(PRODUCT) --profile $(PROFILE) --bin sordini)
+packaged-binary:
+	@test "$(PROFILE)" != pgo || test "$(ARCH)" = "$$(uname -m)" || { echo "PROFILE=pgo needs a machine of that architecture." >&2; exit 1; }
+	@scripts/prerequisites package
+	scripts/with-version scripts/portable $(ARCH) \
+		$(if $(filter pgo,$(PROFILE)),scripts/pgo $(SHIPPED),cargo build $(SHIPPED) --profile $(PROFILE) --target $(ARCH)-unknown-linux-gnu --bin sordini)
 
 tiered-prerequisites:
 	@scripts/prerequisites tiered

@@ -8,7 +8,6 @@ import contextlib
 import os
 import pathlib
 import re
-import shutil
 import subprocess
 import tempfile
 import time
@@ -31,15 +30,15 @@ def why_no_engine() -> str:
 
 
 @contextlib.contextmanager
-def engine() -> Iterator[None]:
-    """Runs the daemon. The caller is in the namespaces of `UNSHARE`."""
+def engine(name: str = "data") -> Iterator[None]:
+    """Runs the daemon, with its images in the directory `name`. The caller is in the namespaces of `UNSHARE`."""
     run("ip", "link", "set", "lo", "up")
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     os.environ |= {"DOCKER_HOST": "unix:///run/docker.sock", "DOCKER_CONFIG": "/run/client", "DOCKER_BUILDKIT": "1",
                    "PATH": f"{CACHE}/bin:{os.environ['PATH']}:/usr/sbin"}
     pathlib.Path("/run/daemon.json").write_text("{}")
     with (CACHE / "dockerd.log").open("w") as log:
-        daemon = subprocess.Popen(["dockerd", "--config-file", "/run/daemon.json", "--data-root", CACHE / "data",
+        daemon = subprocess.Popen(["dockerd", "--config-file", "/run/daemon.json", "--data-root", CACHE / name,
                                    "--cgroup-parent", CONTROL_GROUP], stdout=log, stderr=log)
     try:
         wait_for(lambda: docker("info"))
@@ -66,12 +65,9 @@ def clean() -> None:
 def build_around_binary() -> None:
     """Builds the Dockerfile with `SORDINI` in the place of its first stage."""
     import_base("debian", "debian:bookworm-slim")
-    last_stage = (ROOT / "Dockerfile").read_text().split("\nFROM ")[-1]
-    with tempfile.TemporaryDirectory() as context:
-        shutil.copytree(ROOT / "docker", f"{context}/docker")
-        run("strip", "-o", f"{context}/sordini", str(SORDINI))
-        pathlib.Path(context, "Dockerfile").write_text(f"FROM scratch AS build\nCOPY sordini /usr/local/bin/\nFROM {last_stage}")
-        subprocess.run(["docker", "build", "--quiet", "-t", IMAGE, context], check=True, stdout=subprocess.DEVNULL)
+    with tempfile.NamedTemporaryFile() as binary:
+        run("strip", "-o", binary.name, str(SORDINI))
+        subprocess.run([ROOT / "packaging/image", binary.name, os.devnull, "--quiet", "-t", IMAGE], check=True, stdout=subprocess.DEVNULL)
 
 
 def build_by_make() -> None:
