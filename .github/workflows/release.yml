@@ -1,0 +1,28 @@
+---
+name: Release
+
+"on":
+  push:
+    tags: [v*]
+
+permissions:
+  contents: write
+
+jobs:
+  release:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The version depends on the history.
+          fetch-depth: 0
+          persist-credentials: false
+      # The last stage of the image for arm64 runs programs.
+      - uses: docker/setup-qemu-action@v3
+        with:
+          platforms: arm64
+      - run: .ci/in-debian make release
+      - run: scripts/with-version packaging/publish "$GITHUB_REF_NAME" packages
+        env:
+          GH_TOKEN: ${{ github.token }}
