@@ -1,13 +1,29 @@
 //! Checks for settings with which a node would not find the others, or would connect to them less securely than configured.
 
 use crate::{
-    Config, listeners,
+    Config,
+    environment::IMAGE_CLUSTER_ID,
+    listeners,
     settings::{Reader, Settings},
 };
 
 /// A node cannot tell whether other brokers have the same `zookeeper.connect`.
 pub(super) const ALONE: &str = "this broker is a cluster of its own, also if others have the same zookeeper.connect. Several brokers need \
                                 controller.quorum.voters (KAFKA_CONTROLLER_QUORUM_VOTERS)";
+
+impl Config {
+    /// A warning if a variable names another cluster than `actual`, the one that the node's volume belongs to.
+    #[doc(hidden)]
+    pub fn warning_of_cluster_id(&self, actual: &str) -> Option<String> {
+        let named = self.cluster_id.as_deref()?;
+        (named != actual && named != IMAGE_CLUSTER_ID).then(|| {
+            format!(
+                "KAFKA_KRAFT_CLUSTER_ID or KAFKA_CLUSTER_ID is {named}, but this node belongs to the cluster {actual}. With an empty \
+                 volume it would not join that cluster. Set the variable to {actual}"
+            )
+        })
+    }
+}
 
 pub(super) fn refuse(read: &mut Reader<'_>, config: &Config) {
     refuse_quorum(read, config);

@@ -27,7 +27,7 @@ const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 const DEFAULT_PREFIX: &str = "SORDINI_DEFAULT_";
 
 /// The `CLUSTER_ID` of Apache Kafka's image and of ours, unless the user sets another.
-const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
+pub(super) const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// Variables that belong to start scripts: those of `kafka.docker.Constants` of 4.4.0, then those of the other images.
 const NOT_PROPERTIES: [&str; 32] = [

@@ -532,6 +532,8 @@ impl Config {
         warnings.extend(cluster::warning_of_login(&settings, &config));
         warnings.extend(cluster::warning_of_zookeeper(&settings, &config));
         warnings.extend(config.registry.warning());
+        warnings.extend(memory::warning_of_budget(&settings, &config));
+        warnings.extend(memory::warning_of_request_size(&settings, &config));
         let idle = settings.idle_dynamic(&used);
         Ok(Config {
             settings,

@@ -118,6 +118,7 @@ impl Config {
         for (key, value) in overrides {
             fixed.insert(key.clone(), Setting::new(value, Origin::Override));
         }
+        let volume = told.defaults.get("log.dirs").map(|(dir, _)| dir.clone());
         for (key, (value, variable)) in told.defaults {
             let is_set = |key: &str| {
                 fixed
@@ -157,6 +158,8 @@ impl Config {
         let options = java_options::revocation(environment);
         let warning = crate::tls::revocation_warning(&options, &config);
         config.warnings.extend(warning);
+        let warning = volume.and_then(|dir| warning_of_unused_data(Path::new(&dir), &config));
+        config.warnings.extend(warning);
         Ok(config)
     }
 }
@@ -169,6 +172,23 @@ pub fn client_properties(path: &Path) -> Result<Vec<(String, String)>, Error> {
         &Sources::of_process(None, Vec::new()).environment,
     )?;
     Ok(lines.into_iter().map(|(key, it)| (key, it.value)).collect())
+}
+
+/// The image has found data in `volume`, and a variable or a mounted file names other directories. The node would seem to have lost it.
+fn warning_of_unused_data(volume: &Path, config: &Config) -> Option<String> {
+    let identity = |dir: &Path| dir.join("meta.properties").canonicalize().ok();
+    let data = Some(identity(volume)?);
+    let origin = config
+        .origin("log.dirs")
+        .filter(|it| *it != Origin::BuiltIn);
+    let origin = origin.or_else(|| config.origin("log.dir"))?;
+    config.all_dirs().all(|dir| identity(dir) != data).then(|| {
+        format!(
+            "{} has the data of a node, and is not among the log directories ({origin}). If that data is this node's, name the \
+             directory in log.dirs",
+            volume.display()
+        )
+    })
 }
 
 /// A stray backslash makes the next line a part of the value. If that line has a secret, any error message about the value would

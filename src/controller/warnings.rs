@@ -25,7 +25,7 @@ pub(crate) fn of_replication(config: &Config, image: &ClusterImage) -> Vec<Strin
         .filter_map(|name| of_factor(config, image, name))
         .chain(of_state_log_min_isr(config, image))
         .chain(of_min_isr(config, image))
-        .chain(of_unsynced_remote_metadata(config, image))
+        .chain(of_remote_metadata(config, image))
         .collect()
 }
 
@@ -104,21 +104,28 @@ fn of_min_isr(config: &Config, image: &ClusterImage) -> Option<String> {
     })
 }
 
-/// A replicated `__remote_log_metadata` that was created without `flush.messages=1`. A single replica is synced before it is read.
-fn of_unsynced_remote_metadata(config: &Config, image: &ClusterImage) -> Option<String> {
+/// The settings of a replicated `__remote_log_metadata`. A single replica is synced before it is read, and has no elections.
+fn of_remote_metadata(config: &Config, image: &ClusterImage) -> Vec<String> {
     const TOPIC: &str = tiered::metadata::TOPIC;
-    let mut partitions = image.topic(TOPIC)?.partitions.values();
-    let overrides = image
-        .config(ResourceKind::Topic, TOPIC)
-        .cloned()
-        .unwrap_or_default();
-    let is_synced = config.topic(&overrides).log.flush_messages == 1;
-    (!is_synced && partitions.any(|it| 1 < it.replicas.len())).then(|| {
+    let topic = image.topic(TOPIC);
+    if !topic.is_some_and(|topic| topic.partitions.values().any(|it| 1 < it.replicas.len())) {
+        return Vec::new();
+    }
+    let overrides = image.config(ResourceKind::Topic, TOPIC).cloned();
+    let topic = config.topic(&overrides.unwrap_or_default());
+    let unsynced = (topic.log.flush_messages != 1).then(|| {
         format!(
             "{TOPIC} lacks flush.messages=1, so a power cut can lose the metadata of segments that are only in remote storage. \
              `sordini configs --topic {TOPIC} --alter --add-config flush.messages=1` changes that"
         )
-    })
+    });
+    let unclean = topic.unclean_leader_election_enable.then(|| {
+        format!(
+            "unclean.leader.election.enable=true has no effect on {TOPIC}: only `sordini leader-election` forces an election there. \
+             `sordini configs --topic {TOPIC} --alter --add-config unclean.leader.election.enable=false` ends this warning"
+        )
+    });
+    unsynced.into_iter().chain(unclean).collect()
 }
 
 /// A node was started with a higher `min.insync.replicas` than holds. The cluster's value is written down when it begins (KIP-966).
@@ -231,6 +238,22 @@ mod tests {
     }
 
     #[test]
+    fn unclean_elections_are_warned_of_if_the_remote_metadata_has_several_replicas() {
+        let warnings = |unclean, replicas: &[i32]| {
+            let config = Config::single_node(&[
+                ("log.flush.interval.messages", "1"),
+                ("unclean.leader.election.enable", unclean),
+            ]);
+            let mut image = image();
+            create_on(&mut image, 1, tiered::metadata::TOPIC, replicas);
+            of_replication(&config.expect("a configuration"), &image).concat()
+        };
+        assert!(warnings("true", &[1, 2]).contains("has no effect on __remote_log_metadata"));
+        assert_eq!(warnings("true", &[1]), "");
+        assert_eq!(warnings("false", &[1, 2]), "");
+    }
+
+    #[test]
     fn a_minimum_that_the_cluster_lowers_is_warned_of() {
         let fixed = Config::single_node(&[("min.insync.replicas", "2")]).expect("a configuration");
         let is_told = ["1", "2", "3"].map(|value| {
@@ -261,6 +284,10 @@ mod tests {
 
     /// With one partition on the only broker.
     fn create(image: &mut ClusterImage, offset: i64, name: &str) {
+        create_on(image, offset, name, &[1]);
+    }
+
+    fn create_on(image: &mut ClusterImage, offset: i64, name: &str, replicas: &[i32]) {
         let topic_id = Uuid::from_u128(offset.unsigned_abs().into());
         let topic = MetadataRecord::Topic(TopicRecord {
             name: name.to_owned(),
@@ -268,7 +295,7 @@ mod tests {
         });
         let partition = MetadataRecord::Partition(PartitionRecord {
             topic_id,
-            replicas: vec![1],
+            replicas: replicas.to_vec(),
             ..PartitionRecord::default()
         });
         for record in [topic, partition] {

@@ -487,6 +487,10 @@ fn warn_of_metadata(broker: &Broker) {
     {
         warn!(target: LOG, "{warning}");
     }
+    let cluster_id = broker.image().cluster_id.clone();
+    if let Some(warning) = broker.fixed_config().warning_of_cluster_id(&cluster_id) {
+        warn!(target: LOG, "{warning}");
+    }
     if let Some(warning) = warnings::of_rules(&broker.config(), &broker.image()) {
         error!(target: LOG, "{warning}");
     }

@@ -182,6 +182,42 @@ fn the_images_default_cluster_id_gives_way() {
 }
 
 #[test]
+fn a_variable_that_names_another_cluster_than_the_volume_is_warned_of() {
+    let warning = |variable, actual| {
+        let config = load("", &["CLUSTER_ID=5L6g3nShT-eMCtK--X86sw", variable], &[]);
+        config
+            .expect("a configuration")
+            .warning_of_cluster_id(actual)
+    };
+    let warned = warning("KAFKA_CLUSTER_ID=b", "a").expect("a warning");
+    assert!(warned.ends_with("Set the variable to a"), "{warned}");
+    assert_eq!(warning("KAFKA_CLUSTER_ID=b", "b"), None);
+    assert_eq!(warning("KAFKA_CLUSTER_ID=", "a"), None);
+}
+
+#[test]
+fn a_volume_with_data_that_a_file_leaves_out_is_warned_of() {
+    let volume = tempfile::tempdir().expect("a directory");
+    let path = volume.path().display();
+    let warnings = |file: &str| {
+        let config = load(file, &[&format!("SORDINI_DEFAULT_LOG_DIRS={path}")], &[]);
+        config.expect("a configuration").warnings().concat()
+    };
+    assert_eq!(warnings("log.dirs=/own"), "", "the volume is empty");
+    std::fs::write(volume.path().join("meta.properties"), "").expect("a file");
+    for file in ["log.dirs=/own", "log.dir=/own"] {
+        let warned = warnings(file);
+        assert!(
+            warned.starts_with(&format!("{path} has the data")),
+            "{warned}"
+        );
+        assert!(warned.contains("server.properties"), "{warned}");
+    }
+    assert_eq!(warnings(""), "");
+    assert_eq!(warnings(&format!("log.dirs=/own,{path}/.")), "");
+}
+
+#[test]
 fn localhost_is_advertised_only_by_a_single_node_without_listeners() {
     let joins = "process.roles=broker\ncontroller.quorum.voters=2@a:1";
     for (file, is_localhost) in [
