@@ -85,7 +85,7 @@ soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the 
 semver: tiered-prerequisites ## Check that the library crates break no Rust program that was written for the last release
 	scripts/semver $(RELEASED)
 
-upgrade: tiered-prerequisites ## Build the last release from git, and upgrade a cluster of it node by node under load
+upgrade: tiered-prerequisites ## Build the last release from git, upgrade a cluster of it node by node under load, and go back
 	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
 	git archive $(RELEASED) | tar -x -C $(CARGO_TARGET_DIR)/$(RELEASED)
 	cd $(CARGO_TARGET_DIR)/$(RELEASED) && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --target-dir target --bin sordini

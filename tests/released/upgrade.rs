@@ -1,16 +1,20 @@
-//! A running cluster takes this version node by node, under load.
+//! A running cluster takes this version node by node under load, and goes back in the same way.
 //!
 //! `make upgrade` builds the last release and names its binary in `SORDINI_RELEASED`. Without that the cluster begins with this
 //! version, and the test is one of a rolling restart.
 
 use std::{
     env, mem,
+    path::Path,
+    process::Command,
     sync::{
         atomic::{AtomicUsize, Ordering::Relaxed},
         mpsc::{self, TryRecvError},
     },
     thread,
 };
+
+use kafka_protocol::messages::{DeleteTopicsRequest, TopicName};
 
 use crate::common::{
     nodes::{Nodes, brokers},
@@ -26,17 +30,18 @@ const REPLICAS: &[&str] = &[
 ];
 
 #[test]
-fn a_cluster_is_upgraded_node_by_node_and_loses_nothing() {
+fn a_cluster_is_upgraded_and_goes_back_node_by_node_and_loses_nothing() {
     let mut cluster = Nodes::new();
     let released = env::var_os("SORDINI_RELEASED").map_or(cluster.program.clone(), Into::into);
-    let new = mem::replace(&mut cluster.program, released);
+    let new = mem::replace(&mut cluster.program, released.clone());
     cluster.ids().for_each(|id| cluster.start_but(id, REPLICAS));
     cluster.until("all serve", 1, |client| brokers(client) == [1, 2, 3]);
-    for (topic, replicas) in [("plain", [1, 2, 3]), ("transactional", [2, 3, 1])] {
-        let configs = [("min.insync.replicas", "2")];
-        let mut client = cluster.client(1);
-        client.create_topic_replicated(topic, &replicas, &configs);
-    }
+    let min_isr = ("min.insync.replicas", "2");
+    let mut client = cluster.client(1);
+    client.create_topic_replicated("plain", &[1, 2, 3], &[min_isr]);
+    // Its records pass through the log directory's journal, which not every release reads.
+    let synced = [min_isr, ("flush.messages", "1")];
+    client.create_topic_replicated("transactional", &[2, 3, 1], &synced);
     let bootstrap = cluster.bootstrap();
     let mut producer = Producer::new(&bootstrap, "plain");
     let mut transactions = Transactions::begin(&bootstrap, "upgrade", "transactional");
@@ -56,19 +61,18 @@ fn a_cluster_is_upgraded_node_by_node_and_loses_nothing() {
                 rounds.fetch_add(1, Relaxed);
             }
         });
-        for id in cluster.ids() {
-            let other = id % 3 + 1;
-            let goes_on = |cluster: &Nodes| {
-                let end = rounds.load(Relaxed) + 20;
-                cluster.until("clients go on", other, |_| end <= rounds.load(Relaxed));
-            };
-            cluster.stop(id);
-            goes_on(&cluster);
-            cluster.start_but(id, REPLICAS);
-            cluster.until("all replicas are in sync", id, are_in_sync);
-            // The mixed quorum decides.
-            cluster.create(&format!("after-{id}"), other);
-            goes_on(&cluster);
+        restart_all(&mut cluster, "upgraded", rounds);
+        if can_go_back_to(&released) {
+            // The release finds the files that are kept for an undelete.
+            let name = "upgraded-1";
+            let request = DeleteTopicsRequest::default()
+                .with_topic_names(vec![TopicName(name.into())])
+                .with_timeout_ms(30_000);
+            let deleted = cluster.client(1).call(5, &request);
+            assert_eq!(deleted.responses[0].error_code, 0, "{deleted:?}");
+            cluster.program = released;
+            restart_all(&mut cluster, "back", rounds);
+            cluster.create(name, 1);
         }
     });
 
@@ -86,4 +90,29 @@ fn a_cluster_is_upgraded_node_by_node_and_loses_nothing() {
         .map(|id| cluster.log_of(id, "plain-0"))
         .collect();
     assert!(logs[0] == logs[1] && logs[1] == logs[2], "equal logs");
+}
+
+/// Restarts each node with `cluster.program`. The clients must complete `rounds` while it is down, and after its return.
+fn restart_all(cluster: &mut Nodes, topic_prefix: &str, rounds: &AtomicUsize) {
+    for id in cluster.ids() {
+        let other = id % 3 + 1;
+        let goes_on = |cluster: &Nodes| {
+            let end = rounds.load(Relaxed) + 20;
+            cluster.until("clients go on", other, |_| end <= rounds.load(Relaxed));
+        };
+        cluster.stop(id);
+        goes_on(cluster);
+        cluster.start_but(id, REPLICAS);
+        cluster.until("all replicas are in sync", id, are_in_sync);
+        // The mixed quorum decides.
+        cluster.create(&format!("{topic_prefix}-{id}"), other);
+        goes_on(cluster);
+    }
+}
+
+/// The changelog promises the way back to 0.2.0 and later.
+fn can_go_back_to(program: &Path) -> bool {
+    let version = Command::new(program).arg("--version").output();
+    let version = version.expect("the program runs").stdout;
+    !version.starts_with(b"sordini 0.1.")
 }
