@@ -82,12 +82,7 @@ impl ShareGroups {
 /// The broker's keys that apply to share groups: as defaults for groups without an override, and as bounds for the overrides.
 pub(super) fn keys() -> impl Iterator<Item = &'static str> {
     let bounds = table::BROKER.iter().map(|key| key.name);
-    let is_inherited = |name: &&str| {
-        name.starts_with("group.share.")
-            && !name.ends_with(".assignors")
-            && !name.contains(".max.s")
-    };
-    bounds.filter(is_inherited)
+    bounds.filter(|name| name.starts_with("group.share.") && !name.ends_with(".assignors"))
 }
 
 impl Config {
