@@ -269,12 +269,14 @@ fn completions(shell: Shell) -> ExitCode {
 
 fn show(config: &Config) -> Exit {
     let mut text = String::new();
-    for (key, value, origin) in config.effective() {
-        let value = Escaped(value);
-        match origin {
-            Some(origin) => text.push_str(&format!("{key}={value}  ({origin})\n")),
-            None => text.push_str(&format!("{key}={value}  (default)\n")),
-        }
+    for (key, value, origin) in config.listing() {
+        let line = match (value, origin) {
+            (Some(value), Some(origin)) => format!("{key}={value}  ({origin})"),
+            (Some(value), None) => format!("{key}={value}  (default)"),
+            // In a properties file, `key=` would set an empty value.
+            (None, _) => format!("# {key}  (not set)"),
+        };
+        text.push_str(&format!("{}\n", Escaped(line)));
     }
     for warning in config.warnings() {
         let _ = io::stderr().write_all(prefixed("warning", warning).as_bytes());

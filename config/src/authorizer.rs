@@ -9,8 +9,8 @@ use crate::{
 };
 
 const CLASS: &str = "authorizer.class.name";
-const SUPER_USERS: &str = "super.users";
-const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+pub(super) const SUPER_USERS: &str = "super.users";
+pub(super) const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 

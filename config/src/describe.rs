@@ -87,9 +87,7 @@ impl Config {
         let known = table::BROKER
             .iter()
             .map(|key| broker_entry(settings, key.name, Some(key)));
-        let is_other = |name: &&String| {
-            table::find(table::BROKER, name).is_none() && !name.starts_with("sordini.")
-        };
+        let is_other = |name: &&String| table::find(table::BROKER, name).is_none();
         let mut others: Vec<&String> = settings
             .fixed
             .keys()
@@ -166,7 +164,15 @@ fn describe_resource(
             documentation: key.documentation,
         }
     };
-    let is_shown = |key: &&Key| !table::is_internal(key) || overrides.contains_key(key.name);
+    let is_shown = |key: &&Key| {
+        // Apache Kafka hides its internal keys also where the broker's key is set.
+        let ours = key
+            .broker
+            .and_then(|name| table::find(table::SORDINI, name));
+        !table::is_internal(key)
+            || overrides.contains_key(key.name)
+            || ours.is_some_and(|it| settings.is_set(it.name))
+    };
     keys.iter().filter(is_shown).map(describe).collect()
 }
 
@@ -234,7 +240,7 @@ fn broker_synonyms(settings: &Settings, name: &str, is_sensitive: bool) -> Vec<S
     }
     for name in names {
         // The limits of reassignments have no default in Kafka's own table of brokers' keys.
-        let key = table::find(table::BROKER, name).or_else(|| table::find(table::INTERNAL, name));
+        let key = table::broker(name).filter(|_| table::find(table::DYNAMIC_ONLY, name).is_none());
         add(name, key.and_then(|key| key.default), Source::Default);
     }
     let first = found.iter().position(|synonym| synonym.name == name);
@@ -365,6 +371,32 @@ mod tests {
         assert_eq!(
             config.warnings(),
             ["configuration keys that have no effect here: log.initial.task.delay.ms"]
+        );
+    }
+
+    #[test]
+    fn sordinis_keys_are_described_only_where_they_are_set() {
+        const RACKS: &str = "sordini.leader.racks";
+        let none = BTreeMap::new();
+        let plain = Config::single_node(&[]).expect("a configuration");
+        let described = [plain.describe_broker(), plain.describe_topic(&none)].concat();
+        assert!(described.iter().all(|it| !it.name.starts_with("sordini.")));
+
+        let fixed = [(RACKS, "a"), ("sordini.metrics.bearer.token", "secret")];
+        let cluster = map(&[("sordini.balancer.mode", "heal")]);
+        let broker = map(&[("sordini.deleted.topic.retention.ms", "5")]);
+        let config = Config::single_node(&fixed).and_then(|it| it.with_dynamic(&cluster, &broker));
+        let config = config.expect("a configuration");
+        for want in [
+            "sordini.balancer.mode=heal 3 [sordini.balancer.mode=heal@3 sordini.balancer.mode=off@5]",
+            "sordini.deleted.topic.retention.ms=5 2 [sordini.deleted.topic.retention.ms=5@2]",
+            "sordini.metrics.bearer.token=null 4 [sordini.metrics.bearer.token=null@4]",
+        ] {
+            check(&config.describe_broker(), want);
+        }
+        check(
+            &config.describe_topic(&none),
+            &format!("{RACKS}=a 4 [{RACKS}=a@4 {RACKS}=@5]"),
         );
     }
 

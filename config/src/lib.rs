@@ -272,9 +272,17 @@ impl Config {
         &self.idle
     }
 
-    /// Every key with its value and where it came from, `None` for Kafka's default; for `sordini config`.
+    /// Every key that has a value, with that value and its origin, which is `None` for a default. A secret reads `[hidden]`.
     pub fn effective(&self) -> Vec<(&str, String, Option<&Origin>)> {
-        self.settings.effective()
+        let keys = self.listing().into_iter();
+        keys.filter_map(|(name, value, origin)| Some((name, value?, origin)))
+            .collect()
+    }
+
+    /// [`Self::effective`], and the keys without a value; for `sordini config`.
+    #[doc(hidden)]
+    pub fn listing(&self) -> Vec<(&str, Option<String>, Option<&Origin>)> {
+        self.settings.listing()
     }
 
     /// Where a key of the broker was set. `None` if it is not set.

@@ -12,7 +12,9 @@ use std::{
 use security::sasl::Mechanism;
 
 use crate::{
-    Problem, group,
+    Problem,
+    authorizer::{ALLOW_EVERYONE, SUPER_USERS},
+    group,
     jaas_file::JaasFile,
     key::{Key, Value},
     providers::PROVIDERS,
@@ -165,23 +167,36 @@ impl Settings {
             })
     }
 
-    pub(super) fn effective(&self) -> Vec<(&str, String, Option<&Origin>)> {
-        let known = table::BROKER.iter().chain(table::SORDINI);
-        let known = known.filter_map(|key| Some((key.name, self.value(key)?, !key.is_sensitive())));
-        let of_plugins = self
-            .fixed
-            .iter()
-            .filter(|(name, _)| self.is_plugin_key(name));
-        let of_plugins =
-            of_plugins.map(|(name, it)| (&**name, &*it.value, tiering::is_public(self, name)));
+    /// Every key of the table, then the known keys outside of it that are set. Secrets are hidden.
+    pub(super) fn listing(&self) -> Vec<(&str, Option<String>, Option<&Origin>)> {
+        let known =
+            table::broker_keys().map(|key| (key.name, self.value(key), !key.is_sensitive()));
+        let others = self.fixed.iter();
+        let others = others.filter(|(name, _)| table::broker(name).is_none());
+        let others = others
+            .filter_map(|(name, it)| Some((&**name, Some(&*it.value), self.is_public(name)?)));
         known
-            .chain(of_plugins)
+            .chain(others)
             .map(|(name, value, is_public)| {
-                let value = if is_public { value } else { "[hidden]" };
+                let value = value.map(|it| if is_public { it } else { "[hidden]" });
                 let origin = self.fixed.get(name).map(|setting| &setting.origin);
-                (name, value.to_owned(), origin)
+                (name, value.map(str::to_owned), origin)
             })
             .collect()
+    }
+
+    /// Whether the value of a key outside of the table may be printed. `None` if the key is unknown.
+    fn is_public(&self, name: &str) -> Option<bool> {
+        if self.is_plugin_key(name) {
+            Some(tiering::is_public(self, name))
+        } else if name.starts_with(PROVIDERS) {
+            // A provider's parameter may be a credential.
+            Some(name.ends_with(".class"))
+        } else if [SUPER_USERS, ALLOW_EVERYONE].contains(&name) {
+            Some(true)
+        } else {
+            table::of_listener(name).map(|key| !key.is_sensitive())
+        }
     }
 
     /// Keys of Kafka that were set dynamically and have no effect. Unknown keys are not among them, because any client can make

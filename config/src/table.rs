@@ -815,7 +815,7 @@ pub(super) static INTERNAL: &[Key] = keys! {
         "Whether Apache Kafka supports feature versions that are not released.";
 };
 
-/// Our own keys. DescribeConfigs shows only Kafka's: a tool that knows those must not trip over these.
+/// Our own keys. DescribeConfigs shows them only where they are set, so other clusters look like Apache Kafka's.
 pub(super) static SORDINI: &[Key] = keys! {
     "sordini.advertise.localhost": Boolean = "false", Any, ReadOnly;
         "Whether a single node without listeners and advertised.listeners advertises localhost, and its address to its own subnet.";
@@ -1089,6 +1089,13 @@ pub(super) static REMOTE_METADATA: &[Key] = keys! {
     "remote.log.metadata.topic.retention.ms": Long = null, Any, ReadOnly;
         "The metadata topic's retention in Apache Kafka. Here it is always created without a limit.";
 };
+
+/// The rows of all keys of a broker, ours included.
+pub(super) fn broker_keys() -> impl Iterator<Item = &'static Key> {
+    [BROKER, INTERNAL, DYNAMIC_ONLY, SORDINI]
+        .into_iter()
+        .flatten()
+}
 
 /// The row of a broker's key, ours included.
 pub(super) fn broker(name: &str) -> Option<&'static Key> {

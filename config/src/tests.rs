@@ -299,6 +299,27 @@ fn a_secret_is_not_shown_where_it_is_wrong_or_listed() {
 }
 
 #[test]
+fn keys_outside_of_kafkas_documented_table_are_listed_without_their_secrets() {
+    let file = "super.users=User:a\nlog.initial.task.delay.ms=5\nlistener.name.a.max.connections=7\n\
+                listener.name.a.plain.sasl.jaas.config=hunter2\nlistener.name.a.pasword=hunter2\nunknown=hunter2";
+    let config = load(file, &[], &[]).expect("a configuration");
+    let set = config.effective().into_iter();
+    let set = set.filter(|(.., origin)| matches!(origin, Some(Origin::File { .. })));
+    let set: Vec<String> = set
+        .map(|(name, value, _)| format!("{name}={value}"))
+        .collect();
+    assert_eq!(
+        set,
+        [
+            "log.initial.task.delay.ms=5",
+            "listener.name.a.max.connections=7",
+            "listener.name.a.plain.sasl.jaas.config=[hidden]",
+            "super.users=User:a",
+        ]
+    );
+}
+
+#[test]
 fn kafkas_defaults_are_accepted_when_set_explicitly() {
     let builder = "org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder";
     let file = format!(

@@ -40,6 +40,16 @@ fn config_shows_every_value_and_where_it_came_from() {
     );
 }
 
+/// An empty value is a value, so in a properties file a key without one must be a comment.
+#[test]
+fn config_shows_a_key_without_a_value_as_a_comment() {
+    let output = sordini(&["config"], &[]);
+    for key in ["broker.rack", "sordini.metrics.bearer.token"] {
+        shows(&output.stdout, &format!("# {key}  (not set)"));
+    }
+    shows(&output.stdout, "cordoned.log.dirs=  (default)");
+}
+
 #[test]
 fn without_file_and_environment_the_data_is_in_the_working_directory() {
     let output = sordini(&["config"], &[]);
