@@ -364,36 +364,62 @@ impl Config {
 
     fn build(settings: Settings) -> Result<Config, Error> {
         let mut read = Reader::new(&settings);
-        let network = Network::read(&mut read, &settings);
+        let config = Config::read(&mut read);
+        let (used, problems) = read.finish();
+        if !problems.is_empty() {
+            return Err(Error::Invalid(problems));
+        }
+        let mut warnings = settings.warnings(&used);
+        warnings.extend(authorizer::warnings(&settings, &config));
+        warnings.extend(oauthbearer::warnings(&config));
+        warnings.extend(tls::warnings(&settings, &config));
+        warnings.extend(cluster::warning_of_login(&settings, &config));
+        warnings.extend(cluster::warning_of_zookeeper(&settings, &config));
+        warnings.extend(config.registry.warning());
+        warnings.extend(memory::warning_of_budget(&settings, &config));
+        warnings.extend(memory::warning_of_request_size(&settings, &config));
+        let idle = settings.idle_dynamic(&used);
+        Ok(Config {
+            settings,
+            warnings,
+            idle,
+            ..config
+        })
+    }
+
+    /// Reads every key that has an effect with these settings. The result is valid only if `read` has recorded no problem.
+    fn read(read: &mut Reader<'_>) -> Config {
+        let settings = read.settings();
+        let network = Network::read(read, settings);
         let served = network
             .listeners
             .iter()
             .chain(&network.controller_listeners);
-        let listener_limits = listener_limits::read(&mut read, served.clone());
-        let sasl = sasl::read(&mut read, &settings, served);
-        let (inter_broker_login, controller_login) = logins(&mut read, &settings, &network);
+        let listener_limits = listener_limits::read(read, served.clone());
+        let sasl = sasl::read(read, settings, served);
+        let (inter_broker_login, controller_login) = logins(read, settings, &network);
         let metrics = match read.text("sordini.metrics.security.protocol").as_str() {
             "SSL" => Some((METRICS, Protocol::Ssl)),
             _ => None,
         };
-        let has_others = !is_alone(&mut read);
+        let has_others = !is_alone(read);
         let is_between_nodes = |name: &str| has_others && network.is_between_nodes(name);
-        let tls = tls::read(&mut read, network.in_use().chain(metrics), is_between_nodes);
+        let tls = tls::read(read, network.in_use().chain(metrics), is_between_nodes);
         let uses_witnesses = !settings.is_set("broker.session.timeout.ms");
         let kafka_listeners = http::Listeners {
             all: &network.listeners,
             inter_broker: &network.inter_broker_listener_name,
         };
-        let registry = RegistryConfig::read(&mut read, kafka_listeners);
-        let console = ConsoleConfig::read(&mut read, kafka_listeners);
+        let registry = RegistryConfig::read(read, kafka_listeners);
+        let console = ConsoleConfig::read(read, kafka_listeners);
         let config = Config {
-            node_id: node_id(&mut read),
-            authorizer: authorizer::read(&mut read),
+            node_id: node_id(read),
+            authorizer: authorizer::read(read),
             cluster_id: None,
             first_topics: Vec::new(),
             first_accounts: Vec::new(),
             broker_rack: read.optional_text("broker.rack"),
-            reads_in_rack: fetching::reads_in_rack(&mut read),
+            reads_in_rack: fetching::reads_in_rack(read),
 
             listeners: network.listeners,
             advertised_listeners: network.advertised_listeners,
@@ -404,9 +430,9 @@ impl Config {
             inter_broker_login: inter_broker_login.map(Arc::new),
             controller_login: controller_login.map(Arc::new),
             tls,
-            controller_quorum_voters: listeners::voters(&mut read),
+            controller_quorum_voters: listeners::voters(read),
             controller_quorum_bootstrap_servers: read.list("controller.quorum.bootstrap.servers"),
-            initial_controllers: initial_controllers::read(&mut read),
+            initial_controllers: initial_controllers::read(read),
             controller_quorum_auto_join: read.boolean("controller.quorum.auto.join.enable"),
             controller_listener_name: read
                 .list("controller.listener.names")
@@ -420,10 +446,10 @@ impl Config {
             probes_active_controller: uses_witnesses
                 && !settings.is_set("controller.quorum.fetch.timeout.ms"),
 
-            log_dirs: directories::log_dirs(&mut read),
-            metadata_log_dir: directories::metadata_log_dir(&mut read),
+            log_dirs: directories::log_dirs(read),
+            metadata_log_dir: directories::metadata_log_dir(read),
             log_dir_hang_timeout: read.duration("sordini.log.dir.hang.timeout.ms"),
-            cordoned_log_dirs: directories::cordoned_log_dirs(&mut read),
+            cordoned_log_dirs: directories::cordoned_log_dirs(read),
 
             broker_heartbeat_interval: read.duration("broker.heartbeat.interval.ms"),
             is_broker: read.list("process.roles") != ["controller"],
@@ -443,10 +469,10 @@ impl Config {
                 .filter(|rate| *rate < i32::MAX),
             listener_limits,
             max_connections_per_ip: read.size("max.connections.per.ip"),
-            max_connections_per_ip_overrides: max_connections_per_ip_overrides(&mut read),
+            max_connections_per_ip_overrides: max_connections_per_ip_overrides(read),
             socket_request_max_bytes: read.size("socket.request.max.bytes"),
-            queued_max_request_bytes: sockets::queued_max_request_bytes(&mut read),
-            sockets: Sockets::read(&mut read, &settings),
+            queued_max_request_bytes: sockets::queued_max_request_bytes(read),
+            sockets: Sockets::read(read, settings),
 
             fetch_max_bytes: read.size("fetch.max.bytes"),
             max_incremental_fetch_session_cache_slots: read
@@ -481,13 +507,13 @@ impl Config {
                 .duration("replica.high.watermark.checkpoint.interval.ms"),
             replica_lag_time_max: read.duration("replica.lag.time.max.ms"),
 
-            quotas: QuotaWindows::read(&mut read),
-            fetching: Fetching::read(&mut read),
-            groups: Groups::read(&mut read),
-            transactions: Transactions::read(&mut read),
-            share: ShareGroups::read(&mut read),
-            streams: StreamsGroups::read(&mut read),
-            tiering: TieringConfig::read(&mut read),
+            quotas: QuotaWindows::read(read),
+            fetching: Fetching::read(read),
+            groups: Groups::read(read),
+            transactions: Transactions::read(read),
+            share: ShareGroups::read(read),
+            streams: StreamsGroups::read(read),
+            tiering: TieringConfig::read(read),
             registry,
             console,
 
@@ -513,42 +539,23 @@ impl Config {
                     .filter(|it| !it.is_empty()),
             ),
 
-            delegation_tokens: tokens::read(&mut read),
+            delegation_tokens: tokens::read(read),
 
             settings: Settings::default(),
             warnings: Vec::new(),
             idle: Vec::new(),
-            balancer: balancing::read(&mut read),
+            balancer: balancing::read(read),
             deleted_topic_retention_ms: read.optional_long("sordini.deleted.topic.retention.ms"),
-            telemetry: client_metrics::Telemetry::read(&mut read),
+            telemetry: client_metrics::Telemetry::read(read),
             keeps_abandoned_remote_segments: read.boolean("sordini.remote.log.keep.abandoned"),
             has_cluster_id_of_image: false,
             advertises_localhost: network.advertises_localhost,
         };
-        unsupported::refuse(&mut read, &config);
-        cluster::refuse(&mut read, &config);
-        providers::refuse_dynamic(&mut read);
-        topic::check_broker(&mut read);
-        let (used, problems) = read.finish();
-        if !problems.is_empty() {
-            return Err(Error::Invalid(problems));
-        }
-        let mut warnings = settings.warnings(&used);
-        warnings.extend(authorizer::warnings(&settings, &config));
-        warnings.extend(oauthbearer::warnings(&config));
-        warnings.extend(tls::warnings(&settings, &config));
-        warnings.extend(cluster::warning_of_login(&settings, &config));
-        warnings.extend(cluster::warning_of_zookeeper(&settings, &config));
-        warnings.extend(config.registry.warning());
-        warnings.extend(memory::warning_of_budget(&settings, &config));
-        warnings.extend(memory::warning_of_request_size(&settings, &config));
-        let idle = settings.idle_dynamic(&used);
-        Ok(Config {
-            settings,
-            warnings,
-            idle,
-            ..config
-        })
+        unsupported::refuse(read, &config);
+        cluster::refuse(read, &config);
+        providers::refuse_dynamic(read);
+        topic::check_broker(read);
+        config
     }
 }
 

@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// Each is the size of a buffer, or a number of buffers.
-const KEYS: [&str; 6] = [
+pub(super) const KEYS: [&str; 6] = [
     "fetch.max.bytes",
     "log.cleaner.dedupe.buffer.size",
     "remote.log.manager.copier.thread.pool.size",

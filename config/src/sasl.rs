@@ -147,7 +147,11 @@ fn offer(
     })
 }
 
-fn kerberos(read: &mut Reader<'_>, entry: &Entry, listener: &str) -> Option<gssapi::Service> {
+pub(super) fn kerberos(
+    read: &mut Reader<'_>,
+    entry: &Entry,
+    listener: &str,
+) -> Option<gssapi::Service> {
     const RULES: &str = "sasl.kerberos.principal.to.local.rules";
     let (service, rules) = read.of_listener(listener, |read| {
         let rules = kerberos::Rules::parse(&read.list(RULES));

@@ -30,7 +30,7 @@ const SINGLE_NODE: &[(&str, &str)] = &[
 ];
 
 /// Its internal topics, which a single broker can hold.
-const UNREPLICATED: &[(&str, &str)] = &[
+pub(super) const UNREPLICATED: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "1"),
     ("share.coordinator.state.topic.min.isr", "1"),
     ("share.coordinator.state.topic.replication.factor", "1"),

@@ -1,7 +1,7 @@
 //! Every configuration key: of brokers, topics, groups and client metrics, as Apache Kafka 4.4.0 has them.
 //!
 //! This is the one place where a key's type, default and range are written. It is used to read `server.properties`, to validate
-//! CreateTopics and AlterConfigs, and to serve DescribeConfigs. A row reads
+//! CreateTopics and AlterConfigs, to serve DescribeConfigs, and to generate `docs/settings.md`. A row reads
 //!
 //! ```text
 //! "name": Kind = default, valid values, update mode => "the broker's key that stands in for it";

@@ -1,5 +1,6 @@
 mod cluster;
 mod compose;
+mod manual;
 mod secrets;
 mod tiering;
 
