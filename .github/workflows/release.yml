@@ -18,6 +18,7 @@ jobs:
           # The version depends on the history.
           fetch-depth: 0
           persist-credentials: false
+      - run: scripts/with-version packaging/publish --check "$GITHUB_REF_NAME"
       # The last stage of the image for arm64 runs programs.
       - uses: docker/setup-qemu-action@v3
         with:
