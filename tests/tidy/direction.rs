@@ -19,7 +19,7 @@ const CRATE_ARROWS: [&str; 7] = [
 const TESTS_ONLY: (&str, &str) = ("coordinator", "replication");
 
 /// The arrows between the modules of `src/`. Modules between the same two arrows do not use each other.
-const MODULE_ARROWS: &str = "node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process -> version";
+const MODULE_ARROWS: &str = "cli, node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process -> version";
 
 /// The arrows between the modules of `controller/`.
 const CONTROLLER_ARROWS: &str =
