@@ -1,6 +1,6 @@
 //! The program's resident code, which is released after startup.
 
-use std::{fs, num::NonZero, ptr::NonNull};
+use std::{collections::HashSet, fs, num::NonZero, ptr::NonNull};
 
 use nix::sys::mman::{MmapAdvise, madvise};
 use tracing::debug;
@@ -20,7 +20,7 @@ pub fn release_code() {
             return;
         }
     };
-    for (start, size) in maps.lines().filter_map(code) {
+    for (start, size) in unwritten(&maps) {
         let Some(start) = NonZero::new(start) else {
             continue;
         };
@@ -34,19 +34,23 @@ pub fn release_code() {
     }
 }
 
-/// The address and size of the mapping in a line of `/proc/self/maps`, if it is code of a file, or its read-only beginning.
+/// The addresses and sizes of the mappings in `/proc/self/maps` that equal their files: code, and a file's read-only beginning.
 ///
-/// The beginning has the symbols and the table of relocations. A later read-only mapping may hold what the loader has relocated.
-fn code(line: &str) -> Option<(usize, usize)> {
-    let mut words = line.split_ascii_whitespace();
-    let (start, end) = words.next()?.split_once('-')?;
-    let (permissions, offset) = (words.next()?, words.next()?);
-    let is_beginning = offset.bytes().all(|digit| digit == b'0');
-    let is_code = permissions == "r-xp" || (permissions == "r--p" && is_beginning);
-    let is_of_file = words.nth(2)?.starts_with('/');
-    let address = |hex| usize::from_str_radix(hex, 16).ok();
-    let (start, end) = (address(start)?, address(end)?);
-    (is_code && is_of_file).then(|| (start, end - start))
+/// The beginning has the symbols and the table of relocations. A later read-only mapping may hold what the loader has relocated. It
+/// has the offset 0 too if the library is smaller than a page, as several are with pages of 64 KiB.
+fn unwritten(maps: &str) -> impl Iterator<Item = (usize, usize)> {
+    let mut files = HashSet::new();
+    maps.lines().filter_map(move |line| {
+        let mut words = line.split_ascii_whitespace();
+        let (start, end) = words.next()?.split_once('-')?;
+        let (permissions, offset) = (words.next()?, words.next()?);
+        let (device, inode, path) = (words.next()?, words.next()?, words.next()?);
+        let is_beginning = files.insert((device, inode)) && offset.bytes().all(|it| it == b'0');
+        let is_unwritten = permissions == "r-xp" || (permissions == "r--p" && is_beginning);
+        let address = |hex| usize::from_str_radix(hex, 16).ok();
+        let (start, end) = (address(start)?, address(end)?);
+        (is_unwritten && path.starts_with('/')).then(|| (start, end - start))
+    })
 }
 
 #[cfg(test)]
@@ -73,9 +77,22 @@ mod tests {
         }
     }
 
+    /// The node crashed at its exit and in Kerberos, because the second mapping had lost its relocations.
+    #[test]
+    fn the_relocations_of_a_library_that_is_smaller_than_a_page_stay() {
+        let maps = "10000-20000 r-xp 00000000 fe:00 7 /lib/libcom_err.so.2
+            20000-30000 r--p 00000000 fe:00 7 /lib/libcom_err.so.2
+            30000-40000 rw-p 00010000 fe:00 7 /lib/libcom_err.so.2";
+        assert!(unwritten(maps).eq([(0x10000, 0x10000)]));
+    }
+
     #[test]
     fn the_program_goes_on_without_its_code_in_memory() {
         release_code();
         assert_eq!(code("a-b r-xp 0 0:0 0 /x"), Some((0xa, 1)));
+    }
+
+    fn code(line: &str) -> Option<(usize, usize)> {
+        unwritten(line).next()
     }
 }
