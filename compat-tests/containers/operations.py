@@ -26,7 +26,9 @@ def development(release: Release) -> None:
     with release.writing():
         holds(release.shell("wget -qO- 127.0.0.1:9480"), "sordini")
     same(len(release.kcat("-G", "readers", "orders", "-obeginning", "-c1", "-q").splitlines()), 1)
-    release.helm("uninstall", "sordini", "--wait", "--cascade=foreground")
+    # Helm's own --wait can fail at once while the StatefulSet is terminating.
+    release.helm("uninstall", "sordini", "--cascade=foreground")
+    wait_for(lambda: same(release.get("statefulsets")["items"], []))
     release.upgrade()
     release.wait_for_pods()
     release.check_records()
