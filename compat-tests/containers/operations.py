@@ -128,7 +128,8 @@ def scaling(release: Release) -> None:
         wait_for(lambda: has_share(0, 1, 2))
     same(pod_ids(), voters)
     same(release.tool("topics --describe --under-replicated-partitions"), "")
-    release.check_records()
+    # A broker that leads before DNS has its new address costs up to 30 s.
+    same(release.check_records() < 10, True)
 
 
 def repair(release: Release) -> None:
