@@ -2,8 +2,8 @@
 //!
 //! - The controller waits for every replica that may have more records than the others. A replica outside the ISR may have a record that
 //!   the others have lost, unless they have fsynced their logs since it was fenced.
-//! - A [claim](super::Intact) to have lost nothing limits that wait to [`CLAIM_DELAY_MS`], except for brokers that are starting. A claim
-//!   never outranks a longer log.
+//! - A [claim](super::Intact) to have lost nothing limits that wait to [`CLAIM_DELAY_MS`], except for brokers that are starting.
+//! - Neither a claim nor an fsync outranks a longer log: a leader that is elected on a claim is provisional if any report is missing.
 //! - Without a claim, the operator decides if another log may have committed records that the best one lacks.
 
 use std::fmt;
@@ -22,8 +22,10 @@ pub(crate) struct Comparison<'a> {
     pub(super) logs: Vec<(i32, &'a LogEnd)>,
     /// The replicas that have reported that they have no log.
     pub(super) lost: Vec<i32>,
-    /// The replicas that have not reported, and may have more records than the others.
+    /// The replicas that have not reported.
     pub(super) missing: Vec<i32>,
+    /// The missing replicas that were fenced before another replica fsynced its log.
+    pub(super) outdated: Vec<i32>,
     /// The replicas whose brokers are opening their logs.
     pub(super) starting: Vec<i32>,
     /// The time since the first report from a member of the ISR or the ELR.
@@ -65,6 +67,7 @@ impl<'a> Comparison<'a> {
             logs: Vec::new(),
             lost: Vec::new(),
             missing: Vec::new(),
+            outdated: Vec::new(),
             starting: Vec::new(),
             claimed_for_ms: 0,
         }
@@ -186,6 +189,7 @@ impl<'a> Comparison<'a> {
     /// The wait for reports or logs that the comparison still needs.
     fn wait_for_reports(&self) -> Option<Wait> {
         let mut awaited = self.missing.clone();
+        awaited.retain(|id| !self.outdated.contains(id));
         if self.has_claim() {
             awaited.retain(|id| self.claimed_for_ms < CLAIM_DELAY_MS || self.starting.contains(id));
         } else if awaited.iter().any(|id| self.is_in_isr_or_elr(*id)) {

@@ -172,12 +172,13 @@ impl Reports {
                 }
             }
         }
-        comparison.missing.retain(|id| {
+        let outdated = comparison.missing.iter().copied().filter(|id| {
             let broker = &image.brokers[id];
-            !broker.fenced
-                || partition.isr.contains(id)
-                || !synced_after.contains(&(*id, broker.epoch))
+            broker.fenced
+                && !partition.isr.contains(id)
+                && synced_after.contains(&(*id, broker.epoch))
         });
+        comparison.outdated = outdated.collect();
         // Among equal logs the first wins.
         comparison.logs.sort_by_key(|(id, _)| !image.is_active(*id));
         comparison

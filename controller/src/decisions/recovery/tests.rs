@@ -171,6 +171,28 @@ fn no_election_waits_for_a_broker_after_whose_fencing_the_logs_were_synced() {
 }
 
 #[test]
+fn a_sync_after_a_fencing_does_not_outrank_the_fenced_brokers_longer_log() {
+    // The log of broker 1 was removed, and its note of the sync was not.
+    check(&format!(
+        "{CLUSTER}
+             fence 2
+             fence 3
+             register 1 intact
+             unfence 1
+             synced 1 2
+             synced 1 3
+             report 1 orders-0 0
+             leader orders-0 => 1
+             unfence 2
+             report 1 orders-0 0
+             report 2 orders-0 60 0:0
+             leader orders-0 => -1
+             later
+             leader orders-0 => 2"
+    ));
+}
+
+#[test]
 fn an_unfinished_copy_is_elected_only_by_an_operator() {
     check(
         "brokers-report
