@@ -26,7 +26,7 @@ use crate::{
         wait::{until, until_equal},
     },
     console::until_shown,
-    metrics::prometheus::{free_port, get},
+    metrics::prometheus::get,
     tools::run,
 };
 
@@ -48,7 +48,7 @@ impl Cluster {
     fn start(setting: impl Fn(i32) -> String) -> Self {
         let (mut nodes, mut http) = (Nodes::new(), Vec::new());
         for id in 1..=BROKER {
-            let [metrics, console] = nodes.addresses(id).map(free_port);
+            let [metrics, console] = [id; 2].map(|id| nodes.free_address(id));
             let own = [
                 setting(id),
                 format!("sordini.metrics.listener={metrics}"),

@@ -9,7 +9,7 @@ mod faulty;
 use std::{
     collections::BTreeSet,
     io::{self, Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     path::Path,
     process::{Child, Command, Stdio},
     sync::{
@@ -42,8 +42,8 @@ use storage::disk::{self, Disk, Entry, File, Lock, Mode, Space};
 
 use crate::{
     common::{
-        Client, TestBroker, batch, fetch_request, http::CONSOLE, produce_request, topic_name,
-        values,
+        Client, TestBroker, batch, fetch_request, http::CONSOLE, ports::free_address,
+        produce_request, topic_name, values,
     },
     console::until_shown,
 };
@@ -467,7 +467,7 @@ fn what_was_acknowledged_as_flushed_is_there_after_the_power_was_lost() {
 fn a_replica_on_its_way_survives_kills() {
     let root = tempfile::tempdir().expect("a directory");
     let dirs = ["first", "second"].map(|name| root.path().join(name).display().to_string());
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let address = free_address([127, 0, 0, 1]);
     let mut acknowledged: Vec<usize> = Vec::new();
     let mut next = 0;
     for round in 0..6 {
@@ -513,7 +513,7 @@ fn a_replica_on_its_way_survives_kills() {
 fn a_partition_in_two_directories_goes_on_in_one() {
     let root = tempfile::tempdir().expect("a directory");
     let dirs = ["first", "second"].map(|name| root.path().join(name).display().to_string());
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let address = free_address([127, 0, 0, 1]);
     let process = Process::start(&dirs, address);
     let mut client = Client::connect(address);
     client.create_topic("orders", 2);
@@ -598,7 +598,7 @@ fn a_deleted_topic_gives_its_space_back() {
 fn deleted_records_stay_deleted_after_a_kill() {
     let root = tempfile::tempdir().expect("a directory");
     let dirs = ["first", "second"].map(|name| root.path().join(name).display().to_string());
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let address = free_address([127, 0, 0, 1]);
     let process = Process::start(&dirs, address);
     let mut client = Client::connect(address);
     client.create_topic("orders", 2);
@@ -641,7 +641,7 @@ fn records_deleted_from_many_partitions_cost_one_write_for_each_directory() {
 fn a_crowd_of_connections_takes_no_directory_with_it() {
     let root = tempfile::tempdir().expect("a directory");
     let dirs = ["first", "second"].map(|name| root.path().join(name).display().to_string());
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let address = free_address([127, 0, 0, 1]);
     let process = Process::start_limited("ulimit -Sn 100; ulimit -Hn 320", &dirs, address);
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", process.0.id()));
     let limits = limits.expect("its limits");
@@ -673,7 +673,7 @@ fn without_the_journal_of_the_controller_the_broker_cannot_go_on() {
     let root = tempfile::tempdir().expect("a directory");
     let dirs = ["first", "second"].map(|name| root.path().join(name).display().to_string());
     let said = root.path().join("said");
-    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let address = free_address([127, 0, 0, 1]);
     // No file may grow above 128 KiB, and a decision is longer in the journal than in the metadata log.
     let limit = format!("ulimit -f 256; exec >{}", said.display());
     let mut process = Process::start_limited(&limit, &dirs, address);
@@ -799,11 +799,6 @@ fn in_directories(client: &mut Client) -> Vec<usize> {
     let dirs = directories(client).into_iter().enumerate();
     let with = dirs.filter(|(_, dir)| dir.2.iter().any(|(topic, _)| topic == "orders"));
     with.map(|(at, _)| at).collect()
-}
-
-fn free_port() -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("its address").port()
 }
 
 fn produce(client: &mut Client, index: i32, value: &str) -> i16 {

@@ -23,7 +23,7 @@ use crate::{
         wait::until,
     },
     console::until_shown,
-    metrics::prometheus::{free_port, get},
+    metrics::prometheus::get,
 };
 
 const DISK_SIZE: u64 = 256 << 20;
@@ -45,7 +45,7 @@ impl Cluster {
         let (mut disks, mut http) = (Vec::new(), Vec::new());
         for id in nodes.ids() {
             disks.push(nodes.small_disk(id, frozen_directory, DISK_SIZE)?);
-            let [metrics, console] = nodes.addresses(id).map(free_port);
+            let [metrics, console] = [id; 2].map(|id| nodes.free_address(id));
             let settings = [
                 format!("sordini.metrics.listener={metrics}"),
                 format!("sordini.console.listener={console}"),

@@ -21,7 +21,7 @@ use crate::{
         peers::{heartbeat, register},
         roaming::{Transactions, are_in_sync, leader},
     },
-    metrics::prometheus::{free_port, get},
+    metrics::prometheus::get,
 };
 
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" password=\"p\" user_node=\"p\";";
@@ -29,7 +29,7 @@ const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule requ
 #[test]
 fn a_frozen_broker_is_fenced_by_its_witnesses_and_returns() {
     let mut nodes = with_default_timeouts();
-    let metrics = [1, 2, 3].map(|id| free_port(nodes.addresses(id)[0]));
+    let metrics = [1, 2, 3].map(|id| nodes.free_address(id));
     for (id, address) in nodes.ids().zip(metrics) {
         nodes.start_but(id, &[&format!("sordini.metrics.listener={address}")]);
     }

@@ -10,13 +10,13 @@ use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
 
 use crate::{
     common::{batch, nodes::Nodes, produce_request},
-    metrics::prometheus::{free_port, get},
+    metrics::prometheus::get,
 };
 
 #[test]
 fn appends_tasks_and_a_pause_of_the_process_have_their_longest_times() {
     let mut nodes = Nodes::new();
-    let metrics = free_port(nodes.addresses(1)[0]);
+    let metrics = nodes.free_address(1);
     nodes.start_but(1, &[&format!("sordini.metrics.listener={metrics}")]);
     (2..=3).for_each(|id| nodes.start(id));
     // Node 1 leads one of them.

@@ -6,6 +6,7 @@
 pub(crate) mod http;
 pub(crate) mod nodes;
 pub(crate) mod peers;
+pub(crate) mod ports;
 pub(crate) mod requests;
 pub(crate) mod roaming;
 pub(crate) mod small_disk;

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     fs::{self, File},
-    net::{Ipv4Addr, SocketAddr, TcpListener},
+    net::{Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{
@@ -32,6 +32,7 @@ use tempfile::TempDir;
 
 use super::{
     Client,
+    ports::free_address,
     roaming::Bootstrap,
     small_disk::SmallDisk,
     topic_name,
@@ -116,7 +117,7 @@ impl Drop for Nodes {
 impl Nodes {
     pub(crate) fn new() -> Self {
         let network = NETWORKS.fetch_add(1, Relaxed);
-        // The system gives free ports. They stay free while a node is down, because nobody else uses these hosts.
+        // The ports stay free while a node is down, because no other test uses these hosts.
         let free = |id: i32| {
             let [.., process] = std::process::id().to_be_bytes();
             let host = Ipv4Addr::new(
@@ -125,8 +126,7 @@ impl Nodes {
                 network,
                 u8::try_from(id).expect("few nodes"),
             );
-            let bound = [(); 2].map(|()| TcpListener::bind((host, 0)).expect("a free port"));
-            (id, bound.map(|it| it.local_addr().expect("its address")))
+            (id, [host; 2].map(free_address))
         };
         let dir = |id| (id, tempfile::tempdir().expect("a directory"));
         Self {
@@ -186,6 +186,11 @@ impl Nodes {
     /// Where a node listens for clients, and for controllers.
     pub(crate) fn addresses(&self, id: i32) -> [SocketAddr; 2] {
         self.addresses[&id]
+    }
+
+    /// An address for another listener of a node.
+    pub(crate) fn free_address(&self, id: i32) -> SocketAddr {
+        free_address(self.addresses[&id][0].ip())
     }
 
     /// The controllers, as one of them or a broker alone is told of them.

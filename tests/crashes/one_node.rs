@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     path::Path,
     process::Child,
     thread,
@@ -12,7 +12,7 @@ use std::{
 use crate::{
     Run, SETTINGS,
     clients::Generation,
-    common::{Client, requests::Random},
+    common::{Client, ports::free_address, requests::Random},
     link::{Link, Shared, StopAtEnd},
     processes, reading, wait,
     workload::Workload,
@@ -31,7 +31,7 @@ fn exactly_once_whenever_it_is_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let broker = Broker {
         dir: dir.path(),
-        address: free_address(),
+        address: free_address([127, 0, 0, 1]),
     };
     let mut process = broker.start();
     let workload = Workload::prepare(&mut broker.client());
@@ -77,19 +77,6 @@ fn exactly_once_whenever_it_is_killed() {
     faults.extend(processes::complaints(&broker.dir.join("log")));
     if !faults.is_empty() {
         panic!("{run}: {faults:#?}, see {}", dir.keep().display());
-    }
-}
-
-/// Below those that the system gives to who connects: who calls again and again at such a port while nobody listens
-/// there comes to call himself.
-fn free_address() -> SocketAddr {
-    let mut random = Random::new(u64::from(std::process::id()));
-    loop {
-        let port = 20_000 + random.below(12_000);
-        let port = u16::try_from(port).expect("a port");
-        if let Ok(listener) = TcpListener::bind(("127.0.0.1", port)) {
-            return listener.local_addr().expect("its address");
-        }
     }
 }
 

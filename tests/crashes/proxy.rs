@@ -24,6 +24,8 @@ use tokio::{
     sync::watch,
 };
 
+use crate::common::ports::free_address;
+
 use crate::network::{Addresses, CLIENTS, Way};
 
 /// How much is passed on at once.
@@ -68,14 +70,12 @@ impl Proxy {
     }
 
     pub(crate) fn add(&self, node: i32) -> Addresses {
-        // The system gives free ports. They stay free while a node is down, because no other test uses these hosts.
+        // The ports stay free while a node is down, because no other test uses these hosts.
         let [.., process] = std::process::id().to_be_bytes();
         let [own, advertised] = [200, 201].map(|part| {
             let id = u8::try_from(node).expect("few nodes");
             let host = Ipv4Addr::new(127, process | 1, part, self.number * 8 + id);
-            let bound =
-                [(); 2].map(|()| std::net::TcpListener::bind((host, 0)).expect("a free port"));
-            bound.map(|it| it.local_addr().expect("its address"))
+            [host; 2].map(free_address)
         });
         for (advertised, own) in advertised.into_iter().zip(own) {
             self.forward(node, advertised, own);

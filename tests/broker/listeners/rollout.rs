@@ -6,14 +6,11 @@ use std::{
 };
 
 use super::starting::until_probe;
-use crate::{
-    common::{
-        batch,
-        nodes::{BROKER, Nodes, brokers},
-        roaming::{are_in_sync, leader},
-        wait::{becomes_true, until},
-    },
-    metrics::prometheus::free_port,
+use crate::common::{
+    batch,
+    nodes::{BROKER, Nodes, brokers},
+    roaming::{are_in_sync, leader},
+    wait::{becomes_true, until},
 };
 
 #[test]
@@ -111,7 +108,7 @@ fn a_preferred_leader_is_not_elected_while_its_address_is_out_of_date() {
         .client(1)
         .create_topic_replicated("t", &[BROKER, 1], &[]);
     nodes.stop(BROKER);
-    let stale = free_port(nodes.addresses(BROKER)[0]);
+    let stale = nodes.free_address(BROKER);
     nodes.start_but(
         BROKER,
         &[&format!("advertised.listeners=PLAINTEXT://{stale}")],
@@ -138,7 +135,7 @@ fn a_single_node_passes_both_probes() {
 
 /// Returns the address of the node's probes.
 fn start(nodes: &mut Nodes, id: i32, settings: &[&str]) -> SocketAddr {
-    let address = free_port(nodes.addresses(id)[0]);
+    let address = nodes.free_address(id);
     let listener = format!("sordini.metrics.listener={address}");
     nodes.start_but(id, &[&[&*listener], settings].concat());
     address

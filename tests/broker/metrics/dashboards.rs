@@ -5,10 +5,7 @@ use std::{collections::BTreeSet, net::SocketAddr, time::Instant};
 use kafka_protocol::messages::ApiVersionsRequest;
 use serde_json::{Value, json};
 
-use super::{
-    commit, produce,
-    prometheus::{Prometheus, free_port},
-};
+use super::{commit, produce, prometheus::Prometheus};
 use crate::common::{
     Client, fetch_request,
     nodes::{Nodes, PATIENCE, brokers},
@@ -39,7 +36,7 @@ fn prometheus_answers_the_queries_of_dashboards_with_true_values() {
         return crate::common::skip("there is no `prometheus` on the PATH");
     }
     let mut nodes = Nodes::new();
-    let targets = nodes.ids().map(|id| free_port(nodes.addresses(id)[0]));
+    let targets = nodes.ids().map(|id| nodes.free_address(id));
     let targets: Vec<SocketAddr> = targets.collect();
     for (id, target) in nodes.ids().zip(&targets) {
         let listener = format!("sordini.metrics.listener={target}");

@@ -3,12 +3,14 @@
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::{SocketAddr, TcpStream},
     process::{Child, Command},
 };
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
+
+use crate::common::ports::free_address;
 
 /// Stops when dropped.
 pub(crate) struct Prometheus {
@@ -28,7 +30,7 @@ impl Prometheus {
         let config = json!({ "global": { "scrape_interval": "2s" }, "scrape_configs": jobs });
         // JSON is YAML.
         fs::write(dir.path().join("config.yml"), config.to_string()).expect("a file");
-        let address = free_port(beside);
+        let address = free_address(beside.ip());
         let process = Command::new("prometheus")
             .current_dir(dir.path())
             .args(["--config.file=config.yml", "--storage.tsdb.path=data"])
@@ -65,12 +67,6 @@ impl Drop for Prometheus {
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
-}
-
-/// A free port on the host of `beside`, which only one test uses.
-pub(crate) fn free_port(beside: SocketAddr) -> SocketAddr {
-    let listener = TcpListener::bind((beside.ip(), 0)).expect("a free port");
-    listener.local_addr().expect("it is bound")
 }
 
 /// The body of the response.

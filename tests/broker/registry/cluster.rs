@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     io::{Read, Write},
-    net::{SocketAddr, TcpListener, TcpStream},
+    net::TcpStream,
     sync::{
         Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -39,18 +39,8 @@ impl Cluster {
     fn start() -> Self {
         let mut nodes = Nodes::new();
         nodes.has_default_timeouts = true;
-        // The port stays free, because only this node has the host.
-        let free = |id| -> SocketAddr {
-            let bound = TcpListener::bind((nodes.addresses(id)[0].ip(), 0));
-            bound.and_then(|it| it.local_addr()).expect("a free port")
-        };
-        let apart = |id| loop {
-            let address = free(id);
-            if !nodes.addresses(id).contains(&address) {
-                break (id, Http::new(address));
-            }
-        };
-        let registries = nodes.ids().map(apart).collect();
+        let registry = |id| (id, Http::new(nodes.free_address(id)));
+        let registries = nodes.ids().map(registry).collect();
         let mut cluster = Self { nodes, registries };
         (1..=3).for_each(|id| cluster.start_node(id));
         (1..=3).for_each(|id| cluster.until_served(id));

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, iter,
+    fs,
     net::SocketAddr,
     path::{Path, PathBuf},
     thread,
@@ -32,7 +32,7 @@ use crate::{
         roaming::{Bootstrap, are_in_sync},
         topic_name,
     },
-    metrics::prometheus::{free_port, get},
+    metrics::prometheus::get,
 };
 
 pub(super) const METADATA_PARTITIONS: i32 = 2;
@@ -104,12 +104,7 @@ impl Cluster {
 
     pub(super) fn new(node_count: i32, settings: &[&str]) -> Self {
         let (nodes, bucket) = (Nodes::new(), tempfile::tempdir().unwrap());
-        let metrics = (1..=node_count).map(|id| {
-            // The node's other ports are not bound yet.
-            let taken = nodes.addresses(id);
-            let mut free = iter::repeat_with(|| free_port(taken[0]));
-            (id, free.find(|it| !taken.contains(it)).unwrap())
-        });
+        let metrics = (1..=node_count).map(|id| (id, nodes.free_address(id)));
         // Each round of each node reads the metadata topic, and other tests share the machine.
         let interval_ms = 25 * node_count;
         let own = [
