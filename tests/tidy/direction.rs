@@ -19,16 +19,18 @@ const CRATE_ARROWS: [&str; 7] = [
 const TESTS_ONLY: (&str, &str) = ("coordinator", "replication");
 
 /// The arrows between the modules of `src/`. Modules between the same two arrows do not use each other.
-const MODULE_ARROWS: &str = "cli, node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process -> version";
+const MODULE_ARROWS: &str = "node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process -> version";
 
 /// The arrows between the modules of `controller/`.
 const CONTROLLER_ARROWS: &str =
     "active -> quorum -> decisions -> metadata -> blocking, wait -> error";
 
-/// The files that import upward, and what they import.
-const EXCEPTIONS: [(&str, &str); 2] = [
+/// The files that import upward or without an arrow, and what they import.
+const EXCEPTIONS: [(&str, &str); 3] = [
     // Binds a listener that a dynamic configuration adds.
     ("src/broker/listeners.rs", "server"),
+    // Prints it for `--version`, and must use no other module.
+    ("src/cli.rs", "version"),
     // Calls the handlers of a controller in the same process.
     ("src/host/link/request.rs", "api"),
 ];
