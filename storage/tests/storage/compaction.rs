@@ -4,7 +4,10 @@
 use std::{
     collections::{BTreeMap, HashMap},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
 };
 
 use protocol::{
@@ -16,6 +19,7 @@ use storage::{
     config::Config,
     directory::Directory,
     disk::{self, Disk},
+    error::Error,
     log::Log,
     producers::Origin,
 };
@@ -904,6 +908,15 @@ fn readers_go_on_while_segments_are_exchanged() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
+    let compactions = AtomicUsize::new(0);
+    // A slice outlives one compaction. The next one removes its file, and a client would then fetch again.
+    let read = |offset, end| loop {
+        let before = compactions.load(Ordering::SeqCst);
+        match log.read(offset, 2000, true, end).unwrap().read() {
+            Err(Error::Gone { .. }) if compactions.load(Ordering::SeqCst) > before => (),
+            bytes => break whole_batches(bytes.unwrap()),
+        }
+    };
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| {
             let mut last = 0;
@@ -911,12 +924,11 @@ fn readers_go_on_while_segments_are_exchanged() {
                 let mut next = 0;
                 let end = log.end_offset();
                 while next < end {
-                    let slice = log.read(next, 2000, true, end).unwrap();
-                    let batches = whole_batches(slice.read().unwrap());
+                    let batches = read(next, end);
                     if batches.is_empty() {
                         // All up to the end of a moment ago has gone since; not what follows it.
-                        let slice = log.read(next, 2000, true, log.end_offset()).unwrap();
-                        assert!(!slice.read().unwrap().is_empty(), "nothing at {next}");
+                        let later = read(next, log.end_offset());
+                        assert!(!later.is_empty(), "nothing at {next}");
                         break;
                     }
                     for batch in batches {
@@ -936,6 +948,7 @@ fn readers_go_on_while_segments_are_exchanged() {
                 .unwrap();
             if at % 50 == 49 {
                 compact(&directory, &log, NOW);
+                compactions.fetch_add(1, Ordering::SeqCst);
             }
         }
         reader.join().unwrap();
