@@ -1090,9 +1090,10 @@ fn offsets(broker: &TestBroker, times: usize) -> v2::DescribeShareGroupOffsetsRe
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group; times]);
     let mut body = Vec::new();
     request.encode(&mut body, 0).expect("a request");
-    let answer = broker
-        .client()
-        .call_own(ApiKey::DescribeShareGroupOffsets, 1, &body);
+    let mut client = broker.client();
+    // A full response takes tens of thousands of calls of the share coordinator, which are slow in a debug build.
+    client.set_patience(common::nodes::PATIENCE);
+    let answer = client.call_own(ApiKey::DescribeShareGroupOffsets, 1, &body);
     v2::DescribeShareGroupOffsetsResponse::decode(answer.expect("an answer"), 1).expect("offsets")
 }
 
