@@ -1,5 +1,6 @@
 """kafka-python's scenarios with transactions. A scenario's transactional id has its topic's name."""
 
+import contextlib
 import queue
 import threading
 import time
@@ -194,7 +195,9 @@ def txn_kill_9(topic):
             except KafkaError as failure:
                 print(f"{number}: {failure!r}")
                 if producer:  # the next one of this id aborts what is open, or waits for its end
-                    producer.close(0)
+                    # It raises if records still wait for the dropped request. The next producer fences them.
+                    with contextlib.suppress(KafkaTimeoutError):
+                        producer.close(0)
                     producer = None
 
     outcomes = while_killed(transact)
