@@ -10,7 +10,7 @@ use crate::common::produce_request;
 const MIB: u64 = 1 << 20;
 
 /// The last response waits for all others, which takes minutes with a debug build on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(600);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[test]
 fn sixteen_requests_of_90_mb_are_served_under_a_cap_of_a_gibibyte() {
@@ -45,7 +45,7 @@ fn flood(broker: &Broker, count: usize, request: &ProduceRequest) -> u64 {
     let mut clients: Vec<_> = (0..count).map(|_| broker.client()).collect();
     thread::scope(|scope| {
         for client in &mut clients {
-            client.set_patience(PATIENCE);
+            client.set_patience(RESPONSE_TIMEOUT);
             scope.spawn(|| {
                 client.send_raw(&prefix).expect("the broker reads");
                 client.send_raw(&frame).expect("the broker reads");
