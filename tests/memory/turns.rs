@@ -17,6 +17,7 @@ use kafka_protocol::{
 use super::{TURN, elements::produce};
 use crate::common::{
     Client, TestBroker, batch, fetch_request,
+    nodes::PATIENCE,
     peers::{heartbeat, register},
     produce_request,
     wait::{until, until_within},
@@ -118,6 +119,8 @@ fn a_client_that_reads_no_response_is_closed_when_another_request_needs_its_memo
     deaf.send(9, &produce(400_000));
     until(|| 10e6 <= broker.metric(USED));
     let mut other = broker.client();
+    // The broker must first handle the large request, which is slow with a debug build on a busy machine.
+    other.set_patience(PATIENCE);
     other.send(9, &produce(10_000));
     other.receive_frame().expect("a response");
     assert_eq!(broker.metric(EVICTIONS), 1.0);
