@@ -41,14 +41,16 @@ def why_no_cluster() -> str:
     return engine.why_no_engine() or ("" if (CGROUPS / "memory").is_dir() else "the set-up needs control groups of version 1")
 
 
-def save_images(tag: str) -> None:
+def save_images(tags: set[str]) -> None:
     """Writes images.tar. The caller is in the namespaces of `engine.UNSHARE`."""
+    names = [f"{REPOSITORY}:{tag}" for tag in tags]
     with engine.engine():
         engine.build_around_binary()
-        engine.docker("tag", engine.IMAGE, f"{REPOSITORY}:{tag}")
+        for name in names:
+            engine.docker("tag", engine.IMAGE, name)
         engine.docker("build", "-q", "-t", PAUSE, "-", input='FROM debian:bookworm-slim\nUSER 65535\nENTRYPOINT ["sleep", "infinity"]\n')
-        engine.docker("save", "-o", "images.tar", f"{REPOSITORY}:{tag}", PAUSE)
-        engine.docker("rmi", f"{REPOSITORY}:{tag}", PAUSE)
+        engine.docker("save", "-o", "images.tar", *names, PAUSE)
+        engine.docker("rmi", *names, PAUSE)
 
 
 def call_in_namespaces(command: list[str]) -> int:

@@ -1,6 +1,7 @@
 """Helm, and the chart in the checkout."""
 
 import json
+import pathlib
 import subprocess
 from collections.abc import Mapping
 
@@ -26,6 +27,11 @@ def install_helm() -> None:
 def helm(*arguments: str, values: Mapping[str, object] | None = None) -> str:
     command = [str(HELM), *arguments, *([] if values is None else ["--values=-"])]
     return run_long(*command, input=json.dumps(values))
+
+
+def image_tag(chart: pathlib.Path) -> str:
+    """The default of a chart's directory or archive."""
+    return str(yaml.safe_load(helm("show", "chart", str(chart)))["appVersion"])
 
 
 def run_long(*command: str, input: str = "") -> str:

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator
 
 from containers.cluster import REPOSITORY, Object, apply
 from containers.engine import CACHE, wait_for
-from containers.helm import CHART, TIMEOUT_S, helm, run_long
+from containers.helm import TIMEOUT_S, helm, run_long
 from hosts import ROOT, Failure, holds, run, same
 
 # All pods share one machine with two cores.
@@ -20,8 +20,8 @@ LEDGER = (f"{CACHE}/python/bin/python", f"{ROOT}/compat-tests/containers/clients
 class Release:
     """Its namespace enforces the `restricted` Pod Security Standard."""
 
-    def __init__(self, namespace: str) -> None:
-        self.namespace, self.name = namespace, "sordini"
+    def __init__(self, namespace: str, chart: pathlib.Path) -> None:
+        self.namespace, self.name, self.chart = namespace, "sordini", chart
         self.values: Object = dict(ONE_MACHINE)
         # The settings of librdkafka, besides the bootstrap server.
         self.client: dict[str, str] = {}
@@ -39,7 +39,7 @@ class Release:
     def upgrade(self, *options: str, **changes: object) -> None:
         """Installs or upgrades. The changes hold for later upgrades too, unless this one fails."""
         values = self.values | changes
-        helm("--namespace", self.namespace, "upgrade", "--install", "sordini", str(CHART), *options, values=values)
+        helm("--namespace", self.namespace, "upgrade", "--install", "sordini", str(self.chart), *options, values=values)
         self.values = values
 
     def kubectl(self, *arguments: str, input: str = "") -> str:
