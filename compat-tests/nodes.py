@@ -1,4 +1,4 @@
-"""Nodes that either Apache Kafka or sordini can run, for `migration`, `registry` and `tiered`."""
+"""Nodes that either Apache Kafka or sordini can run, for `exactly-once`, `migration`, `registry` and `tiered`."""
 
 import base64
 import contextlib
@@ -54,13 +54,13 @@ class Node:
 
     def configure(self, settings: dict[str, str]) -> None:
         listeners = [f"BROKER://{self.broker_address}"] * self.is_broker + [f"CONTROLLER://{self.controller_address}"] * self.is_controller
-        write_properties(self.properties, settings | {
+        write_properties(self.properties, {
             "node.id": str(self.id),
             "process.roles": self.roles,
             "listeners": ",".join(listeners),
             "advertised.listeners": ",".join(listeners),
             "log.dirs": str(self.metadata.parent),
-        })
+        } | settings)
 
     def start(self, program: str, environment: dict[str, str]) -> None:
         self.program = program
@@ -117,7 +117,9 @@ class Program:
 
     def request(self, *words: object) -> Any:
         assert self.process.stdin and self.process.stdout
-        print(*words, file=self.process.stdin)
+        # The program may have panicked since the last request. The write is unbuffered, or closing the pipe would fail too.
+        with contextlib.suppress(BrokenPipeError):
+            os.write(self.process.stdin.fileno(), f"{' '.join(map(str, words))}\n".encode())
         response = self.process.stdout.readline()
         if not response:
             panics = re.findall(r"^panic: (.*)", self.log.read_text(), re.MULTILINE)
