@@ -48,7 +48,7 @@ func (writer *writer) writeIdempotently() {
 	for ; !stopping.Load(); count++ {
 		writer.send(count, delivered)
 		if trickles {
-			time.Sleep(2 * time.Millisecond)
+			time.Sleep(5 * time.Millisecond)
 		}
 	}
 	writer.check(writer.Flush(always))

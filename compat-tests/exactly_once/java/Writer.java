@@ -48,7 +48,7 @@ final class Writer implements Runnable {
         for (; !Client.stopping; count++) {
             send(count);
             if (trickles) {
-                LockSupport.parkNanos(2_000_000);
+                LockSupport.parkNanos(5_000_000);
             }
         }
         producer.flush();

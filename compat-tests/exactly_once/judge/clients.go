@@ -18,9 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The producers of each client. Only a trickle pauses between records: librdkafka keeps several batches of a partition in flight only
+// The producers of each client. Only the trickle pauses between records: librdkafka keeps several batches of a partition in flight only
 // if they are small. Transactions have 4 to 4,096 records. Every fourth is aborted, in turn after a flush and with batches in flight.
-var producers = []string{"bulk", "trickle-1", "trickle-2", "transactional-1", "transactional-2"}
+var producers = []string{"bulk", "trickle", "transactional-1", "transactional-2"}
 
 // A client is a process with the producers that its arguments name, and a group of two consumers.
 //
@@ -52,9 +52,8 @@ func startClient(program, name string) *client {
 	for _, producer := range producers {
 		names = append(names, name+"-"+producer)
 	}
-	// The clients take all CPU time that they get, and a starved node would be fenced.
-	process := exec.Command("nice", append([]string{program, name}, names...)...)
-	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	process := exec.Command(program, append([]string{name}, names...)...)
+	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	process.Stderr = Must(os.Create(filepath.Join(os.Getenv("LOGS"), name+".log")))
 	input, reports := Must(process.StdinPipe()), Must(process.StdoutPipe())
 	Check(process.Start())
@@ -68,8 +67,13 @@ func startClient(program, name string) *client {
 		}
 		panic(fmt.Sprintf("%s has exited: %v", name, process.Wait()))
 	}()
+	// A client takes all CPU time that it gets, and a starved node would be fenced. But a JVM with a low priority can take minutes to start.
+	client.awaitProgress()
+	Check(syscall.Setpriority(syscall.PRIO_PGRP, process.Process.Pid, min(ownNiceness()+5, 19)))
 	return client
 }
+
+func ownNiceness() int { return 20 - Must(syscall.Getpriority(syscall.PRIO_PROCESS, 0)) }
 
 func (client *client) addTopic() {
 	topic := fmt.Sprintf("%s.%d", client.name, len(client.topics))

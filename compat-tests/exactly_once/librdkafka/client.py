@@ -58,7 +58,7 @@ class Writer:
             self.send(count)
             count += 1
             if trickles:
-                time.sleep(0.002)
+                time.sleep(0.005)
             if count % 100 == 0:
                 self.producer.poll(0)
         self.producer.flush()
