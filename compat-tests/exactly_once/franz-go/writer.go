@@ -17,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+const valueSize = 100
+
 // A writer is a producer that numbers its records.
 type writer struct {
 	*kgo.Client
@@ -109,7 +111,10 @@ func (writer *writer) send(turn int, delivered func(*kgo.Record, error)) {
 	}
 	number := writer.numbers[topic]
 	writer.numbers[topic]++
-	value := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32([]byte{byte(writer.index)}, writer.transaction), number)
+	value := make([]byte, valueSize)
+	value[0] = byte(writer.index)
+	binary.BigEndian.PutUint32(value[1:], writer.transaction)
+	binary.BigEndian.PutUint32(value[5:], number)
 	writer.Produce(always, &kgo.Record{Topic: topic, Partition: int32(number % ledger.PartitionCount), Value: value}, delivered)
 }
 

@@ -10,6 +10,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /** A producer that numbers its records. */
 final class Writer implements Runnable {
     private static final int PARTITION_COUNT = 4;
+    private static final int VALUE_SIZE = 100;
 
     private final int index;
     private final String name;
@@ -83,7 +84,7 @@ final class Writer implements Runnable {
     private void send(int turn) {
         String topic = Client.topics.get(turn % 2 == 0 ? 0 : Client.topics.size() - 1);
         int number = numbers.merge(topic, 1, Integer::sum) - 1;
-        byte[] value = ByteBuffer.allocate(9).put((byte) index).putInt(transaction).putInt(number).array();
+        byte[] value = ByteBuffer.allocate(VALUE_SIZE).put((byte) index).putInt(transaction).putInt(number).array();
         producer.send(new ProducerRecord<>(topic, number % PARTITION_COUNT, null, value), (metadata, error) -> {
             // In a transaction, the commit reports the error.
             if (error != null && !isTransactional) {

@@ -41,6 +41,7 @@ func main() {
 	for _, name := range strings.Fields(os.Getenv("CLIENTS")) {
 		clients = append(clients, startClient(os.Args[1], name))
 	}
+	each(clients, (*client).awaitGroup)
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		response := "ok"
 		switch command, argument, _ := strings.Cut(input.Text(), " "); command {

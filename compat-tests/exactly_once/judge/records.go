@@ -53,6 +53,18 @@ func (client *client) awaitProgress() {
 	}
 }
 
+// awaitGroup waits until the group has read from every partition. Otherwise the events could keep it from ever forming.
+func (client *client) awaitGroup() {
+	await(func() error {
+		for id, checked := range client.checked() {
+			if checked.count == 0 {
+				return fmt.Errorf("no progress: the group has read nothing of %s", id)
+			}
+		}
+		return nil
+	})
+}
+
 func (client *client) deleteRecords() {
 	var offsets kadm.Offsets
 	for id, checked := range client.checked() {

@@ -12,7 +12,8 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
 
 PARTITION_COUNT = 4
-VALUE = struct.Struct(">BII")
+ABORT_TIMEOUT_S = 1
+VALUE = struct.Struct(">BII91x")
 SETTINGS: dict[str, Any] = {"bootstrap.servers": os.environ["BOOTSTRAP"]}
 if os.environ["TRACE"]:
     SETTINGS["debug"] = "broker,topic,msg,eos,protocol,cgrp"
@@ -72,6 +73,10 @@ class Writer:
         try:
             for at in range(count):
                 self.send(at)
+                if at == 0 and self.transaction % 8 == 7:
+                    # librdkafka sends EndTxn even if its only AddPartitionsToTxn was refused with CONCURRENT_TRANSACTIONS.
+                    # That is the fatal INVALID_TXN_STATE on Apache Kafka too, so the transaction must exist before its abort.
+                    self.producer.flush()
             if self.transaction % 4 != 3:
                 retry(self.producer.commit_transaction)
                 return f"ended {self.index} {count}"
@@ -81,7 +86,9 @@ class Writer:
             # If the error is fatal, the abort raises too.
             print(f"{self.name} must abort transaction {self.transaction}: {error}", file=sys.stderr)
             outcome = f"failed {self.index}"
-        retry(self.producer.abort_transaction)
+        # If a batch fails during an abort, librdkafka queues it again but never sends it, and waits until the transaction times out.
+        # It does so on Apache Kafka too. A further call purges the batch.
+        retry(lambda: self.producer.abort_transaction(ABORT_TIMEOUT_S))
         return outcome
 
     def send(self, turn: int) -> None:
