@@ -17,8 +17,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const valueSize = 100
-
 // A writer is a producer that numbers its records.
 type writer struct {
 	*kgo.Client
@@ -111,7 +109,7 @@ func (writer *writer) send(turn int, delivered func(*kgo.Record, error)) {
 	}
 	number := writer.numbers[topic]
 	writer.numbers[topic]++
-	value := make([]byte, valueSize)
+	value := make([]byte, 9)
 	value[0] = byte(writer.index)
 	binary.BigEndian.PutUint32(value[1:], writer.transaction)
 	binary.BigEndian.PutUint32(value[5:], number)

@@ -10,6 +10,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 /** A producer that numbers its records. */
 final class Writer implements Runnable {
     private static final int PARTITION_COUNT = 4;
+    // With padding, batches fill faster than a node responds. Only then does a partition have several in flight.
     private static final int VALUE_SIZE = 100;
 
     private final int index;

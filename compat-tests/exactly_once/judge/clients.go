@@ -26,8 +26,7 @@ var producers = []string{"bulk", "trickle", "transactional-1", "transactional-2"
 //
 // Each line of its input is a new topic, and the end of the input stops the producers. They write to the first and the newest topic in
 // turn, and the group reads all topics. A value has the fields of a [ledger.Record]: a byte for the producer's index, and four each,
-// big-endian, for the transaction and the number. Zeros pad it to 100 bytes, so that batches fill faster than a node responds.
-// The client prints these reports:
+// big-endian, for the transaction and the number. Padding may follow. The client prints these reports:
 //
 //	ended PRODUCER COUNT                  the next transaction has committed COUNT records, or is aborted if COUNT is 0
 //	failed PRODUCER                       an abortable error has ended the next transaction

@@ -13,7 +13,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Produ
 
 PARTITION_COUNT = 4
 ABORT_TIMEOUT_S = 1
-VALUE = struct.Struct(">BII91x")
+VALUE = struct.Struct(">BII")
 SETTINGS: dict[str, Any] = {"bootstrap.servers": os.environ["BOOTSTRAP"]}
 if os.environ["TRACE"]:
     SETTINGS["debug"] = "broker,topic,msg,eos,protocol,cgrp"
