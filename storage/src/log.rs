@@ -11,6 +11,7 @@
 //! they need to find a batch is under a second lock that is held for arithmetic only.
 
 mod append;
+mod backlog;
 mod cache;
 mod compact;
 mod flush;
@@ -20,6 +21,7 @@ mod pending;
 mod producers;
 mod read;
 mod room;
+mod snapshots;
 mod tiered;
 mod trim;
 mod truncate;
@@ -98,9 +100,10 @@ struct Writer {
     next_offset: i64,
     /// Loaded when first needed, unless the log began here.
     producers: Option<Producers>,
+    backlog: Option<Box<backlog::Backlog>>,
     /// Offsets for which there is a `.snapshot` file.
     snapshots: BTreeSet<i64>,
-    since_snapshot: producers::SinceSnapshot,
+    since_snapshot: snapshots::SinceSnapshot,
     /// Sealed segments that are not on the disk yet.
     unsynced: Vec<Arc<Segment>>,
     /// Files were created or renamed since the directory was synced.
@@ -261,8 +264,9 @@ impl Log {
             active,
             next_offset: end_offset,
             producers: begins.then(Producers::default),
+            backlog: None,
             snapshots,
-            since_snapshot: producers::SinceSnapshot::default(),
+            since_snapshot: snapshots::SinceSnapshot::default(),
             unsynced: rewritten,
             dir_changed: changed,
             created: changed,

@@ -8,6 +8,12 @@
 //! - In a transaction, an unknown producer must begin with the lowest sequence that it has sent (see [`Producers::announce`]).
 //! - A new epoch begins at sequence 0. An older epoch is fenced.
 //!
+//! Two rules go further:
+//!
+//! - The last five batches under each of the previous leaders count too. The Java client's limit of five holds for one connection, so it
+//!   can write more to a new leader before it retries the batches that it has sent to the old one.
+//! - A batch of a transaction is a duplicate only of a batch in the same transaction.
+//!
 //! [`Producers::check`] changes nothing, so a rejected or failed append leaves no trace. Only [`Producers::apply`] records a batch, for
 //! leaders, followers and recovery alike.
 
@@ -42,6 +48,24 @@ pub enum Origin {
     Coordinator { transaction_version: i16 },
     /// Replication or recovery. The batch has been accepted before, so nothing is checked.
     Replication,
+}
+
+/// The checks of an append.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy)]
+pub struct Checks {
+    pub origin: Origin,
+    /// An unknown producer must begin with sequence 0.
+    pub begins_at_zero: bool,
+}
+
+impl From<Origin> for Checks {
+    fn from(origin: Origin) -> Self {
+        Self {
+            origin,
+            begins_at_zero: matches!(origin, Origin::Transaction { bumps: true, .. }),
+        }
+    }
 }
 
 /// The state of a producer's transaction in a log before the verification, which the append checks again.
@@ -79,7 +103,9 @@ impl Remembered {
     }
 }
 
-const BATCHES_KEPT: usize = 5;
+/// How many batches of a producer are remembered from one leader epoch, and from all together.
+const BATCHES_IN_FLIGHT: usize = 5;
+const BATCHES_MAX: usize = 4 * BATCHES_IN_FLIGHT;
 
 /// The state of one producer in one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,11 +115,11 @@ pub struct Producer {
     pub coordinator_epoch: i32,
     /// The timestamp of the producer's last batch or marker.
     pub last_timestamp: i64,
-    /// When that batch or marker was appended or recovered, or -1 if it is from a snapshot. Clients choose timestamps freely, so expiry
+    /// When that batch or marker was appended or recovered, or -1 if that is unknown. Clients choose timestamps freely, so expiry
     /// counts from the later of the two times.
     pub last_seen: i64,
     pub current_txn_first_offset: Option<i64>,
-    /// The last five batches of the current epoch, oldest first.
+    /// The batches of the current epoch that the producer may still retry, oldest first.
     pub batches: VecDeque<Remembered>,
 }
 
@@ -111,6 +137,18 @@ impl Producer {
 
     pub fn last_sequence(&self) -> i32 {
         self.batches.back().map_or(-1, |last| last.last_sequence)
+    }
+
+    fn remember(&mut self, batch: Remembered, leader_epoch_start: i64) {
+        let acknowledged = self.batches.len().checked_sub(BATCHES_IN_FLIGHT);
+        if let Some(at) = acknowledged
+            && leader_epoch_start <= self.batches[at].last_offset
+        {
+            self.batches.remove(at);
+        } else if BATCHES_MAX <= self.batches.len() {
+            self.batches.pop_front();
+        }
+        self.batches.push_back(batch);
     }
 
     fn set_epoch(&mut self, epoch: i16) {
@@ -212,6 +250,9 @@ pub struct Producers {
     ongoing: BTreeMap<i64, i64>,
     /// The number of each producer's markers since the state was loaded, for [`VerificationGuard`]. Snapshots omit it.
     marker_counts: HashMap<i64, u32>,
+    /// The leader epoch of the last batch, and the offset of the first batch that was applied in it.
+    leader_epoch: i32,
+    leader_epoch_start: i64,
 }
 
 impl Producers {
@@ -317,8 +358,12 @@ impl Producers {
         &self,
         header: &Header,
         marker: Option<&Marker>,
-        origin: Origin,
+        checks: impl Into<Checks>,
     ) -> Result<Verdict, Error> {
+        let Checks {
+            origin,
+            begins_at_zero,
+        } = checks.into();
         if origin == Origin::Replication {
             return Ok(Verdict::Append);
         }
@@ -335,11 +380,15 @@ impl Producers {
             Origin::Offsets { standing } => (standing, false),
             _ => (VerificationGuard::Unverified, true),
         };
-        let bumps = matches!(origin, Origin::Transaction { bumps: true, .. });
-        if is_client && let Some(duplicate) = duplicate(producer, header, bumps) {
-            return Ok(Verdict::Duplicate(duplicate));
+        // A marker has passed the batch since it arrived.
+        let is_late = header.is_transactional() && !self.is_guard_valid(guard, header, producer);
+        if is_client
+            && let Some(original) = with_same_sequences(producer, header)
+            && (is_late || is_retry(producer, header, &original, origin))
+        {
+            return Ok(Verdict::Duplicate(original));
         }
-        if header.is_transactional() && !self.is_guard_valid(guard, header, producer) {
+        if is_late {
             return Err(Error::InvalidTxnState {
                 producer_id: header.producer_id,
             });
@@ -351,7 +400,7 @@ impl Producers {
                 current: producer.epoch,
             });
         }
-        if is_client && (!in_sequence(producer, header, bumps) || self.overtakes(header)) {
+        if is_client && (!in_sequence(producer, header, begins_at_zero) || self.overtakes(header)) {
             return Err(Error::OutOfOrderSequence {
                 producer_id: header.producer_id,
                 producer_epoch: header.producer_epoch,
@@ -387,15 +436,16 @@ impl Producers {
             .entry(header.producer_id)
             .or_insert_with(Producer::unknown);
         producer.set_epoch(header.producer_epoch);
-        if producer.batches.len() == BATCHES_KEPT {
-            producer.batches.pop_front();
+        if self.leader_epoch != header.leader_epoch {
+            (self.leader_epoch, self.leader_epoch_start) = (header.leader_epoch, base_offset);
         }
-        producer.batches.push_back(Remembered {
+        let batch = Remembered {
             last_sequence: header.last_sequence(),
             last_offset,
             offset_delta: header.last_offset_delta,
             timestamp: header.max_timestamp,
-        });
+        };
+        producer.remember(batch, self.leader_epoch_start);
         producer.last_timestamp = header.max_timestamp;
         producer.last_seen = now;
         if header.is_transactional() && producer.current_txn_first_offset.is_none() {
@@ -459,32 +509,67 @@ impl Producers {
             producer.batches.clear();
         }
     }
+
+    /// Whether a replica needs this header, which is below the last stable offset, to treat the producer's next batches as this state does.
+    pub(crate) fn depends_on(&self, header: &Header) -> bool {
+        let Some(producer) = self.get(header.producer_id) else {
+            return false;
+        };
+        let is_it = |batch: &Remembered| batch.last_offset == header.last_offset();
+        match producer.batches.back() {
+            None => header.is_control() && producer.epoch == header.producer_epoch,
+            // The transaction has ended, so its batches are not retried.
+            Some(last) if header.is_transactional() => is_it(last),
+            Some(_) => producer.batches.iter().any(is_it),
+        }
+    }
+
+    /// The state for a log that begins at `offset`. Applying the batches from there on leads to this state again.
+    pub(crate) fn before(mut self, offset: i64) -> Producers {
+        self.known.retain(|_, it| {
+            let has_only_markers = it.batches.is_empty();
+            it.batches.retain(|batch| batch.last_offset < offset);
+            it.current_txn_first_offset
+                .take_if(|first| offset <= *first);
+            has_only_markers || !it.batches.is_empty() || it.current_txn_first_offset.is_some()
+        });
+        self.ongoing.split_off(&offset);
+        self
+    }
 }
 
-fn duplicate(producer: &Producer, header: &Header, bumps: bool) -> Option<Remembered> {
-    if header.producer_epoch != producer.epoch {
+fn with_same_sequences(producer: &Producer, header: &Header) -> Option<Remembered> {
+    // Sequences wrap, so the next batch can have those of a batch under an earlier leader.
+    if header.producer_epoch != producer.epoch || in_sequence(producer, header, false) {
         return None;
     }
     let (first, last) = (header.base_sequence, header.last_sequence());
-    // A coordinator that has lost the end of its log gives out an epoch again, and a new batch would be acknowledged and dropped. Older
-    // clients may give a retry new timestamps, so only those of transaction version 2 are told apart by them.
+    let mut batches = producer.batches.iter().copied();
+    batches.rfind(|it| it.last_sequence == last && it.first_sequence() == first)
+}
+
+/// In transactions, a new batch can have the sequences of an old one. As a duplicate it would be acknowledged and dropped.
+fn is_retry(producer: &Producer, header: &Header, original: &Remembered, origin: Origin) -> bool {
+    let Origin::Transaction { bumps, .. } = origin else {
+        return true;
+    };
+    // librdkafka and franz-go reuse the sequences of a batch that was in doubt when they aborted.
+    let first_offset = producer.current_txn_first_offset;
+    let is_same_transaction = first_offset.is_some_and(|first| first <= original.last_offset);
+    // A coordinator that has lost the end of its log gives out an epoch again. Older clients may give a retry new timestamps, so only
+    // those of transaction version 2 are told apart by them.
     let keeps_time = bumps && header.timestamp_type() == TimestampType::CreateTime;
-    producer
-        .batches
-        .iter()
-        .find(|batch| batch.first_sequence() == first && batch.last_sequence == last)
-        .filter(|batch| !keeps_time || batch.timestamp == header.max_timestamp)
-        .copied()
+    is_same_transaction && (!keeps_time || original.timestamp == header.max_timestamp)
 }
 
 fn is_open(producer: &Producer, epoch: i16) -> bool {
     producer.current_txn_first_offset.is_some() && producer.epoch == epoch
 }
 
-fn in_sequence(producer: &Producer, header: &Header, bumps: bool) -> bool {
+fn in_sequence(producer: &Producer, header: &Header, begins_at_zero: bool) -> bool {
     let first = header.base_sequence;
     if producer.epoch == NO_EPOCH {
-        return first == 0 || !bumps;
+        return first == 0 || !begins_at_zero;
     }
     if header.producer_epoch != producer.epoch {
         return first == 0;

@@ -24,6 +24,7 @@ mod scan;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    ops::RangeInclusive,
     sync::Arc,
 };
 
@@ -241,12 +242,11 @@ pub(crate) fn open(
     // transaction as ended whose marker is there but whose entry in the index is not.
     let snapshots_end = match start.shutdown {
         Shutdown::Clean | Shutdown::Killed => end_offset,
-        // No batch of a tiered log can stand in for the snapshot at its first segment.
-        Shutdown::PowerLost if start_offset < first => flushed_offset.max(first),
-        Shutdown::PowerLost => flushed_offset,
+        // No batch can stand in for the snapshot at the first segment.
+        Shutdown::PowerLost => flushed_offset.max(first),
     };
     let snapshots_end = snapshots_end.min(mend_aborted(place, &segments)?);
-    let snapshots = tidy_snapshots(place, names.snapshots, &segments, snapshots_end)?;
+    let snapshots = tidy_snapshots(place, names.snapshots, &segments, first..=snapshots_end)?;
     Ok(Opened {
         segments,
         active,
@@ -327,19 +327,18 @@ fn complete_epochs(
     Ok(complete)
 }
 
-/// Keeps what Kafka keeps: a snapshot for each segment's start, and the newest one. None above
-/// `end`.
+/// Keeps what Kafka keeps: a snapshot for each segment's start, and the newest one. None outside `usable`.
 fn tidy_snapshots(
     place: &Place,
     found: BTreeSet<i64>,
     segments: &BTreeMap<i64, Arc<Segment>>,
-    end: i64,
+    usable: RangeInclusive<i64>,
 ) -> Result<BTreeSet<i64>, Error> {
-    let newest = found.range(..=end).next_back().copied();
+    let newest = found.range(..=usable.end()).next_back().copied();
     let mut kept = BTreeSet::new();
     for offset in found {
         let wanted = segments.contains_key(&offset) || Some(offset) == newest;
-        if wanted && offset <= end {
+        if wanted && usable.contains(&offset) {
             kept.insert(offset);
         } else {
             place.remove(&file_name(offset, SNAPSHOT))?;

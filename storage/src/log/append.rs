@@ -14,7 +14,7 @@ use crate::{
     config::Config,
     directory::space::Purpose,
     error::{Error, Kind},
-    producers::{Marker, Origin, Verdict},
+    producers::{Checks, Marker, Origin, Verdict},
     segment::Active,
     tail_cache::Cached,
 };
@@ -40,10 +40,10 @@ impl Log {
         &self,
         batch: &Batch,
         leader_epoch: i32,
-        origin: Origin,
+        origin: impl Into<Checks>,
         now: i64,
     ) -> Result<Appended, Error> {
-        let append = || self.append_as_leader(batch, leader_epoch, origin, now);
+        let append = || self.append_as_leader(batch, leader_epoch, origin.into(), now);
         self.place.volume.timed(append)
     }
 
@@ -51,7 +51,7 @@ impl Log {
         &self,
         batch: &Batch,
         leader_epoch: i32,
-        origin: Origin,
+        checks: Checks,
         now: i64,
     ) -> Result<Appended, Error> {
         let config = self.config();
@@ -71,7 +71,7 @@ impl Log {
         let admit = || self.admit([&header].into_iter(), Purpose::Produce);
         if header.has_producer() {
             let producers = self.producers_of(&mut writer, now)?;
-            match producers.check(&header, marker.as_ref(), origin) {
+            match producers.check(&header, marker.as_ref(), checks) {
                 Ok(Verdict::Append) => (),
                 Ok(Verdict::Duplicate(first)) => {
                     return Ok(Appended {
@@ -176,6 +176,7 @@ impl Log {
             rest = &rest[count..];
             bytes = &bytes[count..];
         }
+        self.expire_in_backlog(&mut writer, now)?;
         Ok(Appended {
             base_offset,
             last_offset: expected - 1,
@@ -191,6 +192,7 @@ impl Log {
         let mut writer = self.writer()?;
         let start = writer.next_offset;
         writer.led_epoch = leader_epoch;
+        writer.backlog = None;
         writer.epoch_begins |= self.view_mut().epochs.assign(leader_epoch, start);
         Ok(())
     }
@@ -260,8 +262,10 @@ impl Log {
 
         // The producer state is updated before readers can see the records, because a new transaction holds back the last stable offset.
         for (header, marker) in batches.iter().filter(|(header, _)| header.has_producer()) {
+            let backlog = writer.backlog.as_ref();
+            let seen = backlog.and_then(|it| it.last_seen(header)).unwrap_or(now);
             let producers = self.producers_of(writer, now)?;
-            let completed = producers.apply(header, header.base_offset, marker.as_ref(), now);
+            let completed = producers.apply(header, header.base_offset, marker.as_ref(), seen);
             let oldest = producers.oldest_ongoing();
             self.count_producers(producers);
             if let Some(completed) = completed

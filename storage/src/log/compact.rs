@@ -5,7 +5,6 @@
 //!   high would let old records outlive their tombstones, so the offset is lowered before a log is truncated.
 
 use std::{
-    collections::HashMap,
     io::IoSlice,
     sync::{Arc, MutexGuard, TryLockError, atomic::Ordering},
 };
@@ -260,17 +259,6 @@ impl Log {
         writer.changed = true;
         Ok(true)
     }
-
-    /// Producers by id: epoch, and the offset of their last record.
-    fn last_records(&self, now: i64) -> Result<HashMap<i64, (i16, Option<i64>)>, Error> {
-        let mut writer = self.writer()?;
-        let producers = self.producers_of(&mut writer, now)?;
-        let last = producers.iter().map(|(id, producer)| {
-            let last_offset = producer.batches.back().map(|last| last.last_offset);
-            (id, (producer.epoch, last_offset))
-        });
-        Ok(last.collect())
-    }
 }
 
 impl Run<'_> {
@@ -448,7 +436,7 @@ impl Run<'_> {
         copy: &mut Active,
         transactions: &mut Transactions,
     ) -> Result<Result<(), Stopped>, Error> {
-        let last_records = self.log.last_records(self.time.now)?;
+        let producers = self.log.producer_state(self.time.now)?;
         let mut aborted = Vec::new();
         let mut out = Out::default();
         for (at, segment) in sources.iter().enumerate() {
@@ -472,16 +460,9 @@ impl Run<'_> {
                 } else {
                     transactions.records(header)
                 };
-                let is_last =
-                    last_records
-                        .get(&header.producer_id)
-                        .is_some_and(|(epoch, last_offset)| match last_offset {
-                            Some(last_offset) => *last_offset == header.last_offset(),
-                            None => header.is_control() && *epoch == header.producer_epoch,
-                        });
                 let verdict = Verdict {
                     obsolete,
-                    header_stays: (header.has_producer() && is_last)
+                    header_stays: producers.depends_on(header)
                         || header.next_offset() == self.dirty.end,
                 };
                 let mut counts = Counts::default();

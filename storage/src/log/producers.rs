@@ -1,8 +1,8 @@
-//! A log's producer state, with its transactions and snapshots.
+//! A log's producer state, with its transactions.
 
 use std::{
-    io::IoSlice,
-    sync::{Arc, MutexGuard, atomic::Ordering},
+    collections::BTreeSet,
+    sync::{Arc, atomic::Ordering},
 };
 
 use protocol::batch::Header;
@@ -10,38 +10,12 @@ use protocol::batch::Header;
 use super::{Log, Transactions, Writer};
 use crate::{
     aborted::Aborted,
-    disk::{Mode, write_all},
     error::Error,
-    files::{DELETED, file_name},
+    files::file_name,
     producers::{Ongoing, Producer, Producers, VerificationGuard},
     recovery::{self, SNAPSHOT},
     segment::Segment,
 };
-
-/// A snapshot is written after this many bytes, if they are at least this many batches. Without a snapshot, loading costs one small read
-/// for each batch.
-const SNAPSHOT_BYTES: u64 = 4 << 20;
-const SNAPSHOT_BATCHES: usize = 32;
-
-/// The appends since the last snapshot, which a load after a crash would have to read.
-#[derive(Debug, Default)]
-pub(super) struct SinceSnapshot {
-    bytes: u64,
-    batches: usize,
-    snapshot_size: u64,
-}
-
-impl SinceSnapshot {
-    pub(super) fn add(&mut self, bytes: u64, batches: usize) {
-        self.bytes += bytes;
-        self.batches += batches;
-    }
-
-    /// Snapshots of very many producers are rarer: they stay a small share of all that is written.
-    pub(super) fn is_due(&self) -> bool {
-        SNAPSHOT_BYTES.max(64 * self.snapshot_size) < self.bytes && SNAPSHOT_BATCHES <= self.batches
-    }
-}
 
 impl Log {
     /// The state of each producer, with its id.
@@ -52,6 +26,12 @@ impl Log {
             .iter()
             .map(|(id, known)| (id, known.clone()))
             .collect())
+    }
+
+    /// A copy of the producer state, for a log that copies this one.
+    #[doc(hidden)]
+    pub fn producer_state(&self, now: i64) -> Result<Producers, Error> {
+        self.producers_of(&mut *self.writer()?, now).cloned()
     }
 
     /// The number of producer ids in memory. It is 0 until the producer state is loaded. Takes no lock.
@@ -173,18 +153,7 @@ impl Log {
         now: i64,
     ) -> Result<&'a mut Producers, Error> {
         if writer.producers.is_none() {
-            let (start_offset, end_offset, segments) = {
-                let view = self.view();
-                (view.start_offset, view.end_offset, view.segments.clone())
-            };
-            let loaded = recovery::load_producers(
-                &self.place,
-                &segments,
-                &mut writer.snapshots,
-                (start_offset, end_offset),
-                &self.config(),
-                now,
-            )?;
+            let loaded = self.producers_at(self.end_offset(), &mut writer.snapshots, now)?;
             let mut transactions = self.transactions();
             transactions.known = true;
             transactions.oldest = loaded.oldest_ongoing();
@@ -195,52 +164,44 @@ impl Log {
         Ok(writer.producers.get_or_insert_default())
     }
 
-    /// Writes the producer state and the buffered index entries to their files, where they survive a crash of the process.
-    pub(super) fn write_snapshot(&self, writer: &mut Writer) -> Result<(), Error> {
-        writer.active.spill()?;
-        self.write_snapshot_at(writer, writer.next_offset)
+    /// Reads the producer state at `offset` from the files. Damaged snapshots are removed, also from `snapshots`.
+    pub(super) fn producers_at(
+        &self,
+        offset: i64,
+        snapshots: &mut BTreeSet<i64>,
+        now: i64,
+    ) -> Result<Producers, Error> {
+        let segments = self.view().segments.clone();
+        recovery::load_producers(
+            &self.place,
+            &segments,
+            snapshots,
+            offset,
+            &self.config(),
+            now,
+        )
     }
 
-    pub(super) fn write_snapshot_at(&self, writer: &mut Writer, offset: i64) -> Result<(), Error> {
-        writer.since_snapshot = SinceSnapshot::default();
-        let Some(producers) = &writer.producers else {
-            return Ok(());
-        };
-        let bytes = producers.encode();
-        writer.since_snapshot.snapshot_size = bytes.len() as u64;
-        // The file is not synced. It has a CRC, and a load falls back on the batches.
-        self.place
-            .at("write", &file_name(offset, SNAPSHOT), |path| {
-                let file = self.place.volume.open(path, Mode::Replace)?;
-                write_all(&*file, &mut [IoSlice::new(&bytes)], 0)
-            })?;
-        // Of the snapshots inside the active segment, only the newest is needed.
-        let active_base = writer.active.segment.base_offset;
-        let stale: Vec<i64> = writer
-            .snapshots
-            .range(active_base + 1..offset.max(active_base + 1))
-            .copied()
-            .collect();
-        for offset in stale {
-            let name = file_name(offset, SNAPSHOT);
-            let deleted = format!("{name}{DELETED}");
-            self.place.rename_file(&name, &deleted)?;
-            writer.stale_snapshots.push(deleted);
-            self.list_as_pending(writer);
-            writer.snapshots.remove(&offset);
+    /// Removes the state of producers that were idle for `producer_id_expiration_ms` and have no open transaction. `now` is in ms since
+    /// the epoch. Fails if the log was deleted or its directory is offline.
+    pub fn expire_producers(&self, now: i64) -> Result<(), Error> {
+        let mut writer = self.writer()?;
+        if self.remove_expired(&mut writer, now) {
+            // After a crash, the producers of all batches since the last snapshot count as active.
+            self.write_snapshot(&mut writer)?;
         }
-        writer.snapshots.insert(offset);
         Ok(())
     }
 
-    /// Releases the writer first, because all appends to the partition wait for it.
-    pub(super) fn remove_stale_snapshots(
-        &self,
-        mut writer: MutexGuard<'_, Writer>,
-    ) -> Result<(), Error> {
-        let stale = std::mem::take(&mut writer.stale_snapshots);
-        drop(writer);
-        stale.iter().try_for_each(|name| self.place.remove(name))
+    /// Returns whether a producer has expired.
+    pub(super) fn remove_expired(&self, writer: &mut Writer, now: i64) -> bool {
+        let Some(producers) = &mut writer.producers else {
+            return false;
+        };
+        let count = producers.len();
+        producers.expire(self.config().producer_id_expiration_ms, now);
+        self.count_producers(producers);
+        producers.len() < count
     }
 
     /// Drops the producer state after a truncation to `end`. Its next use loads it again.

@@ -20,7 +20,7 @@ use crate::{
     error::Error,
     files::{Handle, file_name, read_small},
     producers::Producers,
-    recovery::{self, EPOCHS, SNAPSHOT},
+    recovery::{EPOCHS, SNAPSHOT},
     segment::{Active, Segment},
 };
 
@@ -134,47 +134,18 @@ impl Log {
     pub fn state_at(&self, offset: i64, now: i64) -> Result<LogState, Error> {
         let mut epochs = self.view().epochs.clone();
         epochs.truncate_from_end(offset);
-        let name = file_name(offset, SNAPSHOT);
-        let read = |path: &_| read_small(self.place.disk(), path);
-        let snapshot = self.place.at("read", &name, read)?;
-        let snapshot = match snapshot.filter(|bytes| Producers::decode(bytes).is_ok()) {
+        let snapshot = match self.read_snapshot(offset)? {
             Some(snapshot) => snapshot,
-            None => self.replay_producers(offset, now)?.encode(),
+            None => {
+                let _one = self.removing();
+                self.rebuild_snapshot(offset, now)?
+            }
         };
         Ok(LogState {
             offset,
             leader_epochs: checkpoint::render_epochs(epochs.entries()).into(),
             producer_snapshot: snapshot.into(),
         })
-    }
-
-    fn replay_producers(&self, offset: i64, now: i64) -> Result<Producers, Error> {
-        // Retention and truncation must not take the segments away. Appends go on.
-        let _one = self.removing();
-        let mut snapshots = self.writer()?.snapshots.clone();
-        snapshots.split_off(&offset);
-        let mut segments = self.view().segments.clone();
-        segments.split_off(&offset);
-        let offsets = (self.start_offset(), offset);
-        let config = self.config();
-        recovery::load_producers(
-            &self.place,
-            &segments,
-            &mut snapshots,
-            offsets,
-            &config,
-            now,
-        )
-    }
-
-    /// Makes the snapshot at a segment's base offset durable, before the batches go from which it could be made again.
-    pub(super) fn sync_snapshot(&self, offset: i64) -> Result<(), Error> {
-        let sync = |path: &_| match self.place.volume.open(path, Mode::Open) {
-            Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(()),
-            file => file?.sync(),
-        };
-        self.place.at("fsync", &file_name(offset, SNAPSHOT), sync)?;
-        self.place.sync_dir()
     }
 
     fn segment_of(&self, local: &LocalSegment) -> Result<Arc<Segment>, Error> {
@@ -206,7 +177,13 @@ impl Log {
 
         let _alone = self.hold_segments_to_rewrite()?;
         let mut writer = self.writer()?;
-        self.start_over(&mut writer, start_offset, &mut |_| (), now)?;
+        self.start_over(
+            &mut writer,
+            start_offset,
+            &Producers::default(),
+            &mut |_| (),
+            now,
+        )?;
         // Beside the new segment, the empty one would make the remote records look like a gap.
         let empty = Arc::clone(&writer.active.segment);
         empty.mark_deleted()?;

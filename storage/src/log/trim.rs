@@ -85,17 +85,6 @@ impl Log {
         due.iter().try_for_each(|segment| segment.remove())
     }
 
-    /// Removes the state of producers that were idle for `producer_id_expiration_ms` and have no open transaction. `now` is in ms since
-    /// the epoch. Fails if the log was deleted or its directory is offline.
-    pub fn expire_producers(&self, now: i64) -> Result<(), Error> {
-        let expiration_ms = self.config().producer_id_expiration_ms;
-        if let Some(producers) = &mut self.writer()?.producers {
-            producers.expire(expiration_ms, now);
-            self.count_producers(producers);
-        }
-        Ok(())
-    }
-
     /// Deletes what retention allows, and removes the files of what was deleted before. Returns how
     /// many segments were deleted.
     ///
@@ -162,6 +151,10 @@ impl Log {
         if reasons.is_empty() {
             return Ok(0);
         }
+        let sealed_count = reasons.len().min(allowed).min(segments.len() - 1);
+        if 0 < sealed_count {
+            self.ensure_snapshot(segments[sealed_count].0.base_offset, now)?;
+        }
         let mut writer = self.writer()?;
         if reasons.len() == segments.len() {
             if writer.next_offset == next_offset {
@@ -206,8 +199,8 @@ impl Log {
         if local.is_some() {
             // From here on the files do not tell the start offset.
             self.place.volume.write_start_offsets()?;
-            self.sync_snapshot(candidates[last].end_offset)?;
         }
+        self.sync_snapshot(candidates[last].end_offset)?;
         // A power cut could bring segments back. In a tiered log they go one by one, because a gap would hide remote records.
         for some in deleted.chunks(if local.is_some() { 1 } else { deleted.len() }) {
             self.set_aside(some, &std::mem::take(&mut snapshots))?;

@@ -4,9 +4,11 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
 use super::{Log, Tail, Writer};
 use crate::{
+    checkpoint,
     error::Error,
     files::file_name,
     mutex::lock,
+    producers::Producers,
     recovery::{
         SNAPSHOT,
         copies::{self, Part},
@@ -83,10 +85,11 @@ impl Log {
             (view.start_offset, floor.map(|(_, s)| Arc::clone(s)))
         };
         writer.truncations += 1;
+        writer.backlog = None;
         let Some(floor) = floor else {
             // A tiered log has no producer state below its local part. It is fetched again from its start, which must not rise.
             let to = to.min(start_offset);
-            self.start_over(&mut writer, to, keep, now)?;
+            self.start_over(&mut writer, to, &Producers::default(), keep, now)?;
             return Ok(to);
         };
         let (size, end) = cut_point(&floor, to)?;
@@ -94,7 +97,8 @@ impl Log {
             // Nothing is left that anybody may read; of a batch that the start offset is inside of,
             // the part above it is gone too.
             let new_start = if end < start_offset { to } else { end };
-            self.start_over(&mut writer, new_start, keep, now)?;
+            let producers = self.producers_at(end, &mut writer.snapshots, now)?;
+            self.start_over(&mut writer, new_start, &producers, keep, now)?;
             return Ok(new_start);
         }
         // Before anything else is written there: what comes to lie above must be checked after a
@@ -150,20 +154,45 @@ impl Log {
     /// Deletes everything; the next batch gets `new_start`. What a follower does when the leader's
     /// log begins after its own end.
     pub fn truncate_fully(&self, new_start: i64, now: i64) -> Result<(), Error> {
-        let _alone = self.hold_segments_to_rewrite()?;
-        let mut writer = self.writer()?;
-        self.start_over(&mut writer, new_start, &mut |_| (), now)
+        self.begin_copy(new_start, Producers::default(), now)
     }
 
+    /// As [`Self::truncate_fully`], for a log that will copy another one from `new_start` on. It learns of the producers' earlier batches
+    /// from the `original` state, which is that at `new_start` or later.
+    #[doc(hidden)]
+    pub fn begin_copy(&self, new_start: i64, original: Producers, now: i64) -> Result<(), Error> {
+        let _alone = self.hold_segments_to_rewrite()?;
+        let mut writer = self.writer()?;
+        self.start_over(
+            &mut writer,
+            new_start,
+            &original.before(new_start),
+            &mut |_| (),
+            now,
+        )
+    }
+
+    /// Replaces all segments by an empty one at `new_start`, where the log has these `producers`.
     pub(super) fn start_over(
         &self,
         writer: &mut Writer,
         new_start: i64,
+        producers: &Producers,
         keep: Keep<'_>,
         now: i64,
     ) -> Result<(), Error> {
         self.place.volume.lower_positions(&self.name(), new_start)?;
         writer.truncations += 1;
+        let mut stale = std::mem::take(&mut writer.snapshots);
+        if !producers.is_empty() {
+            // First, so that no crash leaves the new log without it. Recovery removes a snapshot beyond the end of the old log.
+            let replace =
+                |path: &_| checkpoint::replace(self.place.disk(), path, &producers.encode());
+            self.place
+                .at("write", &file_name(new_start, SNAPSHOT), replace)?;
+            stale.remove(&new_start);
+            writer.snapshots.insert(new_start);
+        }
         if new_start > 0 {
             // If we die before there is a segment that tells it.
             let volume = &self.place.volume;
@@ -177,7 +206,7 @@ impl Log {
         }
         // Before the directory is synced: one at `new_start` knows producers that this log does not, and a power cut
         // must not bring it back.
-        for offset in std::mem::take(&mut writer.snapshots) {
+        for offset in stale {
             self.place.remove(&file_name(offset, SNAPSHOT))?;
         }
         let config = self.config();

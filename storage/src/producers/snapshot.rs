@@ -1,42 +1,68 @@
 //! The format of a `.snapshot` file. Pure.
+//!
+//! ```text
+//! version, CRC, count
+//! count x (id, epoch, last batch, coordinator epoch, open transaction)     Apache Kafka's part
+//! "SRD1", leader epoch, its first offset
+//! count x (last seen, number of batches, batches)                          the trailer, in the same order
+//! ```
+//!
+//! Apache Kafka's part has only each producer's last batch, and not the time of its append. The trailer completes the state. Apache Kafka
+//! and earlier releases include it in the CRC, and read no further than their own part.
 
 use super::{Producer, Producers, Remembered};
 
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
-const PREFIX_SIZE: usize = 10;
-const ENTRY_SIZE: usize = 46;
+const TRAILER: &[u8] = b"SRD1";
 
 impl Producers {
     /// Encodes the state as a `.snapshot` file.
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(PREFIX_SIZE + self.known.len() * ENTRY_SIZE);
-        bytes.extend_from_slice(&VERSION.to_be_bytes());
-        bytes.extend_from_slice(&[0; 4]);
+        let mut bytes = Vec::from(VERSION.to_be_bytes());
+        bytes.resize(CRC_END, 0);
         // Memory runs out long before the count overflows.
         let count = i32::try_from(self.known.len()).unwrap_or(i32::MAX);
-        bytes.extend_from_slice(&count.to_be_bytes());
+        bytes.extend(count.to_be_bytes());
         for (id, producer) in &self.known {
+            bytes.extend(id.to_be_bytes());
+            bytes.extend(producer.epoch.to_be_bytes());
             let last = producer.batches.back();
-            bytes.extend_from_slice(&id.to_be_bytes());
-            bytes.extend_from_slice(&producer.epoch.to_be_bytes());
-            bytes.extend_from_slice(&producer.last_sequence().to_be_bytes());
-            bytes.extend_from_slice(&last.map_or(-1, |last| last.last_offset).to_be_bytes());
-            bytes.extend_from_slice(&last.map_or(0, |last| last.offset_delta).to_be_bytes());
-            bytes.extend_from_slice(&producer.last_timestamp.to_be_bytes());
-            bytes.extend_from_slice(&producer.coordinator_epoch.to_be_bytes());
+            let last = Remembered {
+                last_sequence: producer.last_sequence(),
+                last_offset: last.map_or(-1, |last| last.last_offset),
+                offset_delta: last.map_or(0, |last| last.offset_delta),
+                timestamp: producer.last_timestamp,
+            };
+            encode_batch(&last, &mut bytes);
+            bytes.extend(producer.coordinator_epoch.to_be_bytes());
             let first = producer.current_txn_first_offset.unwrap_or(-1);
-            bytes.extend_from_slice(&first.to_be_bytes());
+            bytes.extend(first.to_be_bytes());
+        }
+        if !self.known.is_empty() {
+            self.encode_trailer(&mut bytes);
         }
         let crc = crc32c::crc32c(&bytes[CRC_END..]);
         bytes[2..CRC_END].copy_from_slice(&crc.to_be_bytes());
         bytes
     }
 
-    /// Decodes a `.snapshot` file.
+    /// Decodes a `.snapshot` file, with or without the trailer.
     pub fn decode(bytes: &[u8]) -> Result<Producers, &'static str> {
+        let mut reader = Reader(bytes);
+        let mut entries = reader.entries()?;
         let mut producers = Producers::default();
-        for (id, producer) in decode_snapshot(bytes)? {
+        if let Some(mut trailer) = reader.0.strip_prefix(TRAILER).map(Reader) {
+            producers.leader_epoch = trailer.i32()?;
+            producers.leader_epoch_start = trailer.i64()?;
+            for (_, producer) in &mut entries {
+                producer.last_seen = trailer.i64()?;
+                let [count] = trailer.take()?;
+                let batches = (0..count).map(|_| trailer.batch());
+                producer.batches = batches.collect::<Result<_, _>>()?;
+            }
+        }
+        for (id, producer) in entries {
             if let Some(first) = producer.current_txn_first_offset {
                 producers.ongoing.insert(first, id);
             }
@@ -44,52 +70,75 @@ impl Producers {
         }
         Ok(producers)
     }
+
+    fn encode_trailer(&self, bytes: &mut Vec<u8>) {
+        bytes.extend(TRAILER);
+        bytes.extend(self.leader_epoch.to_be_bytes());
+        bytes.extend(self.leader_epoch_start.to_be_bytes());
+        for producer in self.known.values() {
+            bytes.extend(producer.last_seen.to_be_bytes());
+            // Neither `apply` nor `decode` gives a producer more batches than a byte counts.
+            bytes.push(u8::try_from(producer.batches.len()).unwrap_or(u8::MAX));
+            for batch in &producer.batches {
+                encode_batch(batch, bytes);
+            }
+        }
+    }
 }
 
-/// The producers in a `.snapshot` file with their ids, in the file's order. A snapshot has only the last batch of each.
+/// The producers in Apache Kafka's part of a `.snapshot` file with their ids, in the file's order. Each has only its last batch.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<(i64, Producer)>, &'static str> {
-    let mut reader = Reader(bytes);
-    if reader.i16()? != VERSION {
-        return Err("the snapshot's version is unknown");
-    }
-    let crc = u32::from_be_bytes(reader.take()?);
-    if crc != crc32c::crc32c(&bytes[CRC_END..]) {
-        return Err("the snapshot's CRC is wrong");
-    }
-    let count = reader.i32()?;
-    let mut producers = Vec::new();
-    for _ in 0..count {
-        let id = reader.i64()?;
-        let epoch = reader.i16()?;
-        let last_sequence = reader.i32()?;
-        let last_offset = reader.i64()?;
-        let offset_delta = reader.i32()?;
-        let last_timestamp = reader.i64()?;
-        let coordinator_epoch = reader.i32()?;
-        let first = reader.i64()?;
-        let batches = (last_offset >= 0).then_some(Remembered {
-            last_sequence,
-            last_offset,
-            offset_delta,
-            timestamp: last_timestamp,
-        });
-        let producer = Producer {
-            epoch,
-            coordinator_epoch,
-            last_timestamp,
-            last_seen: -1,
-            current_txn_first_offset: (first >= 0).then_some(first),
-            batches: batches.into_iter().collect(),
-        };
-        producers.push((id, producer));
-    }
-    Ok(producers)
+    Reader(bytes).entries()
 }
 
-/// Reads big-endian numbers from the front of a slice.
+fn encode_batch(batch: &Remembered, bytes: &mut Vec<u8>) {
+    bytes.extend(batch.last_sequence.to_be_bytes());
+    bytes.extend(batch.last_offset.to_be_bytes());
+    bytes.extend(batch.offset_delta.to_be_bytes());
+    bytes.extend(batch.timestamp.to_be_bytes());
+}
+
+/// The unread rest of a snapshot.
 struct Reader<'a>(&'a [u8]);
 
 impl Reader<'_> {
+    /// Checks the whole file, and reads Apache Kafka's part.
+    fn entries(&mut self) -> Result<Vec<(i64, Producer)>, &'static str> {
+        if self.i16()? != VERSION {
+            return Err("the snapshot's version is unknown");
+        }
+        if u32::from_be_bytes(self.take()?) != crc32c::crc32c(self.0) {
+            return Err("the snapshot's CRC is wrong");
+        }
+        (0..self.i32()?).map(|_| self.entry()).collect()
+    }
+
+    fn entry(&mut self) -> Result<(i64, Producer), &'static str> {
+        let (id, epoch, last) = (self.i64()?, self.i16()?, self.batch()?);
+        let (coordinator_epoch, first) = (self.i32()?, self.i64()?);
+        let producer = Producer {
+            epoch,
+            coordinator_epoch,
+            last_timestamp: last.timestamp,
+            last_seen: -1,
+            current_txn_first_offset: (first >= 0).then_some(first),
+            batches: (last.last_offset >= 0)
+                .then_some(last)
+                .into_iter()
+                .collect(),
+        };
+        Ok((id, producer))
+    }
+
+    fn batch(&mut self) -> Result<Remembered, &'static str> {
+        Ok(Remembered {
+            last_sequence: self.i32()?,
+            last_offset: self.i64()?,
+            offset_delta: self.i32()?,
+            timestamp: self.i64()?,
+        })
+    }
+
     fn take<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
         let (taken, rest) = self
             .0

@@ -125,8 +125,10 @@ fn finish_swap(place: &Place, names: &[String]) -> Result<(), Error> {
         covered = Some((low.min(base_offset), high.max(end)));
     }
     if let Some((low, high)) = covered {
+        // Compaction does not change the producer state, and the snapshot at the first segment cannot be made again.
+        let is_replaced = |(offset, suffix)| (low..high).contains(&offset) && suffix != SNAPSHOT;
         for name in names.iter().filter(|name| !is_temporary(name)) {
-            if offset(name).is_some_and(|offset| (low..high).contains(&offset)) {
+            if parse(name).is_some_and(is_replaced) {
                 place.remove(name)?;
             }
         }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::Arc,
 };
 
@@ -24,12 +25,13 @@ pub(crate) fn load_producers(
     place: &Place,
     segments: &BTreeMap<i64, Arc<Segment>>,
     snapshots: &mut BTreeSet<i64>,
-    (start_offset, end_offset): (i64, i64),
+    end_offset: i64,
     config: &Config,
     now: i64,
 ) -> Result<Producers, Error> {
     let mut producers = Producers::default();
-    let mut from = start_offset;
+    // Batches below the log start offset count too: their producers go on after DeleteRecords.
+    let mut from = segments.keys().next().copied().unwrap_or(end_offset);
     while let Some(offset) = snapshots.range(..=end_offset).next_back().copied() {
         let path = place.path(&file_name(offset, SNAPSHOT));
         let read = read_small(place.disk(), &path);
@@ -47,19 +49,18 @@ pub(crate) fn load_producers(
             }
         }
     }
-    // Who has expired by then, and no other: of a producer that is found in the log a retry may be on its way, however
-    // old its records are.
+    // The batches do not say when they were appended, so their producers count as active.
     producers.expire(config.producer_id_expiration_ms, now);
     let floor = segments
         .range(..=from)
         .next_back()
         .map_or(from, |(base_offset, _)| *base_offset);
     for segment in segments.range(floor..).map(|(_, segment)| segment) {
-        if from >= end_offset {
+        if end_offset <= from.max(segment.base_offset) {
             break;
         }
         // Some of it may lie below the recovery point, where no flush comes by again.
-        let created = replay(segment, from, &mut producers, now)?;
+        let created = replay(segment, from..end_offset, &mut producers, now)?;
         segment.sync_aborted()?;
         if created {
             place.sync_dir()?;
@@ -68,17 +69,17 @@ pub(crate) fn load_producers(
     Ok(producers)
 }
 
-/// Applies the batches of a segment from the offset `from` on. True if an index of aborted transactions was created.
+/// Applies the batches of a segment that end within `offsets`. True if an index of aborted transactions was created.
 ///
 /// Damaged batches are passed over: the producers of the others can go on.
 fn replay(
     segment: &Segment,
-    from: i64,
+    offsets: Range<i64>,
     producers: &mut Producers,
     now: i64,
 ) -> Result<bool, Error> {
     let size = segment.size();
-    let start = match segment.locate(from, size) {
+    let start = match segment.locate(offsets.start, size) {
         Ok(Some(located)) => located.position,
         Ok(None) => return Ok(false),
         Err(Error::Corrupt { position, .. }) => position,
@@ -105,7 +106,7 @@ fn replay(
                 }
                 Err(err) => return Err(err),
             };
-            if !header.has_producer() {
+            if !header.has_producer() || offsets.end <= header.last_offset() {
                 continue;
             }
             let marker = if header.is_control() {

@@ -421,10 +421,13 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
             .unwrap();
         seal(&log, NOW);
         compact(&directory, &log, NOW);
-        let first = *batches(&log)[0].header();
-        assert_eq!((first.base_offset, first.last_offset()), (8, 9));
-        assert_eq!((first.record_count, first.last_sequence()), (0, 9));
-        assert_eq!((first.base_timestamp, first.max_timestamp), (-1, NOW));
+        // Apache Kafka keeps only the last of these headers.
+        for (last, batch) in [1, 3, 5, 7, 9].into_iter().zip(batches(&log)) {
+            let it = batch.header();
+            assert_eq!((it.base_offset, it.last_offset()), (last - 1, last));
+            assert_eq!((it.record_count, i64::from(it.last_sequence())), (0, last));
+            assert_eq!((it.base_timestamp, it.max_timestamp), (-1, NOW));
+        }
         assert!(
             log.append(&produced(8), 0, NOW)
                 .unwrap()

@@ -149,7 +149,22 @@ fn snapshot(bytes: &[u8]) {
     assert_eq!(bytes[..2], [0, 1], "version");
     assert_eq!(bytes[2..6], crc32c::crc32c(&bytes[6..]).to_be_bytes());
     assert_eq!(bytes[6..10], [0, 0, 0, 3], "count");
-    let mut entries: Vec<_> = bytes[10..].chunks(46).map(hex).collect();
+    let (of_kafka, trailer) = bytes[10..].split_at(3 * 46);
+    assert_eq!(&trailer[..4], b"SRD1");
+    assert_eq!(
+        hex(&trailer[4..16]),
+        "000000030000000000000009",
+        "leader epoch and its start"
+    );
+    assert_eq!(trailer.len(), 16 + 3 * 33);
+    for (entry, more) in of_kafka.chunks(46).zip(trailer[16..].chunks(33)) {
+        // Last seen, and one batch.
+        assert_eq!(
+            hex(more),
+            format!("0000018bcfe5680001{}", hex(&entry[10..34]))
+        );
+    }
+    let mut entries: Vec<_> = of_kafka.chunks(46).map(hex).collect();
     entries.sort();
     let expected = [
         // Producer, epoch, last sequence, last offset, offset delta, time, coordinator epoch,

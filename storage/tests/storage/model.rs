@@ -188,13 +188,9 @@ struct Life {
     entries: Vec<Entry>,
     start: i64,
     end: i64,
-    /// The highest it has been.
-    deleted_to: i64,
     /// The start offset that a kill leaves.
     checkpointed_start: i64,
     written: Vec<Written>,
-    /// What was written below is not known of producers any more.
-    known_from: i64,
     /// Leader epochs and where they begin.
     epochs: Vec<(i32, i64)>,
     /// Markers below may count as known to all: a log that was opened or cut off has lost sight of them.
@@ -233,10 +229,8 @@ impl Life {
             entries: Vec::new(),
             start: 0,
             end: 0,
-            deleted_to: 0,
             checkpointed_start: 0,
             written: Vec::new(),
-            known_from: 0,
             epochs: Vec::new(),
             settled: 0,
         }
@@ -430,7 +424,6 @@ impl Life {
         let header = last.header;
         let sent = |batch: &Batch| log.append(batch, self.leader_epoch, self.clock);
         let again = sent(&last.batch).unwrap();
-        // Its time is not in a snapshot, which has only that of the producer's last sign of life.
         assert!(again.duplicate.is_some());
         assert_eq!(
             (again.base_offset, again.last_offset),
@@ -538,10 +531,8 @@ impl Life {
                 end = to;
             }
             self.entries.clear();
-            self.written.clear();
             self.epochs.clear();
             self.start = end;
-            self.deleted_to = 0;
             self.checkpointed_start = end;
         }
         assert_eq!(got, end, "truncated to {to}");
@@ -569,7 +560,6 @@ impl Life {
             return;
         }
         self.start = start;
-        self.deleted_to = self.deleted_to.max(start);
         let passed = self
             .epochs
             .partition_point(|(_, first)| *first <= self.start);
@@ -661,12 +651,7 @@ impl Life {
     /// The last batch of records of a producer.
     fn last_of(&self, producer: i64) -> Option<&Written> {
         let of = |it: &&Written| it.header.producer_id == producer && it.commit.is_none();
-        self.written_from(self.known_from).rfind(of)
-    }
-
-    fn written_from(&self, from: i64) -> impl DoubleEndedIterator<Item = &Written> + Clone {
-        let is_known = move |it: &&Written| it.header.last_offset() >= from;
-        self.written.iter().filter(is_known)
+        self.written.iter().rfind(of)
     }
 
     fn is_open(&self, producer: i64) -> bool {
@@ -675,7 +660,7 @@ impl Life {
     }
 
     fn transactions(&self) -> Vec<Transaction> {
-        transactions(self.written_from(self.known_from))
+        transactions(self.written.iter())
     }
 
     /// Base offsets and sizes, from the files.
@@ -866,17 +851,9 @@ impl Life {
         };
         let known: Vec<_> = transactions.iter().filter_map(aborted).collect();
         for it in &found {
-            // Where it begins depends on what was below the start when the producers were loaded.
-            let is_it = |(producer, _, last): &(i64, i64, i64)| {
-                (*producer, *last) == (it.producer_id, it.last_offset)
-            };
-            let is_old = it.first_offset < self.deleted_to;
-            assert!(
-                is_old || known.iter().any(is_it),
-                "{it:?} is none of {known:?}"
-            );
+            let is_known = known.contains(&(it.producer_id, it.first_offset, it.last_offset));
+            assert!(is_known, "{it:?} is none of {known:?}");
         }
-        let known = known.into_iter().filter(|it| it.1 >= self.deleted_to);
         for (producer, first, last) in known {
             let of = |it: &&Entry| {
                 let header = &it.header;
@@ -896,9 +873,8 @@ impl Life {
         }
     }
 
-    /// What is known of producers when it has just been loaded: all, or if there was no snapshot any
-    /// more, what the batches from the start on tell.
-    fn check_producers(&mut self, log: &Log) {
+    /// The producer state is that of all that was ever written, whichever records are left.
+    fn check_producers(&self, log: &Log) {
         let found: BTreeMap<i64, _> = log.producers(self.clock).unwrap().into_iter().collect();
         let found: BTreeMap<i64, Known> = found
             .into_iter()
@@ -912,16 +888,7 @@ impl Life {
                 (id, known)
             })
             .collect();
-        // By the snapshot: all, or what there was when it came to be that one had to begin at the start.
-        let below = self.written.iter().map(|it| it.header.next_offset());
-        // Where several would do, the one that knows the most: what is not known is not compared.
-        let below = below.take_while(|end| *end <= self.deleted_to);
-        let loaded_from = std::iter::once(0)
-            .chain(below)
-            .chain([self.known_from, self.start])
-            .find(|from| found == known(self.written_from(*from)));
-        let all = known(self.written.iter());
-        self.known_from = loaded_from.unwrap_or_else(|| panic!("{found:?}, not {all:?}"));
+        assert_eq!(found, known(self.written.iter()));
     }
 
     /// What compaction up to `cleaned` has left is what it had to leave.
