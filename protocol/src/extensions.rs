@@ -41,6 +41,8 @@ tags! {
     RAISE_LEADER_EPOCH = 20_007 in AlterPartition;
     /// In the request: the node to call back, if any. In the response: the outcome, and the state of the node that responds.
     CALL_BACK = 20_008 in DescribeCluster;
+    /// In a follower's request: empty. In the response: the producer state of the first partition, as a `.snapshot` file.
+    PRODUCER_STATE = 20_009 in OffsetForLeaderEpoch;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.

@@ -6,14 +6,18 @@
 //! - The answer's epoch is the newest one not above the epoch asked for; its end is the start of the next
 //!   epoch, or the log's end. An epoch we have not had yet has neither (-1, -1).
 //! - `current_leader_epoch` fences clients whose metadata is older or newer than ours.
+//! - A follower can request the partition's producer state with it, which the log's batches do not always tell.
 //!
 //! Versions: v3 who is asking, v4 flexible.
 
+use bytes::Bytes;
 use kafka_protocol::messages::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     offset_for_leader_epoch_request::OffsetForLeaderPartition,
     offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult},
 };
+use network::task;
+use protocol::extensions::tag;
 use security::acl::Operation;
 
 use crate::{
@@ -21,12 +25,20 @@ use crate::{
     request::{Context, Error},
 };
 
-pub(crate) fn handle(
+/// A follower accepts responses of 256 MiB. It must go on without the state of millions of producers, rather than stall.
+const SNAPSHOT_MAX: usize = 128 << 20;
+
+pub(crate) async fn handle(
     broker: &Broker,
     ctx: &Context,
     req: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let is_broker = ctx.access.has_cluster(Operation::CLUSTER_ACTION);
+    // The epochs are checked afterwards, so a partition without an error has not changed its leader meanwhile.
+    let snapshot = match is_broker && req.unknown_tagged_fields.contains_key(&tag::PRODUCER_STATE) {
+        true => producer_snapshot(broker, &req, ctx.now).await,
+        false => None,
+    };
     let topics = req.topics.into_iter().map(|topic| {
         let allowed = match is_broker {
             true => Ok(()),
@@ -45,7 +57,28 @@ pub(crate) fn handle(
             .with_topic(topic.topic)
             .with_partitions(partitions)
     });
-    OffsetForLeaderEpochResponse::default().with_topics(topics.collect())
+    OffsetForLeaderEpochResponse::default()
+        .with_topics(topics.collect())
+        .with_unknown_tagged_fields(
+            snapshot
+                .map(|it| (tag::PRODUCER_STATE, it))
+                .into_iter()
+                .collect(),
+        )
+}
+
+/// The producer state of the request's first partition. Loading it may wait for the disk.
+async fn producer_snapshot(
+    broker: &Broker,
+    req: &OffsetForLeaderEpochRequest,
+    now: i64,
+) -> Option<Bytes> {
+    let topic = req.topics.first()?;
+    let index = topic.partitions.first()?.partition;
+    let log = broker.partition(&topic.topic, index).ok()?.log();
+    let encode = move || log.producer_state(now).map(|it| it.encode());
+    let snapshot = task::spawn_blocking(encode).await.ok()?.ok()?;
+    (snapshot.len() <= SNAPSHOT_MAX).then(|| snapshot.into())
 }
 
 /// The epoch that the answer is about, and its end.

@@ -11,6 +11,7 @@ use protocol::batch::Batch;
 use storage::{
     error::Error as StorageError,
     log::{Log, LogState},
+    producers::Producers,
 };
 use tracing::{error, info, warn};
 
@@ -155,7 +156,7 @@ impl Partition {
                 // The leader's log may begin inside a batch. The leader sends the whole batch.
                 if is_empty && base_offset < end && end < first.header().next_offset() {
                     self.high_watermark.reset(base_offset);
-                    log.truncate_fully(base_offset, now)?;
+                    log.begin_copy(base_offset, log.producer_state(now)?, now)?;
                 }
                 log.append_assigned(batches, now)?;
             }
@@ -234,6 +235,17 @@ impl Partition {
 
     /// Deletes all records, because the leader's log begins at `start`, after the end of this one.
     pub fn start_over(&self, asked: &Wanted, start: i64, now: i64) -> Result<Position, Error> {
+        self.start_over_with(asked, start, Producers::default(), now)
+    }
+
+    /// As [`Self::start_over`], and takes over what the leader's `producers` have written before `start`.
+    pub(crate) fn start_over_with(
+        &self,
+        asked: &Wanted,
+        start: i64,
+        producers: Producers,
+        now: i64,
+    ) -> Result<Position, Error> {
         self.step(asked, |log| {
             warn!(
                 partition = %self.name,
@@ -241,7 +253,7 @@ impl Partition {
                 start,
                 "the leader's log begins after the end of this one: deleting all records here"
             );
-            log.truncate_fully(start, now)?;
+            log.begin_copy(start, producers, now)?;
             self.high_watermark.reset(start);
             self.readers.notify(Event::Committed);
             Ok(())
@@ -264,6 +276,16 @@ impl Partition {
             self.readers.notify(Event::Committed);
             Ok(())
         })
+    }
+
+    /// Lets the producers of the batches below `end` expire as the leader's `producers` do.
+    pub(crate) fn begin_backlog(
+        &self,
+        asked: &Wanted,
+        producers: &Producers,
+        end: i64,
+    ) -> Result<Position, Error> {
+        self.step(asked, |log| Ok(log.begin_backlog(producers, end)?))
     }
 
     fn step(

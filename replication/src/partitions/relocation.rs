@@ -346,13 +346,14 @@ fn begin(original: &Log, copy: &Log, now: i64) -> Result<(), Error> {
     }
     let batches = batches(original, start)?;
     let first = batches.first().map(|first| first.header().base_offset);
-    copy.truncate_fully(first.map_or(start, |first| first.min(start)), now)
+    let start = first.map_or(start, |first| first.min(start));
+    copy.begin_copy(start, original.producer_state(now)?, now)
 }
 
 /// Copies a chunk. `false` when there is nothing left.
 fn copy_some(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
-    let next = copy.end_offset();
-    if original.end_offset() <= next {
+    let (next, end) = (copy.end_offset(), original.end_offset());
+    if end <= next {
         return Ok(false);
     }
     match batches(original, next) {
@@ -362,7 +363,12 @@ fn copy_some(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
         }
         Err(err) => Err(err),
         Ok(batches) if batches.is_empty() => Ok(false),
-        Ok(batches) => copy.append_assigned(&batches, now).map(|_| true),
+        Ok(batches) => {
+            if copy.is_new_backlog(&batches, end, now) {
+                copy.begin_backlog(&original.producer_state(now)?, end)?;
+            }
+            copy.append_assigned(&batches, now).map(|_| true)
+        }
     }
 }
 

@@ -2,16 +2,19 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kafka_protocol::{
     messages::{
-        BrokerId, ListOffsetsRequest, TopicName,
+        BrokerId, ListOffsetsRequest, OffsetForLeaderEpochRequest, TopicName,
         fetch_response::PartitionData,
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
+        offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
     },
     protocol::StrBytes,
 };
 use network::{peer, peer::Peer, task};
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
+use storage::producers::Producers;
 
 use super::Fetcher;
 use crate::{
@@ -19,11 +22,12 @@ use crate::{
     replica::{
         answer::{Answer, FetchError},
         fetchers::Lane,
-        follower::{Position, Wanted},
+        follower::{Position, Recovery, Wanted, recover},
     },
 };
 
 const LIST_OFFSETS: i16 = 10;
+const OFFSET_FOR_LEADER_EPOCH: i16 = 4;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
@@ -36,10 +40,18 @@ impl Fetcher {
         asked: Wanted,
         data: PartitionData,
     ) -> Result<Position, FetchError> {
+        let now = (self.shared.settings.now)();
         let answer = match Answer::read(data, partition, &asked) {
             Err(FetchError::OutOfRange) => {
                 let start = self.list_offset(peer, partition, asked, EARLIEST).await?;
                 let end = self.list_offset(peer, partition, asked, LATEST).await?;
+                if let Recovery::StartOver(start) = recover(asked.position.offset, start..end) {
+                    let producers = self.producer_state(peer, partition, asked).await?;
+                    let begin = move |it: &Partition| {
+                        Ok(it.start_over_with(&asked, start, producers, now)?)
+                    };
+                    return blocking(partition, begin).await;
+                }
                 Answer::Bounds(start..end)
             }
             Err(FetchError::MovedToTier) => {
@@ -53,7 +65,15 @@ impl Fetcher {
             }
             answer => answer?,
         };
-        let now = (self.shared.settings.now)();
+        if let Answer::Records(batches, leader) = &answer
+            && partition
+                .home()
+                .log
+                .is_new_backlog(batches, leader.high_watermark, now)
+        {
+            let producers = self.producer_state(peer, partition, asked).await?;
+            partition.begin_backlog(&asked, &producers, leader.high_watermark)?;
+        }
         let has_records = answer.has_records();
         if has_records && !partition.log().knows_producers() {
             // This reads the log from its last producer snapshot on.
@@ -68,6 +88,41 @@ impl Fetcher {
         match is_slow {
             true => blocking(partition, move |it| answer.apply(it, &asked, now)).await,
             false => answer.apply(partition, &asked, now),
+        }
+    }
+
+    /// The leader's producer state. It is empty if the leader does not send it, as Apache Kafka and earlier releases.
+    async fn producer_state(
+        &self,
+        peer: &mut Peer,
+        partition: &Partition,
+        wanted: Wanted,
+    ) -> Result<Producers, FetchError> {
+        let (name, settings) = (partition.name(), &self.shared.settings);
+        let asked = OffsetForLeaderPartition::default()
+            .with_partition(name.index)
+            .with_current_leader_epoch(wanted.leader_epoch)
+            .with_leader_epoch(wanted.leader_epoch);
+        let topic = OffsetForLeaderTopic::default()
+            .with_topic(TopicName(name.topic.to_string().into()))
+            .with_partitions(vec![asked]);
+        let request = OffsetForLeaderEpochRequest::default()
+            .with_replica_id(BrokerId(settings.node_id))
+            .with_topics(vec![topic])
+            .with_unknown_tagged_field(tag::PRODUCER_STATE, Bytes::new());
+        let response = peer.call(OFFSET_FOR_LEADER_EPOCH, &request, settings.patience);
+        let response = response
+            .await
+            .map_err(|err| FetchError::Later(err.to_string()))?;
+        let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
+        if let Some(code) = results.find_map(|it| ErrorCode::try_from_code(it.error_code)) {
+            return Err(FetchError::Later(format!("OffsetForLeaderEpoch: {code:?}")));
+        }
+        match response.unknown_tagged_fields.get(&tag::PRODUCER_STATE) {
+            Some(snapshot) => {
+                Producers::decode(snapshot).map_err(|why| FetchError::Unusable(why.to_owned()))
+            }
+            None => Ok(Producers::default()),
         }
     }
 
