@@ -67,6 +67,7 @@ pub fn replay<M: Machine>(machine: &mut M, batch: &Batch) -> Result<u64, Box<dyn
                 offset: record.offset,
                 producer: header.is_transactional().then_some(producer),
             };
+            machine.set_record_timestamp(record.timestamp);
             machine.replay(decoded, origin);
         }
     }

@@ -58,6 +58,8 @@ pub struct GroupCoordinator {
     called_off: Vec<Ticket>,
     /// Loading has finished: records replayed from now on are new events.
     is_live: bool,
+    /// When the record that is being replayed was written (ms).
+    record_timestamp: i64,
 }
 
 #[derive(Debug)]
@@ -186,6 +188,13 @@ impl Group {
     fn retention_base(&self) -> Option<RetentionBase> {
         match self {
             Self::Classic(group) => group.retention_base(),
+            // The last member's leave has begun the current epoch.
+            Self::Consumer(group) if group.is_empty() => {
+                Some(RetentionBase::CommitOrEmpty(group.epoch_timestamp))
+            }
+            Self::Streams(group) if group.is_empty() => {
+                Some(RetentionBase::CommitOrEmpty(group.epoch_timestamp))
+            }
             Self::Consumer(_) | Self::Streams(_) => Some(RetentionBase::Commit),
             Self::Share(_) => None,
         }
@@ -285,6 +294,9 @@ pub(crate) enum RetentionBase {
     /// When the group became empty (ms). This applies to later commits too: a real broker expired such a commit with
     /// the others.
     Empty(i64),
+    /// With each commit, but not before the group became empty (ms). Apache Kafka counts from the commit alone, so a group that stops for
+    /// a moment loses the offsets of its quiet partitions.
+    CommitOrEmpty(i64),
 }
 
 impl Machine for GroupCoordinator {
@@ -372,6 +384,10 @@ impl Machine for GroupCoordinator {
             | R::StreamsGroupTopology { .. } => self.replay_member(record, Kind::Streams),
             R::Unknown(_) => (),
         }
+    }
+
+    fn set_record_timestamp(&mut self, timestamp: i64) {
+        self.record_timestamp = timestamp;
     }
 
     fn end_transaction(&mut self, producer: Producer, commit: bool) {

@@ -240,6 +240,9 @@ pub trait Machine: Sized + Send + 'static {
     /// Applies one record.
     fn replay(&mut self, record: Self::Record, origin: Origin);
 
+    /// Precedes [`Self::replay`], with the time at which the next records were written (ms since the epoch).
+    fn set_record_timestamp(&mut self, _timestamp: i64) {}
+
     /// Ends a transaction: the records replayed for this producer take effect, or are discarded.
     fn end_transaction(&mut self, producer: Producer, commit: bool);
 

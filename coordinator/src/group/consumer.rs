@@ -64,6 +64,8 @@ use crate::Env;
 #[derive(Debug, Clone)]
 pub struct ConsumerGroup {
     epoch: i32,
+    /// When the record with the group's epoch was written (ms).
+    pub(super) epoch_timestamp: i64,
     /// Of the topics that its members read.
     metadata_hash: i64,
     members: BTreeMap<Arc<str>, Member>,
@@ -106,6 +108,7 @@ impl Default for ConsumerGroup {
     fn default() -> Self {
         Self {
             epoch: 1,
+            epoch_timestamp: 0,
             metadata_hash: 0,
             members: BTreeMap::new(),
             subscriptions: Subscriptions::default(),
@@ -259,12 +262,12 @@ impl ConsumerGroup {
     }
 
     /// Applies a record of this group.
-    pub(super) fn replay(&mut self, record: GroupRecord) {
+    pub(super) fn replay(&mut self, record: GroupRecord, timestamp: i64) {
         use GroupRecord as R;
         match record {
             R::ConsumerGroupMetadata { value, .. } => {
                 let value = value.unwrap_or_default();
-                self.epoch = value.epoch;
+                (self.epoch, self.epoch_timestamp) = (value.epoch, timestamp);
                 self.metadata_hash = value.metadata_hash;
             }
             R::ConsumerGroupMemberMetadata { key, value } => match value {

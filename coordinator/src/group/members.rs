@@ -172,9 +172,9 @@ impl GroupCoordinator {
             self.groups.insert(Arc::clone(&id), new);
         }
         match self.groups.get_mut(&id) {
-            Some(Group::Consumer(group)) => group.replay(record),
+            Some(Group::Consumer(group)) => group.replay(record, self.record_timestamp),
             Some(Group::Share(group)) => group.replay(record),
-            Some(Group::Streams(group)) => group.replay(record),
+            Some(Group::Streams(group)) => group.replay(record, self.record_timestamp),
             Some(Group::Classic(_)) | None => (),
         }
     }

@@ -68,6 +68,8 @@ const NAMED: usize = 3;
 #[derive(Debug, Clone)]
 pub struct StreamsGroup {
     metadata: StreamsGroupMetadataValue,
+    /// When the record with the group's epoch was written (ms).
+    pub(super) epoch_timestamp: i64,
     topology: Option<Arc<StreamsGroupTopologyValue>>,
     members: BTreeMap<Arc<str>, Member>,
     /// Instance ids of static members, and the member ids they go by.
@@ -107,6 +109,7 @@ impl Default for StreamsGroup {
                 epoch: 1,
                 ..StreamsGroupMetadataValue::default()
             },
+            epoch_timestamp: 0,
             topology: None,
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
@@ -240,10 +243,12 @@ impl StreamsGroup {
     }
 
     /// Applies a record of this group.
-    pub(super) fn replay(&mut self, record: GroupRecord) {
+    pub(super) fn replay(&mut self, record: GroupRecord, timestamp: i64) {
         use GroupRecord as R;
         match record {
-            R::StreamsGroupMetadata { value, .. } => self.metadata = value.unwrap_or_default(),
+            R::StreamsGroupMetadata { value, .. } => {
+                (self.metadata, self.epoch_timestamp) = (value.unwrap_or_default(), timestamp);
+            }
             R::StreamsGroupTopology { value, .. } => {
                 self.topology = value.map(|value| Arc::new(in_order(value)));
                 self.known.layout = None;

@@ -460,8 +460,10 @@ impl<M: Machine> Runtime<M> {
         } = effects;
         let mut written = Ok(());
         if !append.is_empty() {
-            match self.append(shard, &append, producer, guard) {
+            let now = clock::now();
+            match self.append(shard, &append, producer, guard, now) {
                 Ok(appended) => {
+                    active.machine.set_record_timestamp(now);
                     for (offset, record) in (appended.base_offset..).zip(append) {
                         active.machine.replay(record, Origin { offset, producer });
                     }
@@ -503,8 +505,8 @@ impl<M: Machine> Runtime<M> {
         records: &[M::Record],
         producer: Option<Producer>,
         guard: VerificationGuard,
+        now: i64,
     ) -> Result<Appended, ErrorCode> {
-        let now = clock::now();
         let partition = &shard.partition;
         let compression = M::compression(&self.host.config());
         let bytes_max = self.records_bytes_max(shard);

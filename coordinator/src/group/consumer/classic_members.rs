@@ -107,7 +107,7 @@ impl GroupCoordinator {
         if replaces_other_kind {
             let mut after = group.clone();
             for record in &records {
-                after.replay(record.clone());
+                after.replay(record.clone(), env.now);
             }
             if let Some(downgraded) = after.downgraded_without(group_id, &Default::default(), env) {
                 records.extend(downgraded);

@@ -76,7 +76,7 @@ impl GroupCoordinator {
         if upgrades {
             let records = upgrade(group, group_id, env)?;
             for record in &records {
-                upgraded.replay(record.clone());
+                upgraded.replay(record.clone(), env.now);
             }
             append.extend(records);
         }

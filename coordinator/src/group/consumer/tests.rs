@@ -58,6 +58,8 @@ struct World {
     machine: GroupCoordinator,
     log: Vec<GroupRecord>,
     now: i64,
+    /// The timestamp of the last record with the group's epoch.
+    epoch_timestamp: i64,
     /// How far the wall clock is ahead of the steady clock (ms).
     ahead_ms: i64,
     image: Arc<ClusterImage>,
@@ -91,6 +93,7 @@ impl World {
             machine: GroupCoordinator::default(),
             log: Vec::new(),
             now: 1_000_000,
+            epoch_timestamp: 0,
             ahead_ms: 0,
             image: Arc::new(ClusterImage::empty("cluster")),
             config: Config::single_node(&all).expect("a configuration"),
@@ -158,7 +161,11 @@ impl World {
             let decoded = GroupCoordinator::decode(key, value).expect("a record");
             let decoded = decoded.expect("a record of this version");
             assert_eq!(decoded, record);
+            if let GroupRecord::ConsumerGroupMetadata { .. } = record {
+                self.epoch_timestamp = self.now;
+            }
             self.log.push(record);
+            self.machine.set_record_timestamp(self.now);
             self.machine.replay(decoded, ORIGIN);
         }
         let responses = effects.responses.into_iter();
@@ -233,7 +240,7 @@ impl World {
 
     /// Simulates a new leader, which knows only the log.
     fn reload(&mut self) {
-        self.machine = loaded(&self.log);
+        self.machine = loaded(&self.log, self.epoch_timestamp);
         let effects = self.with(|machine, env| machine.loaded(env));
         self.carry_out(effects);
     }
@@ -374,8 +381,9 @@ const ORIGIN: Origin = Origin {
     producer: None,
 };
 
-fn loaded(log: &[GroupRecord]) -> GroupCoordinator {
+fn loaded(log: &[GroupRecord], timestamp: i64) -> GroupCoordinator {
     let mut machine = GroupCoordinator::default();
+    machine.set_record_timestamp(timestamp);
     for record in log {
         machine.replay(record.clone(), ORIGIN);
     }
@@ -442,7 +450,7 @@ fn check_replayed(world: &World) {
 
 #[track_caller]
 fn check_loaded(world: &World, log: &[GroupRecord]) {
-    let again = loaded(log);
+    let again = loaded(log, world.epoch_timestamp);
     if let (Some(group), Some(Group::Consumer(again))) =
         (world.consumer_group(), again.groups.get(GROUP))
     {
@@ -1173,8 +1181,8 @@ fn groups_that_cannot_be_upgraded_stay_classic() {
     );
 }
 
-/// By the time of each commit, also when the group is empty: a real broker takes the time at which it became so for
-/// classic groups only.
+/// An empty group keeps all its offsets for the whole retention, as a classic group does. Apache Kafka counts from each commit, and so
+/// deletes the offset of a quiet partition as soon as the group stops.
 #[test]
 fn old_offsets_of_unsubscribed_topics_expire() {
     let settings = [
@@ -1207,9 +1215,12 @@ fn old_offsets_of_unsubscribed_topics_expire() {
                  offsets = T0 T1
                  A leave = -1
                  wait 1000
-                 offsets = T1
+                 offsets = T0 T1
                  group = Empty 3/3
-                 wait 20000
+                 reload
+                 wait 58000
+                 offsets = T0 T1
+                 wait 2000
                  offsets = none
                  group = none"
             ),

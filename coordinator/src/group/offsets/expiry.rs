@@ -190,6 +190,7 @@ impl Expiry<'_> {
         let since = match base {
             RetentionBase::Commit => committed.commit_timestamp,
             RetentionBase::Empty(at) => at,
+            RetentionBase::CommitOrEmpty(at) => committed.commit_timestamp.max(at),
         };
         self.retention_ms <= self.now.saturating_sub(since)
     }

@@ -673,6 +673,27 @@ fn members_hear_where_others_are() {
 }
 
 #[test]
+fn a_new_coordinator_reads_from_the_log_since_when_the_group_is_empty() {
+    use crate::{batches, group::RetentionBase};
+    let (mut world, mut loaded) = (World::hasty(), GroupCoordinator::default());
+    let mut write_at = |now, words| {
+        world.say(words);
+        let (records, codec) = (
+            std::mem::take(&mut world.log),
+            protocol::compression::Compression::None,
+        );
+        let batch = batches::batch_of::<GroupCoordinator>(&records, None, codec, usize::MAX, now);
+        batches::replay(&mut loaded, &batch.expect("a batch")).expect("valid records");
+        loaded.groups[GROUP].retention_base()
+    };
+    assert_eq!(write_at(100, "a 0"), Some(RetentionBase::Commit));
+    assert_eq!(
+        write_at(777, "a -1"),
+        Some(RetentionBase::CommitOrEmpty(777))
+    );
+}
+
+#[test]
 fn groups_are_described_and_can_be_deleted_when_empty() {
     let mut world = World::hasty();
     world.say("a 0");
