@@ -16,6 +16,7 @@
 //! An idle connection has no buffer. A busy one reuses its buffer, so nothing that outlives a Produce may refer to the request's frame.
 //! All but small requests wait for their [`memory`] before they are read and before they are decoded.
 
+mod closing;
 mod memory;
 mod sending;
 
@@ -46,9 +47,9 @@ use tokio::{
     io::{AsyncReadExt, Interest},
     net::TcpStream,
 };
-use tracing::{debug, info};
+use tracing::debug;
 
-use self::memory::Holdings;
+use self::{closing::Ending, memory::Holdings};
 use super::{
     authentication::{self, Ended, Entrance, Met, Session},
     dispatch,
@@ -129,6 +130,7 @@ pub(super) struct Connection {
     has_share_sessions: bool,
     /// The client is throttled, and no request is read before this time.
     muted_until: Option<Instant>,
+    ending: Ending,
 }
 
 impl Connection {
@@ -163,6 +165,7 @@ impl Connection {
             is_witness: false,
             has_share_sessions: false,
             muted_until: None,
+            ending: Ending::Close,
         })
     }
 
@@ -286,6 +289,7 @@ impl Connection {
 
     /// Serves the client until it disconnects, breaks the protocol or times out. The reason is logged once, with the peer's address.
     pub(super) async fn serve(mut self: Box<Self>) {
+        self.set_ending(Ending::Reset);
         let ended = self.run().await;
         match ended {
             Ok(()) if self.is_witness => probes::serve(Box::pin(self.serve_witness())).await,
@@ -299,46 +303,6 @@ impl Connection {
             Err(err) => Err(err.into()),
         };
         self.close(ended).await;
-    }
-
-    async fn close(mut self: Box<Self>, ended: Result<(), Close>) {
-        match ended {
-            Ok(()) | Err(Close::Gone) => {
-                debug!(peer = %self.peer, "the client closed the connection")
-            }
-            Err(Close::Io(err)) => debug!(peer = %self.peer, %err, "the connection broke"),
-            Err(Close::Idle) => {
-                let listener = self.broker.metrics().listener(&self.listener);
-                listener.expired.fetch_add(1, Relaxed);
-                let silent_ms = self.idle_max.as_millis();
-                self.log_close(&format!(
-                    "silent for {silent_ms} ms (connections.max.idle.ms)"
-                ));
-            }
-            Err(Close::Protocol(reason)) => self.log_close(&reason),
-        }
-        self.stream.close();
-        self.inbox = Inbox::default();
-        self.memory = Holdings::default();
-        if self.has_share_sessions {
-            self.broker.shares().disconnected(self.peer);
-        }
-        if let Some((id, epoch)) = self.heartbeat_sender
-            && let Some(controller) = self.broker.link().active()
-        {
-            drop(self.stream);
-            controller.look_after(id, epoch).await;
-        }
-    }
-
-    /// Logs why the connection is closed. A recent repetition for the same address is logged at debug level.
-    fn log_close(&self, reason: &str) {
-        let (peer, client_id) = (self.peer, self.client_id.as_deref());
-        if self.broker.should_log(peer.ip(), reason) {
-            info!(%peer, client_id, "closing the connection: {reason}");
-        } else {
-            debug!(%peer, client_id, "closing the connection: {reason}");
-        }
     }
 
     async fn run(&mut self) -> Result<(), Close> {

@@ -98,6 +98,7 @@ impl Connection {
         if meter.holds_memory {
             self.memory.shrink_to_response(reply.size_in_memory());
         }
+        self.note_response(meter.api_key);
         let response_size = reply.size();
         let began = (!matches!(reply, Reply::None)).then(Instant::now);
         if let Some(began) = began {
