@@ -15,6 +15,7 @@ pub(crate) mod membership;
 mod parts;
 mod reconfigure;
 mod refusals;
+pub(crate) mod refused_batches;
 mod rollout;
 mod subnet;
 
@@ -42,6 +43,7 @@ use self::{
     membership::Membership,
     reconfigure::Overrides,
     refusals::Refusals,
+    refused_batches::RefusedBatches,
 };
 use crate::{
     host::Host,
@@ -84,6 +86,7 @@ pub struct Broker {
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,
+    refused_batches: Mutex<RefusedBatches>,
 }
 
 impl Deref for Broker {
@@ -138,6 +141,10 @@ impl Broker {
         lock(&self.fetch_sessions)
     }
 
+    pub(crate) fn lock_refused_batches(&self) -> MutexGuard<'_, RefusedBatches> {
+        lock(&self.refused_batches)
+    }
+
     pub fn metrics(&self) -> &Metrics {
         self.host.metrics()
     }
@@ -167,10 +174,13 @@ impl Broker {
         self.services.follow();
     }
 
-    /// Ends the listeners and the background tasks, and fails the requests that wait in a coordinator.
+    /// Ends the listeners and the background tasks, and fails the requests that wait in a coordinator or for followers.
     pub(crate) fn begin_stop(&self) {
         self.signal_stop();
         self.services.close();
+        for partition in self.partitions().all() {
+            partition.end_replication();
+        }
     }
 
     /// Spawns a task that is dropped, wherever it waits, when the broker begins to stop.

@@ -32,7 +32,7 @@ use storage::{
     config::Config as LogConfig,
     directory::Directory,
     log::{Log, Slice},
-    producers::{Origin, VerificationGuard},
+    producers::{Checks, Origin, VerificationGuard},
 };
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -221,6 +221,8 @@ pub struct Partition {
     /// See [`suspending`].
     is_suspended: AtomicBool,
     suspension: Notify,
+    /// The node stops, so no follower will fetch any more.
+    is_replication_over: AtomicBool,
     readers: Readers,
 }
 
@@ -249,6 +251,7 @@ impl Partition {
             ended_transactions: OnceLock::new(),
             is_suspended: AtomicBool::new(false),
             suspension: Notify::new(),
+            is_replication_over: AtomicBool::new(false),
             home: ArcSwap::from_pointee(home),
             leadership: ArcSwap::from_pointee(leadership),
             role: DiskLock::new(Role::Follower),
@@ -399,12 +402,19 @@ impl Partition {
     pub fn append(
         &self,
         admitted: &Admitted,
-        origin: Origin,
+        origin: impl Into<Checks>,
         acks_all: bool,
         now: i64,
     ) -> Result<Appended, Error> {
         let (batch, time) = (&admitted.batch, admitted.log_append_time);
-        self.append_admitted(&mut *self.lock()?, batch, origin, acks_all, time, now)
+        self.append_admitted(
+            &mut *self.lock()?,
+            batch,
+            origin.into(),
+            acks_all,
+            time,
+            now,
+        )
     }
 
     /// The guard for a transactional append to this leader. See [`Log::verification_guard`].
@@ -434,7 +444,7 @@ impl Partition {
     /// Appends a transaction marker as the leader.
     pub fn append_marker(&self, marker: &Marker, now: i64) -> Result<Appended, Error> {
         let (batch, origin) = marker.batch(now);
-        self.append_admitted(&mut *self.lock()?, &batch, origin, true, None, now)
+        self.append_admitted(&mut *self.lock()?, &batch, origin.into(), true, None, now)
     }
 
     /// Appends a batch that this broker has built, such as a coordinator's records. Fails unless the broker leads in `leader_epoch`.
@@ -449,7 +459,7 @@ impl Partition {
         if self.leadership().leader_epoch != leader_epoch {
             return Err(Error::FencedLeaderEpoch);
         }
-        self.append_admitted(&mut role, batch, origin, true, None, now)
+        self.append_admitted(&mut role, batch, origin.into(), true, None, now)
     }
 
     /// The topic's `max.message.bytes`.
@@ -461,7 +471,7 @@ impl Partition {
         &self,
         role: &mut Role,
         batch: &Batch,
-        origin: Origin,
+        checks: Checks,
         acks_all: bool,
         log_append_time: Option<i64>,
         now: i64,
@@ -476,7 +486,7 @@ impl Partition {
         let home = self.home.load();
         let log = &home.log;
         self.check_positions(log)?;
-        let appended = may_block(|| log.append_from(batch, leadership.leader_epoch, origin, now))?;
+        let appended = may_block(|| log.append_from(batch, leadership.leader_epoch, checks, now))?;
         if !acks_all {
             (self.acknowledged_end).fetch_max(appended.last_offset + 1, Ordering::Relaxed);
         }

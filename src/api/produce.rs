@@ -7,6 +7,7 @@
 //! - A broker that may have lost its leadership without knowing it waits for the high watermark with `acks=1` too.
 //! - An error with `acks=0` closes the connection, as in Apache Kafka, so that the client refreshes its metadata.
 //! - A partition whose disk is down to its reserve gets KAFKA_STORAGE_ERROR with a message. A retry of a batch that is in the log succeeds.
+//! - No batch of an idempotent producer overtakes one that was refused: see [`ordering`].
 //! - If a request names a partition twice, only the last batch is appended, and the response has the partition once.
 //! - The first batch of a transaction in a partition is verified with the transaction coordinator. The connection serves no later request
 //!   until the coordinator has responded.
@@ -21,6 +22,7 @@
 //! Versions: v5 log start offset, v8 record errors and error message, v10 current leader, v12
 //! transactions add their partitions by producing, v13 topic ids instead of names (KIP-516).
 
+mod ordering;
 mod response;
 mod space;
 mod validation;
@@ -51,7 +53,7 @@ use security::acl::{Operation, access::Forbidden};
 use storage::producers::{Origin, VerificationGuard};
 use uuid::Uuid;
 
-use self::validation::Schemas;
+use self::{ordering::Order, validation::Schemas};
 use super::common::merge::merged;
 use crate::{
     broker::Broker,
@@ -250,6 +252,8 @@ impl Request {
                     continue;
                 };
                 if !must_be_verified {
+                    let standing = VerificationGuard::Unverified;
+                    *origin = Origin::Transaction { standing, bumps };
                     continue;
                 }
                 match partition.announce(&header, bumps, now) {
@@ -312,7 +316,9 @@ impl Request {
         let topics = self.topics.into_iter().map(|topic| {
             let writes = topic.batches.into_iter();
             let writes: Vec<PartitionWrite> = writes
-                .map(|batch| PartitionWrite::append(batch, acks, now, broker))
+                .map(|batch| {
+                    PartitionWrite::append(batch, (&topic.name, topic.id), acks, now, broker)
+                })
                 .collect();
             let name = match &topic.found {
                 Ok(partitions) => {
@@ -567,11 +573,23 @@ impl Batch {
 }
 
 impl PartitionWrite {
-    fn append(batch: Batch, acks: Acks, now: i64, broker: &Broker) -> Self {
+    fn append(
+        batch: Batch,
+        topic: (&TopicName, Uuid),
+        acks: Acks,
+        now: i64,
+        broker: &Broker,
+    ) -> Self {
         let index = batch.index;
+        let order = Order {
+            broker,
+            topic,
+            index,
+        };
         let (partition, origin) = match batch.target {
             Ok(target) => target,
             Err(error) => {
+                order.note_refusal(&batch.records, &error);
                 return Self {
                     index,
                     partition: None,
@@ -588,7 +606,8 @@ impl PartitionWrite {
             broker.metrics().recompressed(records);
         }
         let appended = validated.and_then(|admitted| {
-            let appended = partition.append(&admitted, origin, acks == Acks::All, now)?;
+            let append = |checks| partition.append(&admitted, checks, acks == Acks::All, now);
+            let appended = order.append((&partition, origin), admitted.batch.header(), append)?;
             let timestamp = admitted.batch.header().max_timestamp;
             broker
                 .services
@@ -599,7 +618,7 @@ impl PartitionWrite {
         });
         Self {
             index,
-            outcome: appended,
+            outcome: appended.inspect_err(|err| order.note_refusal(&batch.records, err)),
             size: batch.records.len(),
             partition: Some(partition),
         }

@@ -47,6 +47,16 @@ pub(crate) enum Error {
     /// No transaction coordinator has given out this producer id.
     #[error("no coordinator knows the transaction's producer")]
     UnknownTransactionalProducer,
+    /// The batch is in flight behind one that the producer will retry.
+    #[error(
+        "an earlier batch of the producer may still be missing, so this one must be sent again"
+    )]
+    Overtaking,
+    /// A transaction begins with sequences that the log already has.
+    #[error(
+        "the batch reuses sequences of an earlier transaction, so the producer must abort and take a new epoch"
+    )]
+    SequenceReused,
     /// The request contradicts itself in a way that a real broker trips over.
     #[error("{0}")]
     Nonsense(&'static str),
@@ -226,7 +236,11 @@ impl Error {
             Self::Throttled => ErrorCode::ThrottlingQuotaExceeded,
             Self::SchemaViolations(_) => ErrorCode::InvalidRecord,
             // Producers retry after this code without looking for another leader first.
-            Self::RegistryUnavailable(_) | Self::ValidationTimedOut => ErrorCode::NotEnoughReplicas,
+            Self::RegistryUnavailable(_) | Self::ValidationTimedOut | Self::Overtaking => {
+                ErrorCode::NotEnoughReplicas
+            }
+            // On this code librdkafka and franz-go abort and bump their epoch. OUT_OF_ORDER_SEQUENCE_NUMBER is fatal to them.
+            Self::SequenceReused => ErrorCode::UnknownProducerId,
             Self::Refused(refusal) => refused(refusal.reason),
             Self::Controller(err) => match err {
                 C::NotController { .. } | C::Stopped | C::Silent(_) => ErrorCode::NotController,
@@ -271,14 +285,16 @@ impl Error {
     pub(crate) fn is_ordinary(&self) -> bool {
         matches!(
             (self, self.code()),
-            (Self::Transaction(ErrorCode::NotEnoughReplicas, _), _)
-                | (
-                    _,
-                    ErrorCode::UnknownTopicOrPartition
-                        | ErrorCode::UnknownTopicId
-                        | ErrorCode::NotLeaderOrFollower
-                        | ErrorCode::RequestTimedOut
-                )
+            (
+                Self::Transaction(ErrorCode::NotEnoughReplicas, _) | Self::Overtaking,
+                _
+            ) | (
+                _,
+                ErrorCode::UnknownTopicOrPartition
+                    | ErrorCode::UnknownTopicId
+                    | ErrorCode::NotLeaderOrFollower
+                    | ErrorCode::RequestTimedOut
+            )
         )
     }
 
@@ -353,9 +369,11 @@ impl Error {
             _ if self.kind() == Kind::NoRoom => Some(NO_ROOM.into()),
             Self::Refused(refusal) => refusal.message.clone(),
             Self::Transaction(_, message) => message.clone(),
-            Self::SchemaViolations(_) | Self::RegistryUnavailable(_) | Self::ValidationTimedOut => {
-                Some(self.to_string())
-            }
+            Self::SchemaViolations(_)
+            | Self::RegistryUnavailable(_)
+            | Self::ValidationTimedOut
+            | Self::Overtaking
+            | Self::SequenceReused => Some(self.to_string()),
             Self::NoAuthorizer => Some("No Authorizer is configured.".into()),
             Self::Throttled => Some("The throttling quota has been exceeded.".into()),
             _ => None,

@@ -27,6 +27,7 @@ mod full_disks;
 mod groups;
 #[cfg(feature = "tiered")]
 mod hung_disks;
+mod idempotence;
 mod internal_topics;
 mod kraft;
 mod licences;

@@ -339,6 +339,27 @@ fn a_reader_sees_whole_transactions_only_whatever_the_generation() {
     }
 }
 
+/// librdkafka does so if it aborts while a batch is in doubt. Apache Kafka acknowledges the new batch, and does not write it.
+#[test]
+fn a_batch_that_reuses_the_sequence_of_an_aborted_one_is_refused() {
+    for verifies in ["true", "false"] {
+        let verification = [("transaction.partition.verification.enable", verifies)];
+        let broker = TestBroker::start_with(&[&SETTINGS[..], &verification].concat());
+        let mut client = broker.client();
+        client.create_topic("t", 1);
+        find_coordinators(&mut client);
+        let producer = Producer::new(&mut client, "p");
+        assert_eq!(producer.add(&mut client, "t", &[0]), [0]);
+        assert_eq!(producer.produce(&mut client, 9, ("t", 0), 0, "no"), (0, 0));
+        producer.end(&mut client, FIRST, false).expect("an abort");
+        until(|| producer.add(&mut client, "t", &[0]) == [0]);
+        let refused = (ErrorCode::UnknownProducerId.code(), -1);
+        assert_eq!(producer.produce(&mut client, 9, ("t", 0), 0, "a"), refused);
+        // This batch continues the log's sequence, but its success would acknowledge the one before it.
+        assert_eq!(producer.produce(&mut client, 9, ("t", 0), 1, "b"), refused);
+    }
+}
+
 #[test]
 fn a_partition_that_was_not_added_is_not_written_to() {
     let (_broker, mut client) = started();

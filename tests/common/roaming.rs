@@ -154,7 +154,6 @@ pub(crate) fn leader(broker: &mut Client, topic: &'static str) -> Option<i32> {
     Wanted::Leader(topic, 0).ask(broker)
 }
 
-/// Producers whose last record is old are forgotten by a broker that starts.
 fn now() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     i64::try_from(now.expect("a time after 1970").as_millis()).expect("a date")

@@ -127,6 +127,15 @@ impl Partition {
         outcome
     }
 
+    /// Lets all waits for followers time out, now and later, because the node stops. Waits for the disk go on. Does not take the
+    /// partition's lock.
+    pub fn end_replication(&self) {
+        if !self.is_alone() {
+            self.is_replication_over.store(true, Ordering::SeqCst);
+            self.high_watermark.wake();
+        }
+    }
+
     /// Advances the high watermark to [`Leader::committed`](crate::replica::leader::Leader::committed), or without followers to the log end
     /// offset. It does not move while the ISR is below its minimum, or past records that must be flushed first.
     pub(super) fn advance(&self, role: &Role) {
@@ -221,6 +230,9 @@ impl Partition {
         if self.led_since.load(Ordering::SeqCst) <= appended.leader_epoch {
             return match passed {
                 true => Ok(true),
+                false if self.is_replication_over.load(Ordering::SeqCst) => {
+                    Err(Error::ReplicationTimedOut)
+                }
                 false => self.check_not_suspended().map(|()| false),
             };
         }
