@@ -521,10 +521,14 @@ impl Decided {
 }
 
 /// When the transaction has taken too long, by the steady clock.
+///
+/// librdkafka gives up a stuck batch up to a second after the timeout, and then aborts by itself. Being fenced first is fatal to it. Apache
+/// Kafka usually leaves it that time, because it looks for timeouts only every 10 s.
 fn deadline(state: &State, clock_offset: i64) -> Option<i64> {
-    let end = state
-        .start_timestamp
-        .saturating_add(state.timeout_ms.into());
+    const GRACE_MAX_MS: i64 = 3000;
+    let timeout_ms = i64::from(state.timeout_ms);
+    let grace_ms = (timeout_ms / 5).min(GRACE_MAX_MS);
+    let end = state.start_timestamp.saturating_add(timeout_ms + grace_ms);
     (state.status == Status::Ongoing).then(|| end.saturating_add(clock_offset))
 }
 

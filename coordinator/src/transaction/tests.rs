@@ -151,7 +151,7 @@ fn a_transaction_that_times_out_is_aborted() {
          add 100/0 t-0       = Done | Ongoing 100/0 t-0
          wait 900            =
          add 100/0 t-1       = Done | Ongoing 100/0 t-0 t-1
-         wait 99             =
+         wait 299            =
          wait 1              = | PrepareAbort 100/1 t-0 t-1 | tell abort 100/1 v2 t-0 t-1
          commit 100/0        = ProducerFenced
          told 100/1          = Done | CompleteAbort 100/1
@@ -166,7 +166,7 @@ fn an_abort_that_could_not_be_written_is_tried_again() {
         "init timeout=1000   = 100/0 | Empty 100/0
          add 100/0 t-0       = Done | Ongoing 100/0 t-0
          fail                =
-         wait 1000           =
+         wait 1200           =
          wait 1000           = | PrepareAbort 100/1 t-0 | tell abort 100/1 v2 t-0",
     );
 }
@@ -209,7 +209,7 @@ fn a_deadline_survives_a_restart() {
          add 100/0 t-0       = Done | Ongoing 100/0 t-0
          wait 400            =
          restart             =
-         wait 600            = | PrepareAbort 100/1 t-0 | tell abort 100/1 v2 t-0",
+         wait 800            = | PrepareAbort 100/1 t-0 | tell abort 100/1 v2 t-0",
     );
 }
 
@@ -304,7 +304,8 @@ fn no_producer_is_given_the_highest_epoch() {
     check(
         "epoch 32766         =
          add 100/32766 t-0 v2 = Done | Ongoing 100/32766 t-0
-         wait 60000          = | PrepareAbort 100/32767 t-0 | tell abort 100/32767 v2 t-0
+         wait 62999          =
+         wait 1              = | PrepareAbort 100/32767 t-0 | tell abort 100/32767 v2 t-0
          abort 100/32766 v2  = ConcurrentTransactions
          told 100/32767      = Done | CompleteAbort 101/0
          abort 100/32766 v2  = 101/0",
