@@ -71,6 +71,5 @@ func connect(name string, options ...kgo.Opt) *kgo.Client {
 		level = kgo.LogLevelDebug
 	}
 	logger := kgo.BasicLogger(os.Stderr, level, func() string { return time.Now().Format("15:04:05.000 ") + name + " " })
-	// By default, franz-go takes a node that stops before its first response for one that requires TLS, and gives up.
-	return Must(kgo.NewClient(append(options, kgo.SeedBrokers(Bootstrap...), kgo.WithLogger(logger), kgo.AlwaysRetryEOF())...))
+	return Must(kgo.NewClient(append(options, kgo.SeedBrokers(Bootstrap...), kgo.WithLogger(logger))...))
 }

@@ -8,11 +8,14 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"log"
 	"net"
 	"os"
 	"strings"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -81,8 +84,9 @@ func awaitExit(probe net.Conn, target string) {
 
 func join(client, server *net.TCPConn, delay time.Duration) {
 	ends := make(chan error)
-	go func() { ends <- forward(client, server, delay) }()
-	go func() { ends <- forward(server, client, delay) }()
+	var isReset atomic.Bool
+	go func() { ends <- forward(client, server, delay, &isReset) }()
+	go func() { ends <- forward(server, client, delay, &isReset) }()
 	if first, second := <-ends, <-ends; first != nil || second != nil {
 		client.SetLinger(0)
 		server.SetLinger(0)
@@ -92,16 +96,21 @@ func join(client, server *net.TCPConn, delay time.Duration) {
 }
 
 // forward copies one direction, and returns nil if that has ended with a FIN.
-func forward(from, to *net.TCPConn, delay time.Duration) error {
+func forward(from, to *net.TCPConn, delay time.Duration, isReset *atomic.Bool) error {
 	inFlight, done := make(chan segment, 64), make(chan struct{})
 	defer close(done)
 	go receive(from, delay, inFlight, done)
 	for {
 		next := <-inFlight
 		time.Sleep(time.Until(next.due))
+		// The kernel reports a reset only once. If a write has got it, the read sees an end of stream.
+		if next.err == io.EOF && isReset.Load() {
+			next.err = syscall.ECONNRESET
+		}
 		switch next.err {
 		case nil:
 			if _, err := to.Write(next.data); err != nil {
+				isReset.CompareAndSwap(false, errors.Is(err, syscall.ECONNRESET))
 				return err
 			}
 		case io.EOF:
