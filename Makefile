@@ -10,7 +10,7 @@ CASES ?= 20000
 KILLS ?= 200
 
 # For `make semver` and `make upgrade`: the commit of the last release.
-RELEASED ?= 2d15cd5
+RELEASED ?= c8c10e0
 
 # For `make run`: cargo features besides the default ones, `tiered` and `gssapi`.
 FEATURES =

@@ -41,7 +41,8 @@ const FIRST: &str = "895e9f0";
 const SECOND: &str = "54c7dc0";
 const THIRD: &str = "2116a43";
 const FOURTH: &str = "2d15cd5";
-const RELEASES: [&str; 4] = [FIRST, SECOND, THIRD, FOURTH];
+const FIFTH: &str = "c8c10e0";
+const RELEASES: [&str; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
 
 /// ACLs can be listed only with an authorizer.
 const AUTHORIZER: [(&str, &str); 2] = [
@@ -84,7 +85,9 @@ fn a_directory_whose_broker_was_killed_opens_whole() {
 /// Node 2 was stopped, and the others were killed.
 #[test]
 fn the_directories_of_a_cluster_open_whole() {
-    [SECOND, THIRD, FOURTH].into_iter().for_each(check_cluster);
+    [SECOND, THIRD, FOURTH, FIFTH]
+        .into_iter()
+        .for_each(check_cluster);
 }
 
 fn check_cluster(release: &str) {
@@ -108,7 +111,7 @@ fn check_cluster(release: &str) {
 #[test]
 #[cfg(feature = "tiered")]
 fn remote_segments_and_schemas_open_whole() {
-    [THIRD, FOURTH].into_iter().for_each(check_services);
+    [THIRD, FOURTH, FIFTH].into_iter().for_each(check_services);
 }
 
 #[cfg(feature = "tiered")]
@@ -152,8 +155,12 @@ fn check_services(release: &str) {
 /// Most records of `synced` are only in the journal. `deleted` was deleted shortly before the power cut.
 #[test]
 fn the_journal_and_a_deleted_topic_open_whole_after_a_power_cut() {
+    [FOURTH, FIFTH].into_iter().for_each(check_power_cut);
+}
+
+fn check_power_cut(release: &str) {
     let dir = tempfile::tempdir().expect("a directory");
-    unpack(FOURTH, "power-cut.tar.gz", dir.path(), &[]);
+    unpack(release, "power-cut.tar.gz", dir.path(), &[]);
     let for_ever = [
         ("sordini.deleted.topic.retention.ms", "3153600000000"),
         ("log.retention.ms", "-1"),
