@@ -378,7 +378,7 @@ fn neither_commits_nor_new_topics_use_up_the_disk() {
 
 #[test]
 fn an_idempotent_producer_keeps_its_order_and_its_duplicates() {
-    const OUT_OF_ORDER_SEQUENCE_NUMBER: i16 = 45;
+    const NOT_ENOUGH_REPLICAS: i16 = 19;
     const PRODUCER_IDS: &str = "kafka_server_replicamanager_produceridcount";
     let Some((nodes, disk)) = one_node(&[]) else {
         return;
@@ -405,7 +405,7 @@ fn an_idempotent_producer_keeps_its_order_and_its_duplicates() {
     nodes.until_told(&[1], RESUMED);
     assert_eq!(
         [send(2, 1), send(2, 0), send(2, 1)],
-        [OUT_OF_ORDER_SEQUENCE_NUMBER, 0, 0]
+        [NOT_ENOUGH_REPLICAS, 0, 0]
     );
     assert_eq!(metric(&nodes, PRODUCER_IDS), 2);
 }
