@@ -440,6 +440,14 @@ fn mutual_tls() -> Vec<String> {
     ]
 }
 
+/// A campaign's own timeouts for fencing, which turn the witnesses off. With `DEFAULT_FENCING` set, as by `make verify`, there are none.
+pub(crate) fn fencing(timeouts: &'static [&'static str]) -> &'static [&'static str] {
+    match std::env::var_os("DEFAULT_FENCING") {
+        Some(_) => &[],
+        None => timeouts,
+    }
+}
+
 /// A file that keytool or openssl has made.
 pub(crate) fn store(name: &str) -> String {
     let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("security/tests/stores");

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use crate::{
     check::Place,
-    common::small_disk::SmallDisk,
+    common::{nodes::fencing, small_disk::SmallDisk},
     machine::{self, Machine},
     network::{Addresses, Network},
     processes, wait,
@@ -35,9 +35,12 @@ const FULL: &str = "the disk is full: producers are refused";
 const HANGS: &str = "the log directory hangs";
 
 /// Time-outs are short, so that the test can wait for the end of many.
-const SETTINGS: &[&str] = &[
+const FENCING: &[&str] = &[
     "broker.session.timeout.ms=2000",
     "broker.heartbeat.interval.ms=300",
+];
+
+const SETTINGS: &[&str] = &[
     "replica.lag.time.max.ms=2000",
     "controller.listener.names=CONTROLLER",
     "default.replication.factor=3",
@@ -179,6 +182,7 @@ impl Nodes {
         ];
         let own = own.iter().map(String::as_str);
         let settings = own
+            .chain(fencing(FENCING).iter().copied())
             .chain(SETTINGS.iter().chain(self.settings).copied())
             .chain(settings.iter().copied());
         let environment = self.machines[&id].environment();

@@ -21,7 +21,7 @@ use crate::{
     case::{Case, Disk},
     common::{
         Client, batch,
-        nodes::{METADATA, Nodes, brokers, have_voters_caught_up},
+        nodes::{METADATA, Nodes, brokers, fencing, have_voters_caught_up},
         produce_request,
         roaming::{Link, Wanted, are_in_sync},
         small_disk::SmallDisk,
@@ -290,14 +290,15 @@ impl Cluster {
         };
         // A node with an empty disk waits for the first timeout, and the last node that stops for the second. Setting them keeps a
         // busy machine from fencing a node sooner.
-        let voters = self.voters();
-        let own = [
-            &*voters,
+        let timeouts = fencing(&[
             "broker.session.timeout.ms=9000",
             "controller.quorum.fetch.timeout.ms=3000",
-        ];
-        let settings = own
+        ]);
+        self.nodes.has_default_timeouts = true;
+        let voters = self.voters();
+        let settings = [&*voters]
             .into_iter()
+            .chain(timeouts.iter().copied())
             .chain(self.settings.iter().map(String::as_str));
         self.nodes.start_but(id, &Vec::from_iter(settings));
     }
