@@ -185,10 +185,10 @@ fn find<'a>(
 }
 
 fn brokers(asked: &Broker, image: &ClusterImage, ctx: &Context) -> Vec<MetadataResponseBroker> {
-    let listed = image.brokers.values().filter(|it| asked.is_listed(it));
-    // A broker that does not have this listener cannot be reached by this client.
-    listed
-        .filter_map(|broker| {
+    let listed = |is_listed: &dyn Fn(&cluster::Broker) -> bool| -> Vec<_> {
+        let brokers = image.brokers.values().filter(|it| is_listed(it));
+        // A broker that does not have this listener cannot be reached by this client.
+        let responses = brokers.filter_map(|broker| {
             let endpoint = broker.endpoint(&ctx.listener)?;
             let response = MetadataResponseBroker::default()
                 .with_node_id(broker.id.into())
@@ -196,8 +196,15 @@ fn brokers(asked: &Broker, image: &ClusterImage, ctx: &Context) -> Vec<MetadataR
                 .with_port(endpoint.port.into())
                 .with_rack(broker.rack.clone().map(Into::into));
             Some(response)
-        })
-        .collect()
+        });
+        responses.collect()
+    };
+    match listed(&|it| asked.is_listed(it)) {
+        // All brokers are fenced, as when they stop together. librdkafka forgets every broker that a response omits, and the bootstrap
+        // servers too. After an empty list it never connects again.
+        none if none.is_empty() => listed(&|_| true),
+        some => some,
+    }
 }
 
 fn describe(image: &ClusterImage, ctx: &Context, topic: &Topic) -> MetadataResponseTopic {

@@ -7,7 +7,7 @@ use kafka_protocol::messages::MetadataRequest;
 
 use crate::common::{
     nodes::{BROKER, Nodes, brokers, have_voters_caught_up, quorum},
-    peers::closed_port,
+    peers::{closed_port, heartbeat},
     roaming::{Producer, Reader, are_in_sync, leader},
 };
 
@@ -77,6 +77,35 @@ fn the_first_metadata_after_the_end_of_a_leader_names_the_next_one() {
     let mut listed: Vec<i32> = metadata.brokers.iter().map(|it| it.node_id.0).collect();
     listed.sort_unstable();
     assert_eq!(listed, [1, 2, 3]);
+}
+
+/// Brokers that stop together are all fenced a moment before they close. After an empty list, librdkafka never connects again.
+#[test]
+fn metadata_lists_the_fenced_brokers_if_there_are_no_others() {
+    let mut nodes = Nodes::new();
+    nodes.has_broker_alone = true;
+    nodes.start_all();
+    nodes.start_but(BROKER, &["broker.heartbeat.interval.ms=1000000"]);
+    nodes.client(BROKER).create_topic("t", 1);
+    let active = quorum(&mut nodes.client(BROKER)).leader_id.0;
+    let mut controller = nodes.connect(active, nodes.addresses(active)[1]);
+    let mut shut_down = |epoch| {
+        heartbeat(&mut controller, BROKER, epoch, 1000, |it| {
+            it.with_want_shut_down(true)
+        })
+    };
+    let epoch = (0..1000).find(|epoch| shut_down(*epoch).error_code == 0);
+    nodes.until("the broker knows that it is fenced", BROKER, |client| {
+        // The broker applies the start of its shutdown first, or it would take the fence for that of a crash.
+        leader(client, "t").is_none()
+            && shut_down(epoch.unwrap()).is_fenced
+            && brokers(client).is_empty()
+    });
+    let metadata = nodes.client(BROKER).call(12, &MetadataRequest::default());
+    assert_eq!(
+        Vec::from_iter(metadata.brokers.iter().map(|it| it.node_id.0)),
+        [BROKER]
+    );
 }
 
 /// A supervisor has the leader back at once, so that its fence has come and gone while the loss of its connection is still recent.
