@@ -282,7 +282,7 @@ impl Partition {
     pub(crate) fn begin_backlog(
         &self,
         asked: &Wanted,
-        producers: &Producers,
+        producers: Option<&Producers>,
         end: i64,
     ) -> Result<Position, Error> {
         self.step(asked, |log| Ok(log.begin_backlog(producers, end)?))

@@ -365,7 +365,7 @@ fn copy_some(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
         Ok(batches) if batches.is_empty() => Ok(false),
         Ok(batches) => {
             if copy.is_new_backlog(&batches, end, now) {
-                copy.begin_backlog(&original.producer_state(now)?, end)?;
+                copy.begin_backlog(Some(&original.producer_state(now)?), end)?;
             }
             copy.append_assigned(&batches, now).map(|_| true)
         }

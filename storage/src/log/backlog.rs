@@ -14,34 +14,52 @@ use crate::{error::Error, mutex::lock, producers::Producers};
 #[derive(Debug)]
 pub(super) struct Backlog {
     end_offset: i64,
-    /// When the original log has last seen each of its producers (ms).
-    last_seen: HashMap<i64, i64>,
+    /// When the original log has last seen each of its producers (ms), if that is known.
+    last_seen: Option<HashMap<i64, i64>>,
 }
 
 impl Backlog {
-    /// `None` for a batch after the backlog, and -1 if the original log does not know the batch's producer.
+    /// -1 if the original log has forgotten the batch's producer. `None` if its state says nothing about the batch.
     pub(super) fn last_seen(&self, header: &Header) -> Option<i64> {
-        let last_seen = self.last_seen.get(&header.producer_id);
+        let last_seen = self.last_seen.as_ref()?.get(&header.producer_id);
         (header.base_offset < self.end_offset).then(|| last_seen.copied().unwrap_or(-1))
     }
 }
 
 #[doc(hidden)]
 impl Log {
-    /// Whether [`Self::begin_backlog`] should precede these batches, because one below `end_offset` may be from an expired producer.
+    /// Whether [`Self::begin_backlog`] should precede these batches, because one below `end_offset` may add an expired producer.
     pub fn is_new_backlog(&self, batches: &[Batch], end_offset: i64, now: i64) -> bool {
-        let may_have_expired = |it: &Header| {
-            it.has_producer()
-                && self.config().producer_id_expiration_ms <= now.saturating_sub(it.max_timestamp)
-        };
         let headers = batches.iter().map(Batch::header);
-        let mut below = headers.take_while(|it| it.base_offset < end_offset);
-        below.any(may_have_expired) && lock(&self.writer).backlog.is_none()
+        let mut below = headers
+            .take_while(|it| it.base_offset < end_offset)
+            .peekable();
+        // A follower in the ISR has all that is committed, so it takes no lock here.
+        if below.peek().is_none() {
+            return false;
+        }
+        let expired_until = now.saturating_sub(self.config().producer_id_expiration_ms);
+        let writer = lock(&self.writer);
+        let is_new = |id| {
+            writer
+                .producers
+                .as_ref()
+                .is_none_or(|it| it.get(id).is_none())
+        };
+        writer.backlog.is_none()
+            && below.any(|it| {
+                it.has_producer() && it.max_timestamp <= expired_until && is_new(it.producer_id)
+            })
     }
 
     /// Lets the producers of the batches below `end_offset` expire as they do in the `original` state, which must include those batches.
-    pub fn begin_backlog(&self, original: &Producers, end_offset: i64) -> Result<(), Error> {
-        let last_seen = original.iter().map(|(id, it)| (id, it.last_seen)).collect();
+    /// Without that state they all count as active.
+    pub fn begin_backlog(
+        &self,
+        original: Option<&Producers>,
+        end_offset: i64,
+    ) -> Result<(), Error> {
+        let last_seen = original.map(|all| all.iter().map(|(id, it)| (id, it.last_seen)).collect());
         self.writer()?.backlog = Some(Box::new(Backlog {
             end_offset,
             last_seen,

@@ -10,6 +10,7 @@ use protocol::batch::Header;
 use super::{Log, Transactions, Writer};
 use crate::{
     aborted::Aborted,
+    directory::space::Purpose,
     error::Error,
     files::file_name,
     producers::{Ongoing, Producer, Producers, VerificationGuard},
@@ -186,7 +187,9 @@ impl Log {
     /// the epoch. Fails if the log was deleted or its directory is offline.
     pub fn expire_producers(&self, now: i64) -> Result<(), Error> {
         let mut writer = self.writer()?;
-        if self.remove_expired(&mut writer, now) {
+        let file_system = self.place.volume.file_system.as_ref();
+        let has_room = file_system.is_none_or(|it| it.fits(Purpose::Produce, 0));
+        if self.remove_expired(&mut writer, now) && has_room {
             // After a crash, the producers of all batches since the last snapshot count as active.
             self.write_snapshot(&mut writer)?;
         }

@@ -97,7 +97,7 @@ impl Log {
             // Nothing is left that anybody may read; of a batch that the start offset is inside of,
             // the part above it is gone too.
             let new_start = if end < start_offset { to } else { end };
-            let producers = self.producers_at(end, &mut writer.snapshots, now)?;
+            let producers = self.producers_at(new_start, &mut writer.snapshots, now)?;
             self.start_over(&mut writer, new_start, &producers, keep, now)?;
             return Ok(new_start);
         }

@@ -8,7 +8,7 @@ use storage::{
     config::Config,
     directory::Directory,
     log::Log,
-    producers::Origin,
+    producers::{Origin, Producers},
 };
 
 use crate::{
@@ -56,6 +56,30 @@ fn a_replica_of_a_compacted_log_knows_the_last_five_batches() {
         follower.log.append_assigned(&batches, NOW).unwrap();
     }
     assert_eq!(recognised(&follower.log), [2, 3, 4, 5, 6]);
+}
+
+/// Apache Kafka and earlier releases do not send their producer state.
+#[test]
+fn a_replica_forgets_a_producer_with_old_timestamps_only_if_its_leader_has() {
+    let leader = Node::with_seven_batches(0);
+    let batches = whole_batches(leader.log.read(0, 1000, true, 7).unwrap().read().unwrap());
+    let (known, forgotten) = (
+        leader.log.producer_state(NOW).unwrap(),
+        Producers::default(),
+    );
+    for (state, is_kept) in [
+        (Some(&known), true),
+        (None, true),
+        (Some(&forgotten), false),
+    ] {
+        let Node { log, .. } = &Node::new(1);
+        assert!(log.is_new_backlog(&batches, 4, NOW));
+        log.begin_backlog(state, 4).unwrap();
+        log.append_assigned(&batches[..4], NOW).unwrap();
+        assert_eq!(log.producer_count(), usize::from(is_kept));
+        // A producer that goes on writing must not cost the leader's state for each fetch.
+        assert_eq!(log.is_new_backlog(&batches[4..], 7, NOW), !is_kept);
+    }
 }
 
 /// Kafka Streams purges its repartition topics like this.

@@ -47,6 +47,7 @@ impl Fetcher {
                 let end = self.list_offset(peer, partition, asked, LATEST).await?;
                 if let Recovery::StartOver(start) = recover(asked.position.offset, start..end) {
                     let producers = self.producer_state(peer, partition, asked).await?;
+                    let producers = producers.unwrap_or_default();
                     let begin = move |it: &Partition| {
                         Ok(it.start_over_with(&asked, start, producers, now)?)
                     };
@@ -65,15 +66,6 @@ impl Fetcher {
             }
             answer => answer?,
         };
-        if let Answer::Records(batches, leader) = &answer
-            && partition
-                .home()
-                .log
-                .is_new_backlog(batches, leader.high_watermark, now)
-        {
-            let producers = self.producer_state(peer, partition, asked).await?;
-            partition.begin_backlog(&asked, &producers, leader.high_watermark)?;
-        }
         let has_records = answer.has_records();
         if has_records && !partition.log().knows_producers() {
             // This reads the log from its last producer snapshot on.
@@ -83,6 +75,15 @@ impl Fetcher {
             };
             blocking(partition, load).await?;
         }
+        if let Answer::Records(batches, leader) = &answer
+            && partition
+                .home()
+                .log
+                .is_new_backlog(batches, leader.high_watermark, now)
+        {
+            let producers = self.producer_state(peer, partition, asked).await?;
+            partition.begin_backlog(&asked, producers.as_ref(), leader.high_watermark)?;
+        }
         // A backlog is written as fast as the disk takes it, so the kernel lets these writes wait.
         let is_slow = answer.is_slow() || (has_records && self.lane == Lane::Backlog);
         match is_slow {
@@ -91,13 +92,13 @@ impl Fetcher {
         }
     }
 
-    /// The leader's producer state. It is empty if the leader does not send it, as Apache Kafka and earlier releases.
+    /// The leader's producer state. `None` if the leader does not send it, as Apache Kafka and earlier releases.
     async fn producer_state(
         &self,
         peer: &mut Peer,
         partition: &Partition,
         wanted: Wanted,
-    ) -> Result<Producers, FetchError> {
+    ) -> Result<Option<Producers>, FetchError> {
         let (name, settings) = (partition.name(), &self.shared.settings);
         let asked = OffsetForLeaderPartition::default()
             .with_partition(name.index)
@@ -118,12 +119,9 @@ impl Fetcher {
         if let Some(code) = results.find_map(|it| ErrorCode::try_from_code(it.error_code)) {
             return Err(FetchError::Later(format!("OffsetForLeaderEpoch: {code:?}")));
         }
-        match response.unknown_tagged_fields.get(&tag::PRODUCER_STATE) {
-            Some(snapshot) => {
-                Producers::decode(snapshot).map_err(|why| FetchError::Unusable(why.to_owned()))
-            }
-            None => Ok(Producers::default()),
-        }
+        let snapshot = response.unknown_tagged_fields.get(&tag::PRODUCER_STATE);
+        let decoded = snapshot.map(|it| Producers::decode(it)).transpose();
+        decoded.map_err(|why| FetchError::Unusable(why.to_owned()))
     }
 
     async fn list_offset(
