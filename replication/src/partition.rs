@@ -407,14 +407,7 @@ impl Partition {
         now: i64,
     ) -> Result<Appended, Error> {
         let (batch, time) = (&admitted.batch, admitted.log_append_time);
-        self.append_admitted(
-            &mut *self.lock()?,
-            batch,
-            origin.into(),
-            acks_all,
-            time,
-            now,
-        )
+        self.append_admitted(&mut *self.lock()?, batch, origin, acks_all, time, now)
     }
 
     /// The guard for a transactional append to this leader. See [`Log::verification_guard`].
@@ -444,7 +437,7 @@ impl Partition {
     /// Appends a transaction marker as the leader.
     pub fn append_marker(&self, marker: &Marker, now: i64) -> Result<Appended, Error> {
         let (batch, origin) = marker.batch(now);
-        self.append_admitted(&mut *self.lock()?, &batch, origin.into(), true, None, now)
+        self.append_admitted(&mut *self.lock()?, &batch, origin, true, None, now)
     }
 
     /// Appends a batch that this broker has built, such as a coordinator's records. Fails unless the broker leads in `leader_epoch`.
@@ -459,7 +452,7 @@ impl Partition {
         if self.leadership().leader_epoch != leader_epoch {
             return Err(Error::FencedLeaderEpoch);
         }
-        self.append_admitted(&mut role, batch, origin.into(), true, None, now)
+        self.append_admitted(&mut role, batch, origin, true, None, now)
     }
 
     /// The topic's `max.message.bytes`.
@@ -471,7 +464,7 @@ impl Partition {
         &self,
         role: &mut Role,
         batch: &Batch,
-        checks: Checks,
+        checks: impl Into<Checks>,
         acks_all: bool,
         log_append_time: Option<i64>,
         now: i64,
