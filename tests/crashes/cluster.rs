@@ -23,7 +23,7 @@ use crate::{
     kernel,
     link::{Link, Shared, StopAtEnd, Wanted},
     network::{CLIENTS, Network, Way},
-    nodes::{IDS, Nodes},
+    nodes::{FENCING, IDS, Nodes},
     plain,
     proxy::Proxy,
     reading,
@@ -190,9 +190,10 @@ fn a_lost_heartbeat_is_repeated_on_a_new_connection() {
     let name = "cluster::a_lost_heartbeat_is_repeated_on_a_new_connection";
     kernel::with_network(name, |kernel| {
         let mut nodes = Nodes::new(Network::Kernel(kernel));
-        // An election would end the wait too.
+        // The session must end before the heartbeat times out. An election would end the wait too.
         let settings = [
             &SETTINGS[..],
+            FENCING,
             &["controller.quorum.fetch.timeout.ms=3600000"],
         ]
         .concat();

@@ -35,7 +35,7 @@ const FULL: &str = "the disk is full: producers are refused";
 const HANGS: &str = "the log directory hangs";
 
 /// Time-outs are short, so that the test can wait for the end of many.
-const FENCING: &[&str] = &[
+pub(crate) const FENCING: &[&str] = &[
     "broker.session.timeout.ms=2000",
     "broker.heartbeat.interval.ms=300",
 ];
