@@ -99,6 +99,11 @@ impl Fetcher {
         partition: &Partition,
         wanted: Wanted,
     ) -> Result<Option<Producers>, FetchError> {
+        // Earlier versions have no tagged fields.
+        let version = peer.version::<OffsetForLeaderEpochRequest>(OFFSET_FOR_LEADER_EPOCH);
+        if version.ok() != Some(OFFSET_FOR_LEADER_EPOCH) {
+            return Ok(None);
+        }
         let (name, settings) = (partition.name(), &self.shared.settings);
         let asked = OffsetForLeaderPartition::default()
             .with_partition(name.index)
