@@ -54,7 +54,7 @@ test: ## Run the tests of the product, or some of them (ARGS="--test broker prod
 	scripts/unprivileged $(if $(ARGS),$(cargo) test,scripts/with-rocksdb scripts/test) $(TESTS) --no-fail-fast $(ARGS)
 
 kerberos: ## Test logins by Kerberos, with a key distribution center of the tests' own
-	@scripts/prerequisites tests && scripts/prerequisites gssapi
+	@scripts/prerequisites tests kerberos
 	$(cargo) test $(TESTS) --features gssapi --test gssapi
 
 lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
