@@ -1,6 +1,6 @@
 # Three nodes. Each is a broker and a controller, and any of them can fail.
 #
-#   make image && docker compose -f docker-compose.cluster.yml up
+#   docker compose -f docker-compose.cluster.yml up
 #
 # Clients on this machine connect to localhost:9092, localhost:9093 or localhost:9094, other containers to kafka1:19092.
 # The console is at http://localhost:9480, 9481 and 9482, and each shows the whole cluster. Its ports are published only for this
@@ -8,6 +8,8 @@
 
 x-node: &node
   image: sordini
+  # No registry has the image.
+  pull_policy: never
   healthcheck:
     test: ["CMD", "sordini", "cluster", "cluster-id", "--bootstrap-server", "localhost:19092"]
     interval: 5s
@@ -27,6 +29,8 @@ x-environment: &environment
 services:
   kafka1:
     <<: *node
+    # Compose builds the image if it is missing, or with --build. Only one service builds it, because builds of one name can collide.
+    build: .
     ports: ["9092:9092", "127.0.0.1:9480:9480"]
     environment:
       <<: *environment

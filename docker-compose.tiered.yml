@@ -1,7 +1,7 @@
 ---
 # A broker with tiered storage, and SeaweedFS as its S3 server. See docs/tiered-storage.md.
 #
-#   make image && docker compose -f docker-compose.tiered.yml up
+#   docker compose -f docker-compose.tiered.yml up
 #
 # Clients connect to localhost:9092, or to broker:19092 from another container. The bucket is `tiered`.
 # The console is at http://localhost:9480.
@@ -27,6 +27,9 @@ services:
 
   broker:
     image: sordini
+    # Compose builds the image if it is missing, or with --build. No registry has it.
+    build: .
+    pull_policy: never
     ports:
       - "9092:9092"
       - "9404:9404"

@@ -1,6 +1,6 @@
 # A broker, a Prometheus that scrapes it, and a Grafana with its dashboard.
 #
-#   make image && docker compose up
+#   docker compose up
 #
 # Clients connect to localhost:9092, or to broker:19092 from another container. The console is at http://localhost:9480,
 # Grafana at http://localhost:3000 and Prometheus at http://localhost:9090.
@@ -8,6 +8,9 @@
 services:
   broker:
     image: sordini
+    # Compose builds the image if it is missing, or with --build. No registry has it.
+    build: .
+    pull_policy: never
     ports:
       - "9092:9092"
       - "9404:9404"

@@ -95,6 +95,7 @@ def load(file: pathlib.Path) -> dict[str, Any]:
         raise Failure(f"{file} has no broker")
     for service in services.values():
         service["image"] = IMAGE
+        service.pop("build", None)
         service["depends_on"] = {name: how for name, how in service.get("depends_on", {}).items() if name in services}
     pathlib.Path("compose.yaml").write_text(json.dumps(project | {"services": services}))
     return services
