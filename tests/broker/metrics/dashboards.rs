@@ -20,6 +20,12 @@ const CONDITIONS: &str = include_str!("conditions.txt");
 
 const OWN_DASHBOARD: &str = include_str!("../../../grafana/dashboards/sordini.json");
 
+const ALERTS: [&str; 3] = [
+    include_str!("../../../prometheus/cluster-alerts.yml"),
+    include_str!("../../../prometheus/disk-alerts.yml"),
+    include_str!("../../../prometheus/tiered-alerts.yml"),
+];
+
 #[test]
 fn every_metric_of_the_public_dashboards_is_known() {
     let mut missing = names();
@@ -28,6 +34,22 @@ fn every_metric_of_the_public_dashboards_is_known() {
         missing.remove(metric.name);
     }
     assert!(missing.is_empty(), "{missing:#?}");
+}
+
+/// Prometheus 2 stores these labels as they are exported. Prometheus 3 stores `0.50` as `0.5`, and `1` as `1.0`. Such a number needs a
+/// pattern for both spellings, as `0.50?` is.
+#[test]
+fn no_query_selects_a_number_that_prometheus_3_spells_differently() {
+    let mut texts = own_queries();
+    texts.extend(ALERTS.map(str::to_owned));
+    texts.push(CONDITIONS.to_owned());
+    for text in &texts {
+        for value in selected(text, "quantile").chain(selected(text, "le")) {
+            if let Some(number) = value.parse::<f64>().ok().filter(|it| it.is_finite()) {
+                assert_eq!(value, format!("{number:?}"), "{text}");
+            }
+        }
+    }
 }
 
 #[test]
@@ -78,13 +100,7 @@ fn prometheus_answers_the_queries_of_dashboards_with_true_values() {
 
 /// Every panel has data, except those of quotas, share groups and tiered storage, which this cluster does not use.
 fn check_own_dashboard(prometheus: &Prometheus) {
-    let queries = OWN_DASHBOARD.lines().filter_map(|line| {
-        let quoted = line.trim().strip_prefix("\"expr\": ")?;
-        serde_json::from_str::<String>(quoted.trim_end_matches(',')).ok()
-    });
-    let queries: Vec<String> = queries.collect();
-    assert!(50 < queries.len(), "{queries:?}");
-    for query in queries {
+    for query in own_queries() {
         let query = query
             .replace("$job", "kafka-broker")
             .replace("$instance", ".+")
@@ -99,7 +115,32 @@ fn check_own_dashboard(prometheus: &Prometheus) {
         ];
         let is_unused = unused.iter().any(|it| query.contains(it));
         assert!(is_unused || !found.is_empty(), "{query}");
+        for quantile in selected(&query, "quantile") {
+            let narrowed = format!(r#"{{quantile=~"{quantile}","#);
+            let query = query.replace('{', &narrowed);
+            let found = prometheus.query(&query).expect(&query);
+            assert!(!found.is_empty(), "{query}");
+        }
     }
+}
+
+fn own_queries() -> Vec<String> {
+    let queries = OWN_DASHBOARD.lines().filter_map(|line| {
+        let quoted = line.trim().strip_prefix("\"expr\": ")?;
+        serde_json::from_str::<String>(quoted.trim_end_matches(',')).ok()
+    });
+    let queries: Vec<String> = queries.collect();
+    assert!(50 < queries.len(), "{queries:?}");
+    queries
+}
+
+/// The alternatives in all of the query's matchers for this label.
+fn selected<'a>(query: &'a str, label: &'a str) -> impl Iterator<Item = &'a str> {
+    let values = query.split(['{', ',']).filter_map(move |matcher| {
+        let (name, value) = matcher.split_once(['=', '!'])?;
+        value.split('"').nth(1).filter(|_| name.trim() == label)
+    });
+    values.flat_map(|value| value.split('|'))
 }
 
 /// Clients that write to the three partitions of `t`, read them, and commit their ends.
