@@ -18,6 +18,7 @@ from hosts import PATIENCE_S, ROOT, SORDINI, Failure, attempt, holds, run
 
 CACHE = pathlib.Path(os.environ.get("COMPAT_CACHE", "~/.cache/sordini/compat")).expanduser() / "containers"
 IMAGE = "sordini"
+RUST_IMAGE = "rust:1-bookworm"
 UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]
 BASE_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 CONTROL_GROUP = "sordini-compat"
@@ -70,9 +71,14 @@ def build_around_binary() -> None:
         subprocess.run([ROOT / "packaging/image", binary.name, os.devnull, "--quiet", "-t", IMAGE], check=True, stdout=subprocess.DEVNULL)
 
 
+def stub_compiler() -> None:
+    """Lets later builds of the whole Dockerfile take the binary of the present image."""
+    docker("build", "--quiet", "-t", RUST_IMAGE, "-", input=pathlib.Path(__file__).with_name("no-compiler.Dockerfile").read_text())
+
+
 def build_by_make() -> None:
     import_base("debian", "debian:bookworm-slim")
-    import_base("rust", "rust:1-bookworm", "-c", "ENV CARGO_HOME=/usr/local/cargo")
+    import_base("rust", RUST_IMAGE, "-c", "ENV CARGO_HOME=/usr/local/cargo")
     subprocess.run(["make", "-C", ROOT, "image"], check=True)
 
 
