@@ -23,6 +23,8 @@ jobs:
       - uses: docker/setup-qemu-action@v3
         with:
           platforms: arm64
+      # A runner promises only 14 GB of disk, which the builds and the images can fill.
+      - run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       - run: .ci/in-debian make release
       - run: scripts/with-version packaging/publish "$GITHUB_REF_NAME" packages
         env:
