@@ -96,7 +96,7 @@ impl<'a> Judge<'a> {
         let topic_id = encode_uuid(partition.topic_id);
         let keep_topic = |why: &str| Verdict::Keep(format!("{name} with the id {topic_id}: {why}"));
         let by_topic_id = "Its segments may be the only copy. `restore` copies them, and `clean --topic-id` deletes them";
-        let listed = match (candidate, survey.topic(name, partition)) {
+        match (candidate, survey.topic(name, partition)) {
             // The brokers delete these by themselves, so they are no problem.
             _ if survey.deleted.contains_key(&partition.topic_id) => return Verdict::Ignore,
             (_, None) => {
@@ -114,13 +114,15 @@ impl<'a> Judge<'a> {
             (_, Some(topic)) if !topic.is_tiered => {
                 return keep_topic(&format!("the topic is not tiered. {by_topic_id}"));
             }
-            _ if let Some(other) = self.evidence.histories.other_of(candidate.id()) => {
-                return Verdict::Keep(format!(
-                    "{other}. `restore --as --history` copies them, and `clean --history` deletes them"
-                ));
-            }
-            (Candidate::Recorded(_), _) => return Verdict::Ignore,
-            (Candidate::Objects(listed, _), _) => listed,
+            _ => (),
+        }
+        if let Some(other) = self.evidence.histories.other_of(candidate.id()) {
+            return Verdict::Keep(format!(
+                "{other}. `restore --as --history` copies them, and `clean --history` deletes them"
+            ));
+        }
+        let Candidate::Objects(listed, _) = candidate else {
+            return Verdict::Ignore;
         };
         let keep = |why: &str| Verdict::Keep(format!("{listed}: {why}"));
         let Some(bounds) = survey.bounds.get(&partition) else {
