@@ -75,7 +75,8 @@ pub(super) fn open(dir: &Path) -> Result<Box<dyn Store>, Error> {
 pub(super) fn in_memory() -> Result<Box<dyn Store>, Error> {
     let mut options = options();
     options.set_env(&Env::mem_env().map_err(failed)?);
-    let db = DB::open(&options, "/index").map_err(failed)?;
+    // The crate creates this directory on the real disk, so it must exist already. Nothing is written there.
+    let db = DB::open(&options, "/dev").map_err(failed)?;
     Ok(Box::new(Rocks {
         db,
         is_in_memory: true,
@@ -139,6 +140,8 @@ fn options() -> Options {
     // Each new segment is looked up, to find a repeated record.
     table.set_bloom_filter(10.0, false);
     table.set_partition_filters(true);
+    // Builds link different releases of RocksDB, and each must read the files of the others.
+    table.set_format_version(5);
 
     let mut options = Options::default();
     options.create_if_missing(true);
