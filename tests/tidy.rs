@@ -99,7 +99,8 @@ fn sources(dir: &str) -> Vec<PathBuf> {
 }
 
 /// The directories of the crates below `src/`.
-const CRATES: [&str; 15] = [
+const CRATES: [&str; 16] = [
+    "platform",
     "protocol",
     "security",
     "storage",
@@ -280,6 +281,7 @@ fn only_the_edges_touch_sockets_and_files() {
         let (text, name) = (code(&path), name(&path));
         let may_connect = name.starts_with("src/server/")
             || name == "src/http.rs"
+            || name.starts_with("platform/")
             || name.starts_with("network/src/peer")
             || name.starts_with("network/src/stream");
         for word in sockets.iter().filter(|_| !may_connect) {
@@ -294,6 +296,32 @@ fn only_the_edges_touch_sockets_and_files() {
             );
             assert!(!text.contains("SystemTime::now"), "{name} reads the clock");
         }
+    }
+}
+
+/// `scripts/toolchains macos` finds the calls that macOS lacks. It cannot find these.
+#[test]
+fn only_the_platform_crate_depends_on_linux() {
+    for path in all_sources() {
+        let (text, name) = (code(&path), name(&path));
+        let names_kernel_file = text.contains("\"/proc/") || text.contains("\"/sys/");
+        let depends =
+            text.contains("target_os") || names_kernel_file && !text.contains("kernel_file");
+        assert!(!depends || name.starts_with("platform/"), "{name}");
+    }
+}
+
+#[test]
+fn plain_cargo_test_covers_every_crate() {
+    let manifest = read(&root().join("Cargo.toml"));
+    let members = manifest
+        .lines()
+        .find(|it| it.starts_with("default-members"));
+    for name in CRATES.into_iter().chain(["."]) {
+        assert!(
+            members.is_some_and(|it| it.contains(&format!("\"{name}\""))),
+            "{name}"
+        );
     }
 }
 

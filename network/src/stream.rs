@@ -8,7 +8,6 @@ mod ahead;
 mod dial;
 mod login;
 mod lookup;
-mod scheduling;
 
 use std::{
     io,

@@ -53,7 +53,7 @@ fn interfaces() -> Vec<(IpAddr, IpAddr)> {
 }
 
 fn gateways() -> Vec<IpAddr> {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let read = |path| platform::process::kernel_file(path).unwrap_or_default();
     gateways_in(&read("/proc/net/route"), &read("/proc/net/ipv6_route"))
 }
 

@@ -1,6 +1,6 @@
 //! The metrics of this process: its build, and what Linux reports, under the names that every Prometheus client uses.
 
-use std::fs;
+use platform::process::{kernel_file, open_files};
 
 use super::{Scrape, list};
 use crate::version::{COMMIT, VERSION};
@@ -24,7 +24,7 @@ pub(super) fn scrape(to: &mut Scrape<'_>) {
     if let Some(stat) = Stat::read() {
         scrape_stat(to, &stat);
     }
-    if let Ok(io) = fs::read_to_string("/proc/self/io") {
+    if let Some(io) = kernel_file("/proc/self/io") {
         for (metric, field) in [
             (&list::DISK_READ_BYTES, "read_bytes: "),
             (&list::DISK_WRITE_BYTES, "write_bytes: "),
@@ -35,8 +35,8 @@ pub(super) fn scrape(to: &mut Scrape<'_>) {
             }
         }
     }
-    if let Ok(files) = fs::read_dir("/proc/self/fd") {
-        to.gauge(&list::PROCESS_OPEN_FILES, &[], files.count() as f64);
+    if let Some(files) = open_files() {
+        to.gauge(&list::PROCESS_OPEN_FILES, &[], files as f64);
     }
     if let Ok((soft, _)) =
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE)
@@ -74,7 +74,7 @@ impl Usage {
 
 impl Stat {
     fn read() -> Option<Self> {
-        let stat = fs::read_to_string("/proc/self/stat").ok()?;
+        let stat = kernel_file("/proc/self/stat")?;
         // The name of the program is in brackets and may hold blanks and brackets itself.
         let fields = stat.rsplit_once(')')?.1.split_whitespace();
         Some(Self(fields.map(|field| field.parse().ok()).collect()))
@@ -94,7 +94,7 @@ impl Stat {
 }
 
 fn boot_time() -> Option<f64> {
-    let stat = fs::read_to_string("/proc/stat").ok()?;
+    let stat = kernel_file("/proc/stat")?;
     stat.lines()
         .find_map(|line| line.strip_prefix("btime "))?
         .trim()

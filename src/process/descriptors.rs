@@ -80,8 +80,9 @@ impl DescriptorBudget {
 /// If the system refuses, which it has no reason to.
 pub fn raise_limit() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    if soft < hard {
-        setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
+    let wanted = hard.min(platform::process::OPEN_FILES_MAX);
+    if soft < wanted {
+        setrlimit(Resource::RLIMIT_NOFILE, wanted, hard)?;
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! The memory that this process may use.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use nix::sys::resource::{Resource, getrlimit};
 
@@ -13,7 +13,7 @@ pub fn follow_limit() {
 
 /// The least of the machine's memory, the limits of the process's control groups, `RLIMIT_AS` and `RLIMIT_DATA`, in bytes.
 pub(crate) fn limit() -> Option<usize> {
-    let read = |path: &Path| fs::read_to_string(path).ok();
+    let read = |path: &Path| platform::process::kernel_file(path);
     let soft = |resource| getrlimit(resource).ok().map(|(soft, _)| soft);
     let limits = [
         of_machine(&read),
@@ -114,7 +114,7 @@ mod tests {
     fn no_limit_exceeds_the_machine() {
         let text = "MemTotal:       2048 kB\nMemFree: 1 kB\n";
         assert_eq!(of_machine(&|_| Some(text.to_owned())), Some(2 << 20));
-        let machine = of_machine(&|path| fs::read_to_string(path).ok());
+        let machine = of_machine(&|path| std::fs::read_to_string(path).ok());
         assert!(limit().expect("Linux tells") as u64 <= machine.expect("Linux tells"));
     }
 }

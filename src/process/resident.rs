@@ -1,6 +1,6 @@
 //! The program's resident code, which is released after startup.
 
-use std::{collections::HashSet, fs, num::NonZero, ptr::NonNull};
+use std::{collections::HashSet, num::NonZero, ptr::NonNull};
 
 use nix::sys::mman::{MmapAdvise, madvise};
 use tracing::debug;
@@ -13,13 +13,7 @@ const LOG: &str = "sordini::resident";
 /// Code in memory is shared with the page cache and costs nothing twice, but it is counted as the process's own, and the kernel
 /// reclaims unmapped pages first. An idle broker has 10 MiB less of it.
 pub fn release_code() {
-    let maps = match fs::read_to_string("/proc/self/maps") {
-        Ok(maps) => maps,
-        Err(err) => {
-            debug!(target: LOG, %err, "cannot read /proc/self/maps");
-            return;
-        }
-    };
+    let maps = platform::process::kernel_file("/proc/self/maps").unwrap_or_default();
     for (start, size) in unwritten(&maps) {
         let Some(start) = NonZero::new(start) else {
             continue;

@@ -43,10 +43,7 @@ use protocol::{
     response,
 };
 use security::{acl::Operation, principal::Principal};
-use tokio::{
-    io::{AsyncReadExt, Interest},
-    net::TcpStream,
-};
+use tokio::{io::AsyncReadExt, net::TcpStream};
 use tracing::debug;
 
 use self::{closing::Ending, memory::Holdings};
@@ -597,12 +594,8 @@ fn next_idle_check(active_at: Instant, idle_for: Duration, idle_max: Duration) -
 
 /// Completes [`HALF_CLOSED_TIMEOUT`] after the client has closed its side of the connection.
 async fn hung_up(socket: &TcpStream) {
-    // Interest in priority data reports the end of the stream, but not ordinary bytes. Those may lie unread, because clients send the next
-    // request while one waits.
-    match socket.ready(Interest::PRIORITY).await {
-        Ok(ready) if !ready.is_read_closed() => std::future::pending().await,
-        _ => tokio::time::sleep(HALF_CLOSED_TIMEOUT).await,
-    }
+    platform::socket::closed(socket).await;
+    tokio::time::sleep(HALF_CLOSED_TIMEOUT).await;
 }
 
 #[cfg(test)]

@@ -9,7 +9,8 @@ use std::{
 };
 
 use network::stream::{Stream, TLS_WRITE_MAX};
-use nix::libc::{MSG_MORE, MSG_NOSIGNAL};
+use nix::libc::MSG_NOSIGNAL;
+use platform::socket::MSG_MORE;
 use protocol::response::Encoded;
 use socket2::SockRef;
 use storage::log::Slice;

@@ -11,19 +11,16 @@ use std::{
     io::{self, IoSlice},
     num::NonZero,
     os::{
-        fd::{AsFd, AsRawFd, BorrowedFd},
+        fd::BorrowedFd,
         unix::fs::{FileExt, MetadataExt},
     },
     path::{Path, PathBuf},
-    sync::{Arc, LazyLock, Mutex},
+    sync::{Arc, Mutex},
     time::UNIX_EPOCH,
 };
 
-use nix::{
-    errno::Errno,
-    fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise},
-    libc,
-};
+use nix::{errno::Errno, libc};
+use platform::{file_system, page_cache, process::kernel_file};
 
 use crate::{
     directory::space::{Class, FileSystem},
@@ -65,7 +62,7 @@ pub trait Lock: Send + Sync + fmt::Debug {
     /// the kernel reports here any write that failed since.
     fn sync_filesystem(&self) -> io::Result<()>;
 
-    /// Whether it does so. If not, only a sync of the file itself tells that it is on the disk.
+    /// Whether it does both. If not, it may do nothing, and only a sync of the file itself tells that it is on the disk.
     fn reports_failed_writes(&self) -> bool {
         true
     }
@@ -249,12 +246,13 @@ impl Disk for RealDisk {
         RealLock::take(path).map(|lock| Box::new(lock) as Box<dyn Lock>)
     }
 
+    #[allow(clippy::useless_conversion, reason = "macOS counts blocks in 32 bits")]
     fn space(&self, path: &Path) -> io::Result<Space> {
         let stat = nix::sys::statvfs::statvfs(path)?;
         let unit = stat.fragment_size();
         Ok(Space {
-            total: stat.blocks() * unit,
-            usable: stat.blocks_available() * unit,
+            total: u64::from(stat.blocks()) * unit,
+            usable: u64::from(stat.blocks_available()) * unit,
         })
     }
 
@@ -271,22 +269,14 @@ impl Disk for RealDisk {
             .ok()
             .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
         let (created, device) = (created.unwrap_or_default().as_nanos(), file.dev());
-        format!("{device} {} {created}", superblock(device).unwrap_or(0))
+        let superblock = file_system::superblock(device).unwrap_or(0);
+        format!("{device} {superblock} {created}")
     }
 
     fn boot_id(&self) -> Option<String> {
-        let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        let id = kernel_file("/proc/sys/kernel/random/boot_id")?;
         Some(id.trim().to_owned())
     }
-}
-
-/// A number that is new each time a block device is mounted: the inode of the folder that its file system then gets in sysfs. The id
-/// of a mount would also change with each start of a container.
-fn superblock(device: u64) -> Option<u64> {
-    let (major, minor) = (libc::major(device), libc::minor(device));
-    let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-    let folder = |kind| fs::metadata(Path::new("/sys/fs").join(kind).join(link.file_name()?)).ok();
-    Some(["ext4", "xfs", "f2fs"].into_iter().find_map(folder)?.ino())
 }
 
 #[derive(Debug)]
@@ -310,7 +300,8 @@ impl File for RealFile {
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        Ok(nix::sys::uio::pwritev(&self.0, parts, offset(position)?)?)
+        let position = i64::try_from(position).map_err(|_| io::ErrorKind::InvalidInput)?;
+        Ok(nix::sys::uio::pwritev(&self.0, parts, position)?)
     }
 
     fn set_size(&self, size: u64) -> io::Result<()> {
@@ -318,12 +309,7 @@ impl File for RealFile {
     }
 
     fn allocate(&self, size: u64) -> io::Result<()> {
-        Ok(fallocate(
-            &self.0,
-            FallocateFlags::empty(),
-            0,
-            offset(size)?,
-        )?)
+        platform::file::allocate(&self.0, size)
     }
 
     fn size(&self) -> io::Result<u64> {
@@ -331,14 +317,7 @@ impl File for RealFile {
     }
 
     fn next_data(&self, position: u64) -> io::Result<Option<u64>> {
-        // Moves the file's own position, which nobody uses.
-        match nix::unistd::lseek(&self.0, offset(position)?, nix::unistd::Whence::SeekData) {
-            Ok(found) => Ok(u64::try_from(found).ok()),
-            Err(Errno::ENXIO) => Ok(None),
-            // The file system cannot tell.
-            Err(Errno::EINVAL) => Ok((position < self.size()?).then_some(position)),
-            Err(err) => Err(err.into()),
-        }
+        platform::file::next_data(&self.0, position)
     }
 
     fn sync(&self) -> io::Result<()> {
@@ -346,153 +325,35 @@ impl File for RealFile {
     }
 
     fn start_writeback(&self) -> io::Result<()> {
-        start_writeback(self.0.as_fd(), 0)
+        page_cache::start_writeback(&self.0, 0)
     }
 
     fn start_writeback_below(&self, size: NonZero<u64>) -> io::Result<()> {
-        start_writeback(self.0.as_fd(), offset(size.get())?)
+        page_cache::start_writeback(&self.0, size.get())
     }
 
     fn release(&self, size: NonZero<u64>) -> io::Result<()> {
-        let advice = PosixFadviseAdvice::POSIX_FADV_DONTNEED;
-        Ok(posix_fadvise(&self.0, 0, offset(size.get())?, advice)?)
+        page_cache::release(&self.0, size.get())
     }
 
     fn resident(&self, position: u64, size: usize) -> bool {
-        if size == 0 {
-            return true;
-        }
-        match cached_pages(self.0.as_fd(), position, size) {
-            Some(pages) if pages < page_count(position, size, *PAGE_SIZE) => false,
-            // What is on its way from the disk is in the page cache too, from the moment on at which the kernel
-            // begins to read ahead.
-            _ => reads_without_waiting(self.0.as_fd(), position, size),
-        }
+        page_cache::has(&self.0, position, size)
     }
 
     fn read_now_at(&self, buffer: &mut [u8], position: u64) -> io::Result<bool> {
-        match read_without_waiting(self.0.as_fd(), buffer, offset(position)?) {
-            Ok(count) => Ok(count == buffer.len()),
-            Err(Errno::EAGAIN) => Ok(false),
-            // The file system cannot tell.
-            Err(Errno::EOPNOTSUPP) => Ok(self.read_at(buffer, position)? == buffer.len()),
-            Err(err) => Err(err.into()),
-        }
+        let count = match page_cache::read(&self.0, buffer, position) {
+            Err(err) if err.kind() == io::ErrorKind::WouldBlock => return Ok(false),
+            Err(err) if err.kind() == io::ErrorKind::Unsupported => {
+                self.read_at(buffer, position)?
+            }
+            count => count?,
+        };
+        Ok(count == buffer.len())
     }
 
     fn send(&self, socket: BorrowedFd<'_>, position: u64, size: usize) -> io::Result<usize> {
-        let mut at = offset(position)?;
-        Ok(nix::sys::sendfile::sendfile(
-            socket,
-            self.0.as_fd(),
-            Some(&mut at),
-            size,
-        )?)
+        platform::file::send(&self.0, socket, position, size)
     }
-}
-
-/// Of the first `size` bytes, or of the whole file if that is 0.
-fn start_writeback(file: BorrowedFd<'_>, size: i64) -> io::Result<()> {
-    // SAFETY: a call on a descriptor we own; no memory is passed.
-    let result =
-        unsafe { libc::sync_file_range(file.as_raw_fd(), 0, size, libc::SYNC_FILE_RANGE_WRITE) };
-    Errno::result(result)?;
-    Ok(())
-}
-
-fn offset(position: u64) -> io::Result<i64> {
-    i64::try_from(position).map_err(|_| io::ErrorKind::InvalidInput.into())
-}
-
-/// Bytes in a page of memory: 4096 on most machines, 16 or 64 KiB on some with ARM processors.
-static PAGE_SIZE: LazyLock<u64> = LazyLock::new(|| {
-    let size = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE);
-    let size = size.ok().flatten();
-    size.and_then(|size| u64::try_from(size).ok())
-        .unwrap_or(4096)
-});
-
-/// How many pages the range touches.
-fn page_count(position: u64, size: usize, page_size: u64) -> u64 {
-    let last = position + size as u64 - 1;
-    last / page_size - position / page_size + 1
-}
-
-/// How many pages of the range are in the page cache, by `cachestat(2)`: one call that counts,
-/// where `mincore` needs a mapping per file (and we have more files than mappings) and `RWF_NOWAIT`
-/// a probe per page. `None` before Linux 6.5 and on file systems without it.
-fn cached_pages(file: BorrowedFd<'_>, position: u64, size: usize) -> Option<u64> {
-    #[repr(C)]
-    struct Range {
-        offset: u64,
-        size: u64,
-    }
-    #[repr(C)]
-    #[derive(Default)]
-    struct Stat {
-        cached: u64,
-        dirty: u64,
-        writeback: u64,
-        evicted: u64,
-        recently_evicted: u64,
-    }
-    const CACHESTAT: libc::c_long = 451;
-
-    let range = Range {
-        offset: position,
-        size: size as u64,
-    };
-    let mut stat = Stat::default();
-    // SAFETY: both structs are laid out as the kernel's cachestat_range and cachestat and live
-    // through the call.
-    let result = unsafe {
-        libc::syscall(
-            CACHESTAT,
-            file.as_raw_fd(),
-            std::ptr::from_ref(&range),
-            std::ptr::from_mut(&mut stat),
-            0,
-        )
-    };
-    (result == 0).then_some(stat.cached)
-}
-
-/// Reads a byte at each end of the range and in every readahead window, refusing to wait.
-fn reads_without_waiting(file: BorrowedFd<'_>, position: u64, size: usize) -> bool {
-    const WINDOW: usize = 128 << 10;
-    let end = position + size as u64 - 1;
-    let probes = (position..end).step_by(WINDOW).chain([end]);
-    probes.into_iter().all(|at| {
-        let Ok(at) = i64::try_from(at) else {
-            return false;
-        };
-        // A file system that cannot tell (EOPNOTSUPP) is taken as fast: the alternative is to
-        // send every read through the blocking pool.
-        read_without_waiting(file, &mut [0], at) != Err(Errno::EAGAIN)
-    })
-}
-
-/// Reads as much as is in the page cache from the position on, by `RWF_NOWAIT`. `EAGAIN` if the first byte is not.
-fn read_without_waiting(
-    file: BorrowedFd<'_>,
-    buffer: &mut [u8],
-    position: i64,
-) -> Result<usize, Errno> {
-    let part = libc::iovec {
-        iov_base: buffer.as_mut_ptr().cast(),
-        iov_len: buffer.len(),
-    };
-    // SAFETY: one buffer, as long as is said, that nobody else has during the call.
-    let count = unsafe {
-        libc::preadv2(
-            file.as_raw_fd(),
-            &raw const part,
-            1,
-            position,
-            libc::RWF_NOWAIT,
-        )
-    };
-    Errno::result(count).map(isize::cast_unsigned)
 }
 
 /// The lock Kafka takes (Java's `FileChannel.tryLock` is `fcntl(F_SETLK)`), so that we refuse each
@@ -539,11 +400,10 @@ impl RealLock {
         )?;
         let path = path.canonicalize()?;
         held.insert(path.clone());
-        let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         Ok(RealLock {
             path,
+            reports_failed_writes: file_system::has_reliable_sync(&file),
             file: Some(file),
-            reports_failed_writes: syncfs_reports_failed_writes(&release),
         })
     }
 }
@@ -566,7 +426,7 @@ impl Lock for RealLock {
 
     fn sync_filesystem(&self) -> io::Result<()> {
         match &self.file {
-            Some(file) => Ok(nix::unistd::syncfs(file)?),
+            Some(file) => file_system::sync(file),
             None => Ok(()),
         }
     }
@@ -576,15 +436,6 @@ impl Lock for RealLock {
     }
 }
 
-/// Since Linux 5.8, by syncfs(2). `release` is as `uname -r` prints it; one that says nothing is taken for an old one.
-fn syncfs_reports_failed_writes(release: &str) -> bool {
-    let mut numbers = release
-        .split(|c: char| !c.is_ascii_digit())
-        .map(|number| number.parse::<u32>().unwrap_or(0));
-    let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    (5, 8) <= version
-}
-
 impl Drop for RealLock {
     fn drop(&mut self) {
         let mut held = lock(&HELD);
@@ -592,70 +443,5 @@ impl Drop for RealLock {
         // lock of the next holder in this process.
         self.file = None;
         held.remove(&self.path);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
-
-    use super::*;
-
-    const SIZE: usize = 1 << 20;
-
-    #[test]
-    fn pages_are_counted_in_the_machines_own_size() {
-        for (page_size, count) in [(4096, 256), (16 << 10, 64), (64 << 10, 16)] {
-            assert_eq!(page_count(0, SIZE, page_size), count);
-            assert_eq!(page_count(page_size - 1, 2, page_size), 2);
-        }
-        assert!(PAGE_SIZE.is_power_of_two());
-    }
-
-    #[test]
-    fn what_the_page_cache_has_lost_is_not_at_hand_until_it_was_read() {
-        // Beside this program: /tmp is memory on many machines.
-        let program = std::env::current_exe().expect("this program");
-        let dir = tempfile::tempdir_in(program.parent().expect("its directory"));
-        let dir = dir.expect("a directory");
-        let path = dir.path().join("file");
-        let written = vec![b'x'; SIZE];
-        fs::write(&path, &written).expect("room for a file");
-        let file = RealFile(fs::File::open(&path).expect("the file"));
-        let mut read = vec![0; SIZE];
-        assert!(file.resident(0, SIZE));
-        assert!(file.read_now_at(&mut read, 0).expect("a read"));
-        assert_eq!(read, written);
-
-        file.0.sync_all().expect("a sync");
-        let advice = PosixFadviseAdvice::POSIX_FADV_DONTNEED;
-        posix_fadvise(&file.0, 0, 0, advice).expect("an advice");
-        // A file system in memory, or a kernel that cannot count, says nothing else.
-        if cached_pages(file.0.as_fd(), 0, SIZE) == Some(0) {
-            assert!(!file.resident(0, SIZE));
-            assert!(!file.read_now_at(&mut read, 0).expect("no read"));
-        }
-
-        file.read_at(&mut read, 0).expect("a read");
-        assert!(file.resident(0, SIZE));
-        assert!(file.read_now_at(&mut read, 0).expect("a read"));
-        // What is not there is not at hand either.
-        assert!(!file.read_now_at(&mut read, 1).expect("a short read"));
-    }
-
-    #[test]
-    fn only_newer_kernels_report_failed_writes_for_a_whole_file_system() {
-        for release in ["5.8.0", "5.15.0-91-generic", "6.1.0-18-arm64\n", "10.0"] {
-            assert!(syncfs_reports_failed_writes(release), "{release}");
-        }
-        for release in [
-            "5.7.19",
-            "4.19.0-27-amd64",
-            "4.18.0-553.el8.x86_64",
-            "",
-            "?",
-        ] {
-            assert!(!syncfs_reports_failed_writes(release), "{release}");
-        }
     }
 }

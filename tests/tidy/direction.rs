@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{CRATES, code, is_in_word, name, read, root, sources};
 
 /// A crate may use every crate that a path of arrows leads to.
-const CRATE_ARROWS: [&str; 7] = [
+const CRATE_ARROWS: [&str; 8] = [
     "src -> console, tools -> client -> config -> network -> security -> protocol",
     "src -> coordinator -> config",
     "console, tools -> controller, registry",
@@ -13,6 +13,7 @@ const CRATE_ARROWS: [&str; 7] = [
     "config -> balancer -> cluster -> security",
     "config -> tiered -> storage -> protocol",
     "registry -> protocol",
+    "network, storage -> platform",
 ];
 
 /// The tests of the first crate may use the second.

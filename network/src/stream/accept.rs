@@ -1,6 +1,6 @@
 //! The server side of a client's TLS handshake.
 
-use std::{io, sync::LazyLock, time::Duration};
+use std::{future::poll_fn, io, pin::pin, sync::LazyLock, time::Duration};
 
 use security::tls;
 use tokio::{
@@ -12,11 +12,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsAcceptor, TlsStream};
 
-use super::{
-    Failure, Stream, TLS_WRITE_MAX,
-    ahead::Ahead,
-    scheduling::{ask_for_long_slices, giving_way},
-};
+use super::{Failure, Stream, TLS_WRITE_MAX, ahead::Ahead};
 
 /// How long a client may take. After a restart thousands come at once, and the last of them wait for the others.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(30);
@@ -37,7 +33,7 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
         .thread_name("tls-handshake")
         .on_thread_start(|| {
             // Where a sandbox forbids it, connected clients wait a little longer.
-            let _ = ask_for_long_slices();
+            let _ = platform::process::ask_for_long_slices();
         })
         .build()
         .ok()
@@ -103,4 +99,15 @@ async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static
         None => task.spawn(work),
     };
     Ok(task.join_next().await.ok_or(io::ErrorKind::Interrupted)??)
+}
+
+/// Offers the CPU to other threads before each step of the work. One that is waiting for it would otherwise wait for the end of
+/// the time slice.
+async fn giving_way<T>(work: impl Future<Output = T>) -> T {
+    let mut work = pin!(work);
+    poll_fn(|cx| {
+        std::thread::yield_now();
+        work.as_mut().poll(cx)
+    })
+    .await
 }

@@ -270,14 +270,8 @@ impl Parts for OpenFile {
 
 impl ReadBack {
     fn open(path: PathBuf) -> io::Result<ReadBack> {
-        let mut options = File::options();
-        #[cfg(target_os = "linux")]
-        std::os::unix::fs::OpenOptionsExt::custom_flags(&mut options, nix::libc::O_DIRECT);
         // Not every file system has direct I/O.
-        let file = options
-            .read(true)
-            .open(&path)
-            .or_else(|_| File::open(&path))?;
+        let file = platform::file::open_direct(&path).or_else(|_| File::open(&path))?;
         Ok(ReadBack {
             path,
             file,

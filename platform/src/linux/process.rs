@@ -1,35 +1,39 @@
-//! Scheduling hints that make a CPU-bound thread yield to the threads that serve clients.
+//! What the kernel reports of this process, and how it schedules its threads.
 
-use std::{future::poll_fn, pin::pin};
+use std::{fs, io, path::Path};
 
 use nix::{errno::Errno, libc};
 
+/// The highest soft limit of open files to ask for, if the hard limit allows it.
+pub const OPEN_FILES_MAX: u64 = u64::MAX;
+
 /// The longest time slice that Linux grants, in nanoseconds.
 const SLICE_MAX_NS: u64 = 100_000_000;
+
+/// The text of a file in `/proc` or `/sys`. `None` if it cannot be read, which a caller must expect.
+pub fn kernel_file(path: impl AsRef<Path>) -> Option<String> {
+    // The names of mounts and of mapped files need not be UTF-8.
+    Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
+}
+
+/// How many descriptors the process has open.
+pub fn open_files() -> Option<usize> {
+    Some(fs::read_dir("/proc/self/fd").ok()?.count())
+}
 
 /// From now on a thread that is woken preempts the calling one at once. The calling thread keeps its share of CPU time, so it
 /// does not starve as it would with a lower priority.
 ///
 /// Linux 6.12 and later prefer the thread with the shorter time slice. Older kernels ignore the hint.
-pub(super) fn ask_for_long_slices() -> nix::Result<()> {
+pub fn ask_for_long_slices() -> io::Result<()> {
     let wanted = libc::sched_attr {
         sched_runtime: SLICE_MAX_NS,
         ..attributes()?
     };
     // SAFETY: the kernel reads `wanted` during the call, as far as its own `size` says.
     let done = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const wanted, 0) };
-    Errno::result(done).map(drop)
-}
-
-/// Offers the CPU to other threads before each step of the work. One that is waiting for it would otherwise wait for the end of
-/// the time slice.
-pub(super) async fn giving_way<T>(work: impl Future<Output = T>) -> T {
-    let mut work = pin!(work);
-    poll_fn(|cx| {
-        std::thread::yield_now();
-        work.as_mut().poll(cx)
-    })
-    .await
+    Errno::result(done)?;
+    Ok(())
 }
 
 /// How the calling thread is scheduled.
