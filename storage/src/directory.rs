@@ -49,7 +49,7 @@ use std::{
     io,
     path::Path,
     sync::{
-        Arc, Mutex,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -416,11 +416,34 @@ impl Directory {
         self.volume.done("write", &path, done)
     }
 
-    /// Makes all that was written in the directory durable.
+    /// Makes the directory's logs durable, with all that was written to them.
     pub fn sync(&self) -> Result<(), Error> {
+        self.sync_logs(self.opened_logs(), |log| log.flush().map(drop))
+    }
+
+    /// One call does it on most file systems. Elsewhere that call is a hint, and `sync_one` does the work.
+    fn sync_logs(
+        &self,
+        logs: Vec<Arc<Log>>,
+        sync_one: fn(&Log) -> Result<(), Error>,
+    ) -> Result<(), Error> {
         self.volume.check()?;
         let synced = self.lock.sync_filesystem();
-        self.volume.done("sync", &self.volume.root, synced)
+        self.volume.done("sync", &self.volume.root, synced)?;
+        if self.lock.reports_failed_writes() {
+            return Ok(());
+        }
+        let failure = OnceLock::new();
+        flusher::side_by_side(logs, |log| match sync_one(&log) {
+            Ok(()) | Err(Error::Gone { .. }) => (),
+            Err(err) => drop(failure.set(err)),
+        });
+        failure.into_inner().map_or(Ok(()), Err)
+    }
+
+    fn opened_logs(&self) -> Vec<Arc<Log>> {
+        let logs = self.volume.logs();
+        logs.values().filter_map(|it| it.log.upgrade()).collect()
     }
 
     /// Renames a log's directory: `name.<uuid>-delete`, `name.<uuid>-future`,
@@ -605,34 +628,20 @@ impl Directory {
     /// that cannot be closed, leaves none. Neither does a directory that was not [recovered](Self::recovered)
     /// after an unclean stop: the next start must look at its logs.
     pub fn close(&self, broker_epoch: i64) -> Result<(), Error> {
-        let logs: Vec<_> = self
-            .volume
-            .logs()
-            .values()
-            .filter_map(|known| known.log.upgrade())
-            .collect();
+        let logs = self.opened_logs();
         self.stop_threads();
         let mut changed = Vec::new();
         for log in &logs {
             match log.complete() {
                 Ok(false) => (),
-                Ok(true) => changed.push(log),
+                Ok(true) => changed.push(Arc::clone(log)),
                 // Removed since we asked which there are.
                 Err(Error::Gone { .. }) => (),
                 Err(err) => return Err(err),
             }
         }
         if !changed.is_empty() {
-            self.sync()?;
-        }
-        if !self.lock.reports_failed_writes() {
-            // All is written by now, so that there is little to wait for.
-            for log in changed {
-                match log.sync_files() {
-                    Ok(()) | Err(Error::Gone { .. }) => (),
-                    Err(err) => return Err(err),
-                }
-            }
+            self.sync_logs(changed, Log::sync_files)?;
         }
         self.volume.remove_journal()?;
         logs.iter().for_each(|log| log.closed());

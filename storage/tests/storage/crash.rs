@@ -47,6 +47,40 @@ fn what_was_committed_in_groups_survives_whatever_happens() {
     });
 }
 
+/// Logs are synced side by side, so a seed may need several tries to fail again.
+#[test]
+fn nothing_relies_on_a_syncfs_that_does_nothing() {
+    for_seeds(|seed| {
+        let life = Life {
+            commits_groups: seed % 2 == 0,
+            ..Life::new(seed)
+        };
+        life.disk.set_size(1 << 20);
+        life.disk.ignore_syncfs();
+        life
+    });
+}
+
+/// After such a sync, elections stop waiting for a fenced broker.
+#[test]
+fn a_directory_is_synced_without_syncfs() {
+    let root = Path::new(ROOT);
+    for seed in 0..20 {
+        let disk = FaultyDisk::new(seed, root);
+        disk.ignore_syncfs();
+        let open = || Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();
+        {
+            let directory = open();
+            let log = directory.open_log(LOGS[0], config(), NOW).unwrap();
+            log.append(&common::batch(10, NOW), 0, NOW).unwrap();
+            directory.sync().unwrap();
+        }
+        disk.lose_power();
+        let log = open().open_log(LOGS[0], config(), NOW).unwrap();
+        assert_eq!(log.end_offset(), 10);
+    }
+}
+
 fn for_seeds(life: fn(u64) -> Life) {
     let seeds: Vec<u64> = match std::env::var("CRASH_SEED") {
         Ok(seed) => vec![seed.parse().expect("a number")],

@@ -65,6 +65,7 @@ struct State {
     note: String,
     size: u64,
     syncs: u64,
+    has_syncfs: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -178,6 +179,7 @@ impl FaultyDisk {
             note: String::new(),
             size: 1 << 30,
             syncs: 0,
+            has_syncfs: true,
         };
         FaultyDisk {
             state: Arc::new(Mutex::new(state)),
@@ -206,6 +208,11 @@ impl FaultyDisk {
     /// The size that it reports. It never runs full by itself.
     pub(crate) fn set_size(&self, size: u64) {
         self.state().size = size;
+    }
+
+    /// A sync of the whole file system does nothing from now on, as with FUSE.
+    pub(crate) fn ignore_syncfs(&self) {
+        self.state().has_syncfs = false;
     }
 
     /// Of files, directories and the file system.
@@ -490,8 +497,15 @@ impl Lock for FaultyLock {
         Ok(std::mem::replace(&mut state.note, note.to_owned()))
     }
 
+    fn reports_failed_writes(&self) -> bool {
+        self.state.lock().unwrap().has_syncfs
+    }
+
     fn sync_filesystem(&self) -> io::Result<()> {
         let mut state = self.state.lock().unwrap();
+        if !state.has_syncfs {
+            return Ok(());
+        }
         if state.change(true)?.is_some() {
             return Err(io::Error::other("a fault was injected"));
         }
