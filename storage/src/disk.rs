@@ -89,6 +89,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// An exclusive lock on a file, created when absent. `WouldBlock` when another holds it.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
     fn space(&self, path: &Path) -> io::Result<Space>;
+    /// The bytes that the file system has given to the segments of a log directory beyond their ends, and that it takes back before it
+    /// refuses a write. [`Self::space`] counts them as used. It may cost a system call for each segment.
+    #[doc(hidden)]
+    fn preallocated_bytes(&self, _root: &Path) -> u64 {
+        0
+    }
     /// Differs after each start of the machine: what was written under the same value is still in
     /// the page cache, even if the process that wrote it was killed.
     fn boot_id(&self) -> Option<String>;
@@ -254,6 +260,20 @@ impl Disk for RealDisk {
             total: u64::from(stat.blocks()) * unit,
             usable: u64::from(stat.blocks_available()) * unit,
         })
+    }
+
+    fn preallocated_bytes(&self, root: &Path) -> u64 {
+        if !file_system::preallocates(root) {
+            return 0;
+        }
+        // A file that cannot be examined adds nothing, which errs towards a full disk.
+        let entries = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
+        let files = entries(root).flat_map(|log| entries(&log.path()));
+        let segments = files.filter(|it| it.file_name().to_string_lossy().contains(".log"));
+        let beyond_end = |it: fs::Metadata| {
+            (it.blocks() * 512).saturating_sub(it.len().next_multiple_of(it.blksize().max(1)))
+        };
+        segments.flat_map(|it| it.metadata()).map(beyond_end).sum()
     }
 
     fn device(&self, path: &Path) -> Option<u64> {

@@ -347,7 +347,21 @@ impl FileSystem {
         Marks::of(self.total.load(Relaxed), self.configured_reserve)
     }
 
+    /// XFS gives a growing segment up to its size again in advance. That space is free, and is counted once it matters.
     fn read_space(&self) -> io::Result<Space> {
+        let mut space = self.reported_space()?;
+        if signed(space.usable) < 2 * Marks::of(space.total, self.configured_reserve).low() {
+            let roots = self.roots.iter();
+            space.usable += roots
+                .map(|it| self.disk.preallocated_bytes(it))
+                .sum::<u64>();
+            // XFS may have taken it back before it was counted.
+            space.usable = space.usable.max(self.reported_space()?.usable);
+        }
+        Ok(space)
+    }
+
+    fn reported_space(&self) -> io::Result<Space> {
         let mut space = Err(io::ErrorKind::NotFound.into());
         for root in &self.roots {
             space = space.or_else(|_| self.disk.space(existing(&*self.disk, root)));

@@ -208,6 +208,10 @@ impl Disk for Spaces {
         self.disk.space(path)
     }
 
+    fn preallocated_bytes(&self, root: &Path) -> u64 {
+        self.disk.preallocated_bytes(root)
+    }
+
     fn boot_id(&self) -> Option<String> {
         self.disk.boot_id()
     }
