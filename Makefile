@@ -51,7 +51,7 @@ s3: ## Install SeaweedFS and start it as an S3 server on 127.0.0.1:8333, with th
 
 test: ## Run the tests of the product, or some of them (ARGS="--test broker produce_fetch::")
 	@scripts/prerequisites tests
-	scripts/unprivileged $(if $(ARGS),$(cargo) test,scripts/with-rocksdb scripts/test) $(TESTS) --no-fail-fast $(ARGS)
+	scripts/summarize scripts/unprivileged $(if $(ARGS),$(cargo) test,scripts/with-rocksdb scripts/test) $(TESTS) --no-fail-fast $(ARGS)
 
 kerberos: ## Test logins by Kerberos, with a key distribution center of the tests' own
 	@scripts/prerequisites tests kerberos
@@ -89,7 +89,7 @@ upgrade: tiered-prerequisites ## Build the last release from git, upgrade a clus
 	mkdir -p $(CARGO_TARGET_DIR)/$(RELEASED)
 	git archive $(RELEASED) | tar -x -C $(CARGO_TARGET_DIR)/$(RELEASED)
 	cd $(CARGO_TARGET_DIR)/$(RELEASED) && CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false cargo build --locked --target-dir target --bin sordini
-	SORDINI_RELEASED=$(CARGO_TARGET_DIR)/$(RELEASED)/target/debug/sordini scripts/unprivileged $(cargo) test $(TESTS) --test released upgrade
+	SORDINI_RELEASED=$(CARGO_TARGET_DIR)/$(RELEASED)/target/debug/sordini scripts/unprivileged $(cargo) test $(TESTS) --test released upgrade -- --ignored
 
 compat: binary ## Test with real clients, see compat-tests/README.md (ARGS="--broker both")
 	SORDINI=$(CARGO_TARGET_DIR)/release/sordini compat-tests/run $(ARGS)

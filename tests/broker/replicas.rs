@@ -84,7 +84,7 @@ fn a_follower_takes_old_records_out_of_the_page_cache() {
     led.release(led.size().unwrap().try_into().unwrap())
         .unwrap();
     if led.resident(0, PROBED) {
-        return common::skip("this file system keeps its files in memory");
+        return common::skip("the temporary directory is in memory: set TMPDIR");
     }
     let is_released = (0..10).any(|_| {
         write();

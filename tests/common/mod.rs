@@ -9,11 +9,11 @@ pub(crate) mod peers;
 pub(crate) mod ports;
 pub(crate) mod requests;
 pub(crate) mod roaming;
+mod skip;
 pub(crate) mod small_disk;
 pub(crate) mod wait;
 
 use std::{
-    fmt::Display,
     io::{self, Read, Write},
     net::{IpAddr, SocketAddr, TcpStream},
     path::Path,
@@ -44,6 +44,8 @@ use sordini::{Config, Running, StartError};
 use storage::disk::{self, Disk};
 use tempfile::TempDir;
 
+pub(crate) use self::skip::skip;
+
 /// When a disk in memory says that its files were changed.
 pub(crate) const NOW: i64 = 1_700_000_000_000;
 
@@ -55,12 +57,6 @@ pub(crate) const CONTROLLER: [(&str, &str); 2] = [
     ),
     ("controller.listener.names", "CONTROLLER"),
 ];
-
-/// Reports that this machine cannot run a test. `make verify` looks for the word.
-pub(crate) fn skip(why: impl Display) {
-    // The test harness would hide what `eprintln!` prints.
-    writeln!(io::stderr(), "SKIPPED: {why}").expect("it is printed");
-}
 
 /// A broker on a port of the system's choice. Stops when dropped.
 pub(crate) struct TestBroker {

@@ -152,13 +152,20 @@ const JUMPS_MS: [i64; 4] = [-3_600_000, -5_000, 500, 5_000];
 const PROGRESS: usize = 3;
 
 #[test]
-fn nothing_is_lost_whatever_happens_to_three_nodes() {
-    check(Nodes::new(Network::Proxy(Proxy::new())), &FAULTS);
+fn nothing_is_lost_when_nodes_and_the_network_fail() {
+    let faults = Vec::from_iter(FAULTS.into_iter().filter(|it| !it.needs_own_disk()));
+    check(Nodes::new(Network::Proxy(Proxy::new())), &faults);
 }
 
+/// The other faults make nodes recover and truncate what they have written meanwhile.
 #[test]
 fn nothing_is_lost_when_disks_are_full_or_hang() {
-    let faults: Vec<Fault> = FAULTS.into_iter().filter(Fault::needs_own_disk).collect();
+    let mut faults = Vec::from_iter(FAULTS.into_iter().filter(Fault::needs_own_disk));
+    faults.extend([
+        Fault::Kill(Victim::Leader),
+        Fault::Isolate(Victim::Leader),
+        Fault::KillAll,
+    ]);
     check(Nodes::new(Network::Proxy(Proxy::new())), &faults);
 }
 
@@ -219,11 +226,7 @@ fn a_lost_heartbeat_is_repeated_on_a_new_connection() {
 }
 
 fn check(mut nodes: Nodes, faults: &[Fault]) {
-    let mut faults = faults.to_vec();
     if faults.iter().any(Fault::needs_own_disk) && !nodes.mount_disks() {
-        faults.retain(|fault| !fault.needs_own_disk());
-    }
-    if faults.is_empty() {
         return;
     }
     let run = Run::new(faults.len());
@@ -278,7 +281,7 @@ fn check(mut nodes: Nodes, faults: &[Fault]) {
         let mut left = Vec::new();
         for _ in 0..run.kills {
             if left.is_empty() {
-                left.clone_from(&faults);
+                left = faults.to_vec();
             }
             let next = cluster.random.below(left.len());
             cluster.suffer(left.swap_remove(next));

@@ -55,7 +55,7 @@ pub(crate) fn with_network(name: &str, test: impl FnOnce(Kernel)) {
     }
     if let Err(why) = try_script(unshared().arg("sh"), PROBE) {
         let needs = "user namespaces, util-linux and iproute2";
-        return crate::common::skip(format_args!("{name} needs {needs}: {why}"));
+        return crate::common::skip(format_args!("losing packets needs {needs}: {why}"));
     }
     let dir = tempfile::tempdir().expect("a directory");
     let ended = unshared()

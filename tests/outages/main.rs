@@ -136,6 +136,10 @@ fn run_all<T: Send>(
     count: usize,
     run: fn(&Case) -> Option<T>,
 ) -> Vec<(Case, T)> {
+    // On the test's own thread, so that it counts as one skipped test.
+    if common::small_disk::SmallDisk::new(16 << 20).is_none() {
+        return Vec::new();
+    }
     let wanted = env::var("OUTAGES").unwrap_or_default();
     cases.retain(|it| it.to_string().contains(&wanted));
     let (todo, done, failed) = (

@@ -1,11 +1,11 @@
 //! A running cluster takes this version node by node under load, and goes back in the same way.
 //!
-//! `make upgrade` builds the last release and names its binary in `SORDINI_RELEASED`. Without that the cluster begins with this
-//! version, and the test is one of a rolling restart.
+//! `make upgrade` builds the last release and names its binary in `SORDINI_RELEASED`.
 
 use std::{
     env, mem,
     path::Path,
+    path::PathBuf,
     process::Command,
     sync::{
         atomic::{AtomicUsize, Ordering::Relaxed},
@@ -30,9 +30,18 @@ const REPLICAS: &[&str] = &[
 ];
 
 #[test]
+#[ignore = "`make upgrade` builds the release that it needs"]
 fn a_cluster_is_upgraded_and_goes_back_node_by_node_and_loses_nothing() {
+    replace_and_go_back(env::var_os("SORDINI_RELEASED").expect("a program").into());
+}
+
+#[test]
+fn a_cluster_is_restarted_twice_node_by_node_and_loses_nothing() {
+    replace_and_go_back(env!("CARGO_BIN_EXE_sordini").into());
+}
+
+fn replace_and_go_back(released: PathBuf) {
     let mut cluster = Nodes::new();
-    let released = env::var_os("SORDINI_RELEASED").map_or(cluster.program.clone(), Into::into);
     let new = mem::replace(&mut cluster.program, released.clone());
     cluster.ids().for_each(|id| cluster.start_but(id, REPLICAS));
     cluster.until("all serve", 1, |client| brokers(client) == [1, 2, 3]);

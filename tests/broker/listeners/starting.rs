@@ -117,7 +117,9 @@ fn a_listener_without_a_host_advertises_the_canonical_name() {
     ];
     for (hosts, name) in cases {
         let Some(shown) = endpoints_of_kafka_0(hosts) else {
-            return crate::common::skip("the test needs user namespaces, util-linux and iproute2");
+            return crate::common::skip(
+                "another host name needs user namespaces, util-linux and iproute2",
+            );
         };
         assert!(shown.split_whitespace().any(|it| it == name), "{shown}");
     }

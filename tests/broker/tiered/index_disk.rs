@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write},
+    io,
     os::unix::fs::symlink,
     path::PathBuf,
     process::Command,
@@ -26,12 +26,7 @@ fn a_broker_starts_and_frees_its_logs_while_the_disk_of_the_index_is_full() {
         .env("MOUNT", cluster.nodes.home(2).join("trial"))
         .output();
     if !trial.is_ok_and(|it| it.status.success()) {
-        // The test harness would hide what `eprintln!` prints.
-        return writeln!(
-            io::stderr(),
-            "SKIPPED a full disk under the index: it needs user namespaces"
-        )
-        .unwrap();
+        return crate::common::skip("a file system cannot be mounted in a user namespace");
     }
     // The index is on the small disk, and the logs are not.
     let mount = cluster.nodes.home(1).join("small").display().to_string();

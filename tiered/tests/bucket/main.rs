@@ -12,6 +12,8 @@ mod reads;
 mod sample;
 mod seaweedfs;
 mod settings;
+#[path = "../../../tests/common/skip.rs"]
+mod skip;
 mod uploads;
 
 use std::{collections::BTreeMap, fmt::Debug, path::Path};

@@ -1,7 +1,7 @@
 //! A real S3 server, which checks signatures. It accepts any CRC64.
 
 use std::{
-    io::{self, BufRead, BufReader, Write},
+    io::{BufRead, BufReader},
     net::TcpListener,
     path::Path,
     process::{Child, Command, Stdio},
@@ -11,7 +11,7 @@ use std::{
 
 use tempfile::tempdir;
 
-use crate::{MIB, link::Link, s3, sample::Sample, unavailable, uploads::check_flips};
+use crate::{MIB, link::Link, s3, sample::Sample, skip::skip, unavailable, uploads::check_flips};
 
 const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/seaweedfs");
 
@@ -53,8 +53,7 @@ impl Drop for Server {
 async fn seaweedfs_serves_every_call_and_its_refusals_name_a_setting() {
     let installed = Command::new(SCRIPT).arg("path").output().unwrap();
     if !installed.status.success() {
-        let why = String::from_utf8_lossy(&installed.stderr);
-        return write!(io::stderr(), "SKIPPED: {why}").unwrap();
+        return skip("there is no S3 server: run `scripts/seaweedfs install`");
     }
     let dir = tempdir().unwrap();
     let server = (0..3).find_map(|attempt| Server::start(&dir.path().join(attempt.to_string())));
