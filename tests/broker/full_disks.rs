@@ -1,7 +1,6 @@
 //! Nodes on small file systems that producers or another program fill. No node exits for it.
 
 use std::{
-    fs::File,
     io::Write,
     net::SocketAddr,
     sync::Arc,
@@ -320,7 +319,7 @@ fn a_program_that_keeps_writing_does_not_get_the_ballast() {
             }
             delete(&mut client, "orders");
         });
-        let mut file = File::create(disk.path().join("runaway")).unwrap();
+        let mut file = disk.foreign_file();
         while !requests.is_finished() {
             // Nearly all of these fail.
             let _ = file.write_all(&[1; 4096]);

@@ -22,6 +22,7 @@ mod durability;
 mod dynamic_quorum;
 mod embedding;
 mod failover;
+mod file_systems;
 mod followers;
 mod full_disks;
 mod groups;

@@ -1,9 +1,10 @@
-//! A small file system that a test can fill and freeze: a real ext4 on a loop file of its own.
+//! A small file system that a test can fill and freeze: a real ext4 on a loop file of its own, or XFS with `FILE_SYSTEM=xfs`.
 //!
 //! It needs the right to mount. A guard process thaws and unmounts it when its standard input closes, so a killed test leaves
 //! nothing frozen or mounted.
 
 use std::{
+    env,
     fs::{self, File},
     io::{ErrorKind, Write},
     os::{
@@ -28,7 +29,7 @@ const BLOCK_SIZE: u64 = 4096;
 const IMAGE: &str = "image";
 const COPY: &str = "copy";
 
-/// Holds the files of another program.
+/// The file of another program. It exists from the start, because a full XFS creates no file.
 const FOREIGN: &str = "foreign";
 
 /// `$1` is the mount point, and `$2` the loop file. The unmount is lazy, because a killed test's nodes may still have open files.
@@ -39,7 +40,14 @@ rm -f "$2"
 rmdir "$1" "${1%/*}"
 "#;
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FileSystem {
+    Ext4,
+    Xfs,
+}
+
 pub(crate) struct SmallDisk {
+    file_system: FileSystem,
     path: PathBuf,
     guard: Child,
     /// Holds the loop file and the mount point.
@@ -50,21 +58,38 @@ impl SmallDisk {
     /// A file system on a device of this size, of which its journal and its inodes take a part. `None`, with a printed reason,
     /// if the machine does not allow it.
     pub(crate) fn new(size_bytes: u64) -> Option<Self> {
-        let mounted = Self::mount(size_bytes);
-        mounted
-            .inspect_err(|why| super::skip(format_args!("there is no small file system: {why}")))
+        match env::var("FILE_SYSTEM").as_deref() {
+            Ok("ext4") | Err(_) => Self::with(FileSystem::Ext4, size_bytes),
+            Ok("xfs") => Self::with(FileSystem::Xfs, size_bytes),
+            Ok(other) => panic!("FILE_SYSTEM is ext4 or xfs, not {other}"),
+        }
+    }
+
+    pub(crate) fn with(file_system: FileSystem, size_bytes: u64) -> Option<Self> {
+        Self::create(file_system, size_bytes)
+            .map_err(super::skip)
             .ok()
     }
 
-    fn mount(size_bytes: u64) -> Result<Self, String> {
+    fn create(file_system: FileSystem, size_bytes: u64) -> Result<Self, String> {
+        if fs::metadata("/proc/self").is_ok_and(|it| it.uid() != 0) {
+            return Err(
+                "power cuts, full disks and hung disks need root, to mount a file system"
+                    .to_owned(),
+            );
+        }
         let home = tempfile::tempdir().expect("a directory");
         let (image, path) = (home.path().join(IMAGE), home.path().join("disk"));
         let sized = File::create(&image).and_then(|file| file.set_len(size_bytes));
         sized.expect("a loop file");
         fs::create_dir(&path).expect("a mount point");
-        // No blocks are reserved for root, who runs these tests.
-        let options = ["-q", "-m0", "-b4096", "-i8192"];
-        run(Command::new("mkfs.ext4").args(options).arg(&image))?;
+        let (mkfs, options): (_, &[_]) = match file_system {
+            // No blocks are reserved for root, who runs these tests.
+            FileSystem::Ext4 => ("mkfs.ext4", &["-m0", "-b4096", "-i8192"]),
+            // The option allows less than 300 MB.
+            FileSystem::Xfs => ("mkfs.xfs", &["--unsupported"]),
+        };
+        run(Command::new(mkfs).arg("-q").args(options).arg(&image))?;
         let guard = Command::new("sh")
             .args(["-c", GUARD, "guard"])
             .args([&path, &image])
@@ -75,11 +100,16 @@ impl SmallDisk {
             .process_group(0)
             .spawn()
             .map_err(|err| format!("sh: {err}"))?;
-        let disk = Self { path, guard, home };
-        run(Command::new("mount")
-            .args(["-t", "ext4", "-o", "loop"])
-            .args([&image, &disk.path]))?;
-        fs::create_dir(disk.path.join(FOREIGN)).expect("a directory");
+        let disk = Self {
+            file_system,
+            path,
+            guard,
+            home,
+        };
+        let without_paths = |why: String| why.replace(&*disk.home.path().to_string_lossy(), "");
+        disk.mount().map_err(without_paths)?;
+        let foreign = File::create(disk.path.join(FOREIGN));
+        foreign.and_then(|it| it.sync_all()).expect("a file");
         Ok(disk)
     }
 
@@ -93,7 +123,14 @@ impl SmallDisk {
         stat.blocks() * stat.fragment_size()
     }
 
+    /// XFS first takes back what it has preallocated, as it does before it refuses a write.
     pub(crate) fn usable_bytes(&self) -> u64 {
+        if self.file_system == FileSystem::Xfs {
+            run(Command::new("xfs_spaceman")
+                .args(["-c", "prealloc -s"])
+                .arg(&self.path))
+            .expect("it is mounted");
+        }
         let stat = statvfs(&self.path).expect("it is mounted");
         stat.blocks_available() * stat.fragment_size()
     }
@@ -117,16 +154,18 @@ impl SmallDisk {
     /// Another program takes all but about so many bytes, at once.
     pub(crate) fn fill_until(&self, usable_bytes: u64) {
         let file = self.foreign_file();
+        let end = file.metadata().expect("it is open").len();
         let size = self.usable_bytes().saturating_sub(usable_bytes) / BLOCK_SIZE * BLOCK_SIZE;
-        // It may get less: a node writes meanwhile, and the file's extents need blocks too.
-        let _ = posix_fallocate(&file, 0, size.cast_signed());
+        // It may get less: a node writes meanwhile, and the file's extents need blocks too. XFS refuses all of a piece that does not fit.
+        for start in (0..size).step_by(1 << 20) {
+            let piece = (size - start).min(1 << 20);
+            let _ = posix_fallocate(&file, (end + start).cast_signed(), piece.cast_signed());
+        }
     }
 
-    /// The other program removes its files.
+    /// The other program empties its file.
     pub(crate) fn unfill(&self) {
-        for entry in fs::read_dir(self.path.join(FOREIGN)).expect("a directory") {
-            fs::remove_file(entry.expect("an entry").path()).expect("it was there");
-        }
+        self.foreign_file().set_len(0).expect("it needs no space");
     }
 
     /// Every write to the file system blocks, until [`Self::thaw`]. A process that is blocked so cannot even be killed.
@@ -184,10 +223,19 @@ impl SmallDisk {
     fn mount_copy(&self) {
         let image = self.home.path().join(IMAGE);
         fs::rename(self.home.path().join(COPY), &image).expect("it replaces the loop file");
+        self.mount().expect("it mounts");
+    }
+
+    fn mount(&self) -> Result<(), String> {
+        let options = match self.file_system {
+            FileSystem::Ext4 => ["-t", "ext4", "-o", "loop"],
+            // Another mount namespace may still have the original of a copy.
+            FileSystem::Xfs => ["-t", "xfs", "-o", "loop,nouuid"],
+        };
+        let image = self.home.path().join(IMAGE);
         run(Command::new("mount")
-            .args(["-t", "ext4", "-o", "loop"])
+            .args(options)
             .args([&image, &self.path]))
-        .expect("it mounts");
     }
 
     /// Does nothing unless the file system is frozen.
@@ -209,9 +257,9 @@ impl SmallDisk {
         }
     }
 
-    fn foreign_file(&self) -> File {
-        let file = tempfile::NamedTempFile::new_in(self.path.join(FOREIGN));
-        file.expect("an inode").keep().expect("it stays").0
+    pub(crate) fn foreign_file(&self) -> File {
+        let file = File::options().append(true).open(self.path.join(FOREIGN));
+        file.expect("it is mounted")
     }
 }
 

@@ -1,0 +1,140 @@
+//! File systems that behave unlike ext4.
+
+use std::{
+    fs,
+    os::unix::fs::MetadataExt,
+    path::Path,
+    process::{Child, Command},
+    sync::Arc,
+};
+
+use nix::{
+    sys::signal::{Signal::SIGTERM, kill},
+    unistd::Pid,
+};
+
+use crate::common::{
+    batch,
+    nodes::{METADATA, Nodes},
+    produce_request, skip,
+    small_disk::{FileSystem, SmallDisk},
+    wait::until,
+};
+
+const KAFKA_STORAGE_ERROR: i16 = 56;
+
+#[test]
+fn space_that_xfs_has_preallocated_counts_as_free() {
+    const PARTITIONS: i32 = 24;
+    const RECORD_BYTES: usize = 128 << 10;
+    let Some(disk) = SmallDisk::with(FileSystem::Xfs, 300 << 20).map(Arc::new) else {
+        return;
+    };
+    let mut nodes = Nodes::new();
+    nodes.put_on(1, METADATA, &disk);
+    nodes.start_alone(1);
+    let mut client = nodes.client(1);
+    client.create_topic_with("t", PARTITIONS, &[("retention.ms", "-1")]);
+    let (room, reserve) = (disk.usable_bytes(), disk.total_bytes() / 20);
+
+    let (value, mut written) = ("v".repeat(RECORD_BYTES), 0);
+    for index in (0..PARTITIONS).cycle() {
+        let response = client.produce("t", index, batch(&[&value]));
+        match response.responses[0].partition_responses[0].error_code {
+            0 => written += RECORD_BYTES as u64,
+            KAFKA_STORAGE_ERROR => break,
+            code => panic!("{code}"),
+        }
+    }
+    assert!(
+        (room - written).abs_diff(reserve) < reserve / 2,
+        "{written} of {room} bytes"
+    );
+}
+
+#[test]
+fn a_clean_stop_on_fuse_survives_a_power_cut() {
+    on_fuse(|nodes| nodes.stop(1));
+}
+
+/// The start removes the journal.
+#[test]
+fn a_replayed_journal_on_fuse_survives_a_power_cut() {
+    on_fuse(|nodes| {
+        nodes.kill(1);
+        nodes.start_alone(1);
+        nodes.kill(1);
+    });
+}
+
+/// Writes synced records, lets `end` end the node, and cuts the power of the disk below FUSE.
+fn on_fuse(end: fn(&mut Nodes)) {
+    const PARTITIONS: i32 = 10;
+    const RECORDS: i64 = 20;
+    let mut nodes = Nodes::new();
+    let Some(disk) = nodes.small_disk(1, METADATA, 256 << 20) else {
+        return;
+    };
+    let Some(fuse) = Fuse::cover(&nodes.home(1).join(METADATA)) else {
+        return skip("FUSE needs /dev/fuse and bindfs");
+    };
+    nodes.start_alone(1);
+    let mut client = nodes.client(1);
+    client.create_topic_with(
+        "t",
+        PARTITIONS,
+        &[("flush.messages", "1"), ("retention.ms", "-1")],
+    );
+    // A write to one partition would bypass the journal.
+    let mut request = produce_request("t", 0, batch(&[&"v".repeat(1000)]));
+    let first = request.topic_data[0].partition_data.remove(0);
+    request.topic_data[0].partition_data = (0..PARTITIONS)
+        .map(|index| first.clone().with_index(index))
+        .collect();
+    for _ in 0..RECORDS {
+        let topic = client.call(9, &request).responses.remove(0);
+        assert!(
+            topic
+                .partition_responses
+                .iter()
+                .all(|it| it.error_code == 0)
+        );
+    }
+    drop(client);
+    end(&mut nodes);
+    drop(fuse);
+    disk.cut_power();
+    disk.restore_power();
+
+    nodes.start_alone(1);
+    for index in 0..PARTITIONS {
+        let fetched = nodes.client(1).fetch("t", index, 0);
+        assert_eq!(fetched.responses[0].partitions[0].high_watermark, RECORDS);
+    }
+}
+
+/// A process that passes all calls on to the directory below its mount.
+struct Fuse(Child);
+
+impl Fuse {
+    fn cover(dir: &Path) -> Option<Self> {
+        let dir = dir.canonicalize().unwrap();
+        let device = || fs::metadata(&dir).unwrap().dev();
+        let below = device();
+        let mut bindfs = Command::new("setpriv")
+            .args(["--pdeathsig", "TERM", "bindfs", "-f"])
+            .args([&dir, &dir])
+            .spawn()
+            .ok()?;
+        until(|| device() != below || bindfs.try_wait().unwrap().is_some());
+        (device() != below).then(|| Self(bindfs))
+    }
+}
+
+impl Drop for Fuse {
+    /// On this signal it unmounts.
+    fn drop(&mut self) {
+        let _ = kill(Pid::from_raw(self.0.id().cast_signed()), SIGTERM);
+        let _ = self.0.wait();
+    }
+}
