@@ -53,6 +53,8 @@ mod internal {
     pub(crate) mod metrics;
 }
 
+#[doc(hidden)]
+pub use self::process::{paths, systemd};
 pub use self::{
     config::Config,
     host::Failure,

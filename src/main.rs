@@ -1,14 +1,19 @@
 //! The `sordini` binary: reads the command line and runs a broker until it is told to stop.
 
 use std::{
-    io::ErrorKind, os::unix::fs::MetadataExt, path::Path, process::ExitCode, time::Duration,
+    mem,
+    path::{Path, PathBuf},
+    process::ExitCode,
+    ptr,
+    time::Duration,
 };
 
 use controller::error::Error;
+use nix::libc;
 use sordini::{
     Config, Failure, StartError,
     cli::{self, Exit},
-    descriptors, logging, memory, resident, version, workers,
+    descriptors, logging, memory, paths, resident, systemd, version, workers,
 };
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
@@ -40,6 +45,12 @@ fn start(config: Config) -> Exit {
     for warning in config.warnings() {
         warn!("{warning}");
     }
+    if systemd::is_service()
+        && let Err(why) = check_lasting(&data_dirs(&config))
+    {
+        report_failure(&why);
+        return Exit::Directory;
+    }
     if let Err(err) = descriptors::raise_limit() {
         warn!("cannot raise the limit of open files: {err}");
     }
@@ -63,13 +74,39 @@ fn start(config: Config) -> Exit {
     }
 }
 
+/// The directories that may have the only copy of records or metadata.
+fn data_dirs(config: &Config) -> Vec<PathBuf> {
+    let bucket = config.tiering.as_ref().and_then(|it| it.bucket.directory());
+    config
+        .all_dirs()
+        .cloned()
+        .chain(bucket.map(PathBuf::from))
+        .collect()
+}
+
+/// Apache Kafka's default and its sample files keep the logs in `/tmp`.
+fn check_lasting(dirs: &[PathBuf]) -> Result<(), String> {
+    for dir in dirs {
+        let shown = dir.display();
+        if paths::is_in_private_tmp(dir) {
+            return Err(format!(
+                "cannot start: systemd would delete {shown} with all its data when the service stops (PrivateTmp). Choose a directory \
+                 outside of /tmp and /var/tmp, as in log.dirs=/var/lib/sordini"
+            ));
+        }
+        if paths::is_temporary(dir) {
+            warn!(
+                "{shown} is in a temporary directory: the system may delete its data at a boot, or by age"
+            );
+        }
+    }
+    Ok(())
+}
+
 /// Under `ulimit -v`, lets all threads share one arena of glibc's allocator. It would reserve 64 MiB of address space for each thread.
 #[cfg(target_env = "gnu")]
 fn save_address_space() {
-    use nix::{
-        libc,
-        sys::resource::{RLIM_INFINITY, Resource, getrlimit},
-    };
+    use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
     if getrlimit(Resource::RLIMIT_AS).is_ok_and(|(soft, _)| soft != RLIM_INFINITY) {
         // SAFETY: the call takes only numbers, and there is no other thread yet that could allocate.
         unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
@@ -96,8 +133,10 @@ async fn run(mut config: Config) -> Exit {
         }
     };
     tokio::pin!(told);
+    let dirs = data_dirs(&config);
     let started = tokio::select! {
         started = sordini::start(config) => started,
+        never = systemd::report_start() => match never {},
         signal = &mut told => {
             info!("{signal} received while starting");
             return Exit::Done;
@@ -107,15 +146,15 @@ async fn run(mut config: Config) -> Exit {
         Ok(running) => running,
         Err(err) => {
             let cause = std::error::Error::source(&err).map(|cause| format!(": {cause}"));
-            error!("cannot start: {err}{}", cause.unwrap_or_default());
-            if let Some(advice) = advice_on_owner(&err) {
-                error!("{advice}");
-            }
+            report_failure(&format!("cannot start: {err}{}", cause.unwrap_or_default()));
+            explain(&dirs, Some(&err));
             return match err {
                 StartError::Directory(_) => Exit::Directory,
                 StartError::Listen { .. }
                 | StartError::Metrics { .. }
                 | StartError::Http { .. } => Exit::Address,
+                // At a boot the name may resolve a moment later, and the unit does not retry a wrong configuration.
+                StartError::Host { .. } if systemd::is_service() => Exit::Failed,
                 StartError::Host { .. }
                 | StartError::Certificates(_)
                 | StartError::Keys { .. }
@@ -130,35 +169,52 @@ async fn run(mut config: Config) -> Exit {
             };
         }
     };
+    // The node also starts with some of its directories offline. One that hangs must not hold up this task.
+    drop(network::task::spawn_blocking(move || explain(&dirs, None)));
+    systemd::report_serving();
     resident::release_code();
     tokio::select! {
         signal = told => info!("{signal} received"),
         why = running.failed() => {
-            error!("Shutdown broker because {why}");
+            report_failure(&format!("Shutdown broker because {why}"));
             running.announce(&why).await;
             return exit_after(&why);
         }
     }
+    systemd::report_stopping();
     running.stop().await;
     Exit::Done
 }
 
-/// A volume often belongs to root, or to the user of another image.
-fn advice_on_owner(err: &StartError) -> Option<String> {
-    let StartError::Directory(storage::error::Error::Io { path, source, .. }) = err else {
-        return None;
+fn report_failure(why: &str) {
+    error!("{why}");
+    systemd::report_failure(why);
+}
+
+/// Logs the causes that the system's errors do not name.
+fn explain(dirs: &[PathBuf], err: Option<&StartError>) {
+    use storage::error::Error::Io;
+    let failed = match err {
+        Some(
+            StartError::Directory(Io { path, .. })
+            | StartError::Controller(Error::Storage(Io { path, .. })),
+        ) => Some(path.as_path()),
+        _ => None,
     };
-    let (path, found) = path
-        .ancestors()
-        .find_map(|it| Some((it, it.metadata().ok()?)))?;
-    let (owner, user) = (found.uid(), Path::new("/proc/self").metadata().ok()?.uid());
-    (source.kind() == ErrorKind::PermissionDenied && owner != user).then(|| {
-        format!(
-            "{} belongs to user {owner}, and this process runs as user {user}. Give the directory to user {user} (chown -R), or run as \
-             user {owner}: in a container with --user {owner}",
-            path.display()
-        )
-    })
+    for why in dirs.iter().filter_map(|it| paths::why_unusable(it, failed)) {
+        error!("{why}");
+    }
+    if let Some(err @ (StartError::Certificates(_) | StartError::Keys { .. })) = err {
+        // These errors have the file only in their text, which may come from the Kerberos library.
+        let text = err.to_string();
+        let files = text
+            .split([' ', ':', ',', '=', '(', ')', '"', '\''])
+            .map(Path::new);
+        let mut missing = files.filter(|it| it.is_absolute() && !it.exists());
+        if let Some(why) = missing.find_map(paths::why_hidden) {
+            error!("{why}");
+        }
+    }
 }
 
 fn exit_after(failure: &Failure) -> Exit {
@@ -211,9 +267,10 @@ impl Signals {
 
 /// Whether whoever started this process had SIGHUP ignored. To listen to a signal ends that.
 fn is_hangup_ignored() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // A bit for each signal, from 1 on.
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    ignored.is_some_and(|mask| mask & 1 << (SignalKind::hangup().as_raw_value() - 1) != 0)
+    // SAFETY: zeros are a valid `sigaction`. Without a new action, the call only writes the current one there.
+    unsafe {
+        let mut action: libc::sigaction = mem::zeroed();
+        libc::sigaction(libc::SIGHUP, ptr::null(), &raw mut action) == 0
+            && action.sa_sigaction == libc::SIG_IGN
+    }
 }

@@ -6,8 +6,12 @@ pub mod descriptors;
 pub(crate) mod log_throttle;
 pub mod logging;
 pub mod memory;
+#[doc(hidden)]
+pub mod paths;
 pub(crate) mod peak;
 pub mod resident;
+#[doc(hidden)]
+pub mod systemd;
 pub mod workers;
 pub(crate) mod yield_budget;
 

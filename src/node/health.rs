@@ -13,7 +13,10 @@ use crate::{
     broker::{Broker, STOPPING},
     http::monitoring::Probe,
     metrics::{Metrics, list},
-    process::log_throttle::LogThrottle,
+    process::{
+        log_throttle::LogThrottle,
+        systemd::{self, Step},
+    },
 };
 
 /// How long the result of a probe holds if it calls other nodes. Probes need no credentials, so this bounds what they can cause.
@@ -51,7 +54,14 @@ impl Health {
     }
 
     pub(super) fn enter(&self, phase: Phase) {
+        let step = match phase {
+            Phase::Recovery => Step::Working,
+            _ => Step::Waiting,
+        };
         self.phase.store(Arc::new(phase));
+        if let Err(status) = self.broker() {
+            systemd::enter(step(status));
+        }
     }
 
     /// The error says why the probe fails.

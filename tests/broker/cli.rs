@@ -5,9 +5,10 @@ use std::{
     fs,
     io::{BufRead, BufReader, Lines},
     net::TcpListener,
-    os::unix::ffi::OsStrExt,
+    os::unix::{ffi::OsStrExt, net::UnixDatagram},
     path::Path,
     process::{Child, ChildStdout, Command, Output, Stdio},
+    time::Duration,
 };
 
 use nix::{
@@ -315,6 +316,36 @@ fn a_start_can_be_interrupted() {
     send(&broker, Signal::SIGTERM);
     // Not by the signal.
     assert_eq!(broker.wait().unwrap().code(), Some(0));
+}
+
+/// `compat-tests/systemd` has the cases that need a real systemd.
+#[test]
+fn systemd_learns_when_the_node_is_ready_and_when_it_stops() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("notify");
+    let systemd = UnixDatagram::bind(&socket).unwrap();
+    systemd
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
+    let receives = |state: &str| {
+        let mut message = [0; 1024];
+        while let Ok(size) = systemd.recv(&mut message) {
+            if text(&message[..size]).contains(state) {
+                return true;
+            }
+        }
+        false
+    };
+    let mut broker = broker_in(&dir.path().join("logs"))
+        .env("NOTIFY_SOCKET", &socket)
+        .stdout(Stdio::null())
+        .spawn()
+        .unwrap();
+    let is_ready = receives("READY=1\nSTATUS=the node has started");
+    send(&broker, Signal::SIGTERM);
+    assert_eq!(broker.wait().unwrap().code(), Some(0));
+    assert!(is_ready);
+    assert!(receives("STOPPING=1"));
 }
 
 /// A terminal that closes sends SIGHUP, and takes what the broker would write to with it.

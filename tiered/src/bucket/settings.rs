@@ -195,6 +195,13 @@ impl Settings {
         KEYS.iter().any(|(known, _)| *known == key)
     }
 
+    /// The bucket's path, if it is a directory.
+    #[doc(hidden)]
+    pub fn directory(&self) -> Option<&str> {
+        let root = self.values.get(ROOT).map(String::as_str);
+        root.filter(|_| self.kind == Kind::Directory)
+    }
+
     /// The bound of the cache: 128 MiB by default, less in a process with less than 1 GiB, and at least 8 MiB.
     ///
     /// The plug-in's "no bound" and the size of its cache on disk are no amounts of memory, so they give the default.
