@@ -52,6 +52,18 @@ pub struct Space {
     pub usable: u64,
 }
 
+impl Space {
+    fn of_blocks(total: u64, usable: u64, block_size: u64) -> Self {
+        // The count of a full XFS is negative at times.
+        let usable = usable.cast_signed().max(0).unsigned_abs();
+        Self {
+            // File systems in a cloud report sizes near the limit.
+            total: total.saturating_mul(block_size),
+            usable: usable.saturating_mul(block_size),
+        }
+    }
+}
+
 /// Held as long as the process may write to a directory; released on drop.
 pub trait Lock: Send + Sync + fmt::Debug {
     /// Leaves a note in the lock file for the next holder; returns the last holder's.
@@ -255,11 +267,8 @@ impl Disk for RealDisk {
     #[allow(clippy::useless_conversion, reason = "macOS counts blocks in 32 bits")]
     fn space(&self, path: &Path) -> io::Result<Space> {
         let stat = nix::sys::statvfs::statvfs(path)?;
-        let unit = stat.fragment_size();
-        Ok(Space {
-            total: u64::from(stat.blocks()) * unit,
-            usable: u64::from(stat.blocks_available()) * unit,
-        })
+        let (total, usable) = (stat.blocks().into(), stat.blocks_available().into());
+        Ok(Space::of_blocks(total, usable, stat.fragment_size()))
     }
 
     fn preallocated_bytes(&self, root: &Path) -> u64 {
@@ -463,5 +472,20 @@ impl Drop for RealLock {
         // lock of the next holder in this process.
         self.file = None;
         held.remove(&self.path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_count_of_blocks_gives_a_size() {
+        assert_eq!(Space::of_blocks(10, 3, 4096).usable, 3 * 4096);
+        assert_eq!(
+            Space::of_blocks(10, (-2_i64).cast_unsigned(), 4096).usable,
+            0
+        );
+        assert_eq!(Space::of_blocks(1 << 60, 1 << 60, 4096).total, u64::MAX);
     }
 }

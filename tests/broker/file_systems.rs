@@ -70,7 +70,7 @@ fn a_replayed_journal_on_fuse_survives_a_power_cut() {
 /// Writes synced records, lets `end` end the node, and cuts the power of the disk below FUSE.
 fn on_fuse(end: fn(&mut Nodes)) {
     const PARTITIONS: i32 = 10;
-    const RECORDS: i64 = 20;
+    const RECORDS: usize = 20;
     let mut nodes = Nodes::new();
     let Some(disk) = nodes.small_disk(1, METADATA, 256 << 20) else {
         return;
@@ -86,7 +86,8 @@ fn on_fuse(end: fn(&mut Nodes)) {
         &[("flush.messages", "1"), ("retention.ms", "-1")],
     );
     // A write to one partition would bypass the journal.
-    let mut request = produce_request("t", 0, batch(&[&"v".repeat(1000)]));
+    let batch = batch(&[&"v".repeat(1000)]);
+    let mut request = produce_request("t", 0, batch.clone());
     let first = request.topic_data[0].partition_data.remove(0);
     request.topic_data[0].partition_data = (0..PARTITIONS)
         .map(|index| first.clone().with_index(index))
@@ -109,7 +110,9 @@ fn on_fuse(end: fn(&mut Nodes)) {
     nodes.start_alone(1);
     for index in 0..PARTITIONS {
         let fetched = nodes.client(1).fetch("t", index, 0);
-        assert_eq!(fetched.responses[0].partitions[0].high_watermark, RECORDS);
+        // The end offset would survive without the records.
+        let records = fetched.responses[0].partitions[0].records.clone();
+        assert_eq!(records.unwrap_or_default().len(), RECORDS * batch.len());
     }
 }
 
