@@ -129,7 +129,7 @@ impl Log {
 
     /// Makes a log durable that is complete, file by file.
     pub(crate) fn sync_files(&self) -> Result<(), Error> {
-        self.flush()?;
+        self.sync_snapshot(self.flush()?)?;
         let active = Arc::clone(&self.writer()?.active.segment);
         active.sync(true)
     }
