@@ -24,7 +24,7 @@ use std::{
     fmt, io,
     path::{Path, PathBuf},
     sync::{
-        Arc, OnceLock,
+        Arc, Mutex, OnceLock,
         atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering::Relaxed},
     },
 };
@@ -35,6 +35,7 @@ use super::Volume;
 use crate::{
     disk::{Disk, Space},
     error::Error,
+    mutex::lock,
 };
 
 /// The default reserve is 5 % of the file system, and at most this.
@@ -102,6 +103,8 @@ pub struct FileSystem {
     has_postponed: AtomicBool,
     /// See [`TICKS_AFTER_FAILURE`].
     ticks_to_wait: AtomicU8,
+    /// [`Disk::preallocated_bytes`] of all roots. It is costly, so it holds until the next [tick](Self::tick).
+    preallocated: Mutex<Option<u64>>,
     ballast: Ballast,
     on_low: OnceLock<Wake>,
 }
@@ -134,6 +137,7 @@ impl FileSystem {
             is_exhausted: AtomicBool::new(false),
             has_postponed: AtomicBool::new(false),
             ticks_to_wait: AtomicU8::new(0),
+            preallocated: Mutex::default(),
             on_low: OnceLock::new(),
         };
         // A directory that cannot be measured fails when it is opened.
@@ -229,6 +233,7 @@ impl FileSystem {
 
     /// Counts a period of the owner, which may measure several times in one.
     pub fn tick(&self) {
+        *lock(&self.preallocated) = None;
         let waits = &self.ticks_to_wait;
         let _ = waits.fetch_update(Relaxed, Relaxed, |it| it.checked_sub(1));
     }
@@ -352,9 +357,8 @@ impl FileSystem {
         let mut space = self.reported_space()?;
         if signed(space.usable) < 2 * Marks::of(space.total, self.configured_reserve).low() {
             let roots = self.roots.iter();
-            space.usable += roots
-                .map(|it| self.disk.preallocated_bytes(it))
-                .sum::<u64>();
+            let count = || roots.map(|it| self.disk.preallocated_bytes(it)).sum();
+            space.usable += *lock(&self.preallocated).get_or_insert_with(count);
             // XFS may have taken it back before it was counted.
             space.usable = space.usable.max(self.reported_space()?.usable);
         }

@@ -110,7 +110,9 @@ pub(crate) fn try_keep(segment: &Segment, part: Part, now: i64) -> Option<String
 fn try_copy(segment: &Segment, position: u64, to: &Path) -> io::Result<bool> {
     let place = &segment.place;
     // If the copy filled the disk, the next append to any log would take the directory offline.
-    if place.disk().space(&place.dir())?.usable / 2 < segment.size() - position {
+    let needed = 2 * (segment.size() - position);
+    let missing = needed.saturating_sub(place.disk().space(&place.dir())?.usable);
+    if 0 < missing && place.disk().preallocated_bytes(&place.volume.root) < missing {
         return Err(io::ErrorKind::StorageFull.into());
     }
     let from = place.volume.open(&segment.log.path(place), Mode::Open)?;

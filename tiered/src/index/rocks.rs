@@ -97,15 +97,16 @@ pub(super) fn check_disk(dir: &Path, size_bytes: u64) -> Result<(), Error> {
 }
 
 fn check_space(dir: &Path, size_bytes: u64) -> Result<(), Error> {
-    match disk::real().space(dir) {
+    let (disk, needed) = (disk::real(), FREE_BYTES_MIN + size_bytes);
+    let preallocated = || dir.parent().map_or(0, |it| disk.preallocated_bytes(it));
+    let is_short = |usable| usable < needed && preallocated() < needed - usable;
+    match disk.space(dir) {
         // Some network file systems report no size.
-        Ok(space) if 0 < space.total && space.usable < FREE_BYTES_MIN + size_bytes => {
-            Err(Error(format!(
-                "the disk with {} has only {} free bytes",
-                dir.display(),
-                space.usable
-            )))
-        }
+        Ok(space) if 0 < space.total && is_short(space.usable) => Err(Error(format!(
+            "the disk with {} has only {} free bytes",
+            dir.display(),
+            space.usable
+        ))),
         _ => Ok(()),
     }
 }
