@@ -26,9 +26,11 @@ pub(crate) enum Step {
     Waiting(&'static str),
 }
 
-/// Has systemd started this very process? The children of a service, such as the jobs of a CI runner, inherit its variables.
+/// Does this process run under the package's unit, or has systemd 248 or newer started it directly? systemd's other variables prove
+/// nothing: the children of any service inherit them, such as the jobs of a CI runner.
 pub fn is_service() -> bool {
-    env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid == process::id().to_string())
+    env::var_os("SORDINI_SERVICE").is_some()
+        || env::var("SYSTEMD_EXEC_PID").is_ok_and(|pid| pid == process::id().to_string())
 }
 
 /// Reports the steps of the start, until it is dropped.
