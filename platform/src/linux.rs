@@ -4,6 +4,9 @@ pub mod file;
 pub mod file_system;
 pub mod page_cache;
 pub mod process;
+#[cfg(test)]
+#[path = "../../tests/common/skip.rs"]
+mod skip;
 #[cfg(feature = "socket")]
 pub mod socket;
 

@@ -26,9 +26,9 @@ mod file_systems;
 mod followers;
 mod full_disks;
 mod groups;
-#[cfg(feature = "tiered")]
 mod hung_disks;
 mod idempotence;
+#[cfg(feature = "tiered")]
 mod internal_topics;
 mod kraft;
 mod licences;

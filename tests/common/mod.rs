@@ -133,6 +133,8 @@ impl TestBroker {
         dir: TempDir,
         properties: &[(&str, &str)],
     ) -> Result<TestBroker, StartError> {
+        // As `main` does. A machine with many cores runs many brokers in this process.
+        sordini::descriptors::raise_limit().expect("it is allowed");
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()

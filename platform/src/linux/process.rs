@@ -49,14 +49,17 @@ fn attributes() -> nix::Result<libc::sched_attr> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::linux::skip::skip;
 
     #[test]
     fn only_the_time_slice_changes() {
         let before = attributes().unwrap();
+        if before.sched_runtime == 0 {
+            return skip("time slices need Linux 6.12");
+        }
         ask_for_long_slices().unwrap();
         let after = attributes().unwrap();
-        let is_known = before.sched_runtime != 0;
-        assert_eq!(after.sched_runtime, if is_known { SLICE_MAX_NS } else { 0 });
+        assert_eq!(after.sched_runtime, SLICE_MAX_NS);
         assert_eq!(
             (after.sched_policy, after.sched_nice),
             (before.sched_policy, before.sched_nice)

@@ -9,11 +9,8 @@ use std::{
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use tempfile::TempDir;
 
-use self::skip::skip;
 use super::*;
-
-#[path = "../../../../tests/common/skip.rs"]
-mod skip;
+use crate::linux::skip::skip;
 
 const SIZE: usize = 1 << 20;
 
@@ -67,7 +64,8 @@ fn release_and_read(dir: &Path) {
     file.sync_all().unwrap();
     release(&file, 0).unwrap();
     assert!(!has(&file, 0, SIZE));
-    file.read_exact_at(&mut [0], 0).unwrap();
+    // A read might read ahead to the end.
+    file.write_all_at(&content[..SIZE / 4], 0).unwrap();
     assert!(has(&file, 0, 1) && !has(&file, 0, SIZE));
 
     file.read_exact_at(&mut content, 0).unwrap();
