@@ -1,7 +1,6 @@
 //! A broker returns without a log that it had. No other replica deletes its records to follow an empty one.
 
 mod metadata;
-#[cfg(feature = "tiered")]
 mod tiered;
 
 use std::{collections::BTreeMap, fs, path::PathBuf, time::Instant};
