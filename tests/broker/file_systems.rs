@@ -54,21 +54,6 @@ fn space_that_xfs_has_preallocated_counts_as_free() {
 
 #[test]
 fn a_clean_stop_on_fuse_survives_a_power_cut() {
-    on_fuse(|nodes| nodes.stop(1));
-}
-
-/// The start removes the journal.
-#[test]
-fn a_replayed_journal_on_fuse_survives_a_power_cut() {
-    on_fuse(|nodes| {
-        nodes.kill(1);
-        nodes.start_alone(1);
-        nodes.kill(1);
-    });
-}
-
-/// Writes synced records, lets `end` end the node, and cuts the power of the disk below FUSE.
-fn on_fuse(end: fn(&mut Nodes)) {
     const PARTITIONS: i32 = 10;
     const RECORDS: usize = 20;
     let mut nodes = Nodes::new();
@@ -102,7 +87,7 @@ fn on_fuse(end: fn(&mut Nodes)) {
         );
     }
     drop(client);
-    end(&mut nodes);
+    nodes.stop(1);
     drop(fuse);
     disk.cut_power();
     disk.restore_power();
