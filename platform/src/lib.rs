@@ -1,7 +1,7 @@
 //! The system calls that only Linux has. No other crate makes one, or reads `/proc` and `/sys` by itself.
 //!
-//! `linux` and `posix` have the same items, and `linux` documents them. `posix` is for development on macOS. It keeps every promise of
-//! durability, and gives up speed: it copies what Linux sends from the page cache, and drops hints.
+//! `linux` and `posix` have the same items, and `linux` documents them. `posix` is for development on macOS. It syncs all that
+//! `linux` syncs. It copies what Linux sends from the page cache, drops hints, has no ballast, and cannot tell a kill from a power cut.
 
 #![doc(hidden)]
 

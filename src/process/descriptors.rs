@@ -80,6 +80,7 @@ impl DescriptorBudget {
 /// If the system refuses, which it has no reason to.
 pub fn raise_limit() -> io::Result<()> {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
+    #[allow(clippy::unnecessary_min_or_max, reason = "only Linux has no maximum")]
     let wanted = hard.min(platform::process::OPEN_FILES_MAX);
     if soft < wanted {
         setrlimit(Resource::RLIMIT_NOFILE, wanted, hard)?;
