@@ -62,6 +62,7 @@ lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
 	$(cargo) clippy $(TESTS) --all-targets -- -D warnings
 	@# Without jemalloc and tiered storage, and without the features that only tests turn on in dependencies.
 	cargo clippy --locked --workspace --exclude sordini-bench --no-default-features -- -D warnings
+	cargo clippy --locked -p sordini-platform --all-features --all-targets -- -D warnings
 	@# The setting takes the place of the build script that compiles librdkafka, which only linking needs.
 	cargo clippy --config "target.$$(rustc --print host-tuple).rdkafka.rustc-link-lib=[]" --locked -p sordini-bench --all-targets -- -D warnings
 	@scripts/prerequisites go
