@@ -12,7 +12,10 @@ use std::{
 };
 
 use nix::{
-    sys::signal::{Signal, kill},
+    sys::{
+        resource::{Resource, getrlimit},
+        signal::{Signal, kill},
+    },
     unistd::Pid,
 };
 
@@ -695,7 +698,11 @@ fn refuses(broker: &mut Command, what: &str, words: &[&str]) {
 fn lines_of_start(broker: &mut Child) -> Vec<String> {
     let lines = BufReader::new(broker.stdout.take().unwrap()).lines();
     let mut said = Vec::new();
-    for line in lines.map_while(Result::ok).take(20) {
+    for line in lines
+        .map_while(Result::ok)
+        .filter(|it| !is_about_this_machine(it))
+        .take(20)
+    {
         let is_last = line.contains("Transitioning from RECOVERY to RUNNING");
         said.push(line);
         if is_last {
@@ -716,7 +723,11 @@ fn lines_of_start(broker: &mut Child) -> Vec<String> {
 fn serving(broker: &mut Child) -> (Vec<String>, String, Lines<BufReader<ChildStdout>>) {
     let mut lines = BufReader::new(broker.stdout.take().unwrap()).lines();
     let mut said = Vec::new();
-    for line in lines.by_ref().map_while(Result::ok) {
+    for line in lines
+        .by_ref()
+        .map_while(Result::ok)
+        .filter(|it| !is_about_this_machine(it))
+    {
         said.push(line);
         if said.last().is_some_and(|line| line.contains("RUNNING")) {
             break;
@@ -785,4 +796,10 @@ fn shows(stdout: &[u8], line: &str) {
 
 fn text(bytes: &[u8]) -> &str {
     std::str::from_utf8(bytes).expect("text")
+}
+
+/// The broker rightly warns of a low hard limit, which no test can raise.
+fn is_about_this_machine(line: &str) -> bool {
+    let (_, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
+    hard < 4096 && line.contains("the limit of open files")
 }
