@@ -47,18 +47,25 @@ RUN groupadd --gid 1000 appuser \
         /opt/kafka /opt/kafka/config /opt/kafka/config/kraft /opt/kafka/logs \
         /opt/bitnami/kafka /opt/bitnami/kafka/config /opt/bitnami/kafka/config/certs /opt/bitnami/kafka/logs \
         /var/lib/kafka /var/lib/kafka/data /var/log/kafka /tmp/kafka-logs /tmp/kraft-combined-logs \
-        /bitnami /bitnami/kafka /bitnami/kafka/config /bitnami/kafka/data /kafka
+        /bitnami /bitnami/kafka /bitnami/kafka/config /bitnami/kafka/data /kafka /kafka/data
 
 COPY --chown=appuser:root docker/start /etc/kafka/docker
 COPY --chown=appuser:root docker/start /etc/confluent/docker
 COPY --chown=appuser:root docker/server.properties /opt/kafka/config/server.properties
+COPY docker/server.properties /usr/share/sordini/
 COPY docker/bin /opt/kafka/bin
 COPY docker/bitnami /opt/bitnami/scripts/kafka
 COPY docker/cacert-entrypoint.sh /__cacert_entrypoint.sh
-ENV PATH=$PATH:/opt/kafka/bin:/opt/busybox
-# The same files under the names of Confluent's, Bitnami's and wurstmeister's images, and of Apache Kafka 3.
+COPY docker/debezium-entrypoint.sh /docker-entrypoint.sh
+ENV PATH=$PATH:/opt/kafka/bin:/opt/busybox KAFKA_HOME=/opt/kafka SORDINI_IMAGE=1
+# The same files under the names of the other images, and of Apache Kafka 3. The working directory is / as in apache/kafka, but
+# Strimzi's and Debezium's commands start in Kafka's own directory. So / has its bin/*.sh and config.
 RUN for tool in /opt/kafka/bin/*.sh; do ln -s "$tool" "/usr/bin/$(basename "$tool" .sh)"; done \
  && for name in cub dub ub; do ln -s /opt/kafka/bin/cub /usr/bin/$name; done \
+ && for name in start create-topic list-topics watch-topic; do ln -s /docker-entrypoint.sh /usr/bin/$name; done \
+ && ln -s /opt/kafka/bin/*.sh /bin/ \
+ && ln -s /opt/kafka/config /config \
+ && ln -s /opt/kafka/bin /kafka/bin \
  && ln -s /opt/kafka/bin /opt/bitnami/kafka/bin \
  && ln -s /opt/bitnami/scripts/kafka/entrypoint.sh /opt/bitnami/scripts/kafka/run.sh / \
  && ln -s /etc/kafka/docker/run /usr/bin/start-kafka.sh \

@@ -30,7 +30,7 @@ const DEFAULT_PREFIX: &str = "SORDINI_DEFAULT_";
 pub(super) const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
 /// Variables that belong to start scripts: those of `kafka.docker.Constants` of 4.4.0, then those of the other images.
-const NOT_PROPERTIES: [&str; 32] = [
+const NOT_PROPERTIES: [&str; 33] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -57,6 +57,7 @@ const NOT_PROPERTIES: [&str; 32] = [
     "KAFKA_CREATE_TOPICS_SEPARATOR",
     "KAFKA_ENABLE_KRAFT",
     "KAFKA_EXTRA_FLAGS",
+    "KAFKA_HOME",
     "KAFKA_INITIAL_CONTROLLERS",
     "KAFKA_INTER_BROKER_PASSWORD",
     "KAFKA_INTER_BROKER_USER",
