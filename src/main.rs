@@ -45,6 +45,11 @@ fn start(config: Config) -> Exit {
     for warning in config.warnings() {
         warn!("{warning}");
     }
+    for dir in data_dirs(&config) {
+        if let Some(warning) = paths::warning_of_volumes(&dir) {
+            warn!("{warning}");
+        }
+    }
     if systemd::is_service()
         && let Err(why) = check_lasting(&data_dirs(&config))
     {

@@ -1,4 +1,4 @@
-//! Why this process cannot use a path, in words for the operator.
+//! Why this process cannot use a path, or would lose its data there, in words for the operator.
 //!
 //! "Permission denied" may come from an owner, from a directory above, or from systemd's sandbox. The sandbox is read from the mounts,
 //! so the advice holds for any unit and its drop-ins.
@@ -23,6 +23,60 @@ const LINKS_MAX: usize = 40;
 enum Sandbox {
     PrivateTmp,
     Hidden,
+}
+
+/// A line of `/proc/self/mountinfo`.
+struct Mount<'a> {
+    id: &'a str,
+    parent: &'a str,
+    /// The mounted path within its file system.
+    source: &'a str,
+    point: PathBuf,
+    is_writable: bool,
+    is_in_memory: bool,
+}
+
+impl Mount<'_> {
+    /// Would a new container find its files? The volumes that an engine makes for the image's `VOLUME` have names of 64 hex digits.
+    fn outlives_container(&self) -> bool {
+        let mut names = self.source.split("/volumes/").skip(1);
+        let is_discarded = names.any(|name| {
+            let name = name.trim_end_matches("/_data");
+            name.starts_with("kubernetes.io~empty-dir/")
+                || name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit())
+        });
+        self.point.parent().is_some() && !self.is_in_memory && !is_discarded
+    }
+
+    /// May the user have meant it for data? In doubt yes: a needless warning costs less than the records.
+    fn may_be_for_data(&self) -> bool {
+        const SYSTEM: [&str; 4] = ["/dev", "/proc", "/run", "/sys"];
+        const SETTINGS: [&str; 6] = [
+            "certs",
+            "config",
+            "docker-entrypoint-initdb.d",
+            "scripts",
+            "secrets",
+            "ssl",
+        ];
+        self.is_writable
+            && self.outlives_container()
+            && !SYSTEM.iter().any(|it| self.point.starts_with(it))
+            && !SETTINGS.iter().any(|it| self.point.ends_with(it))
+            && !self.point.is_file()
+    }
+}
+
+/// A warning if the user has given the container volumes, and `dir` is in none of them. The Dockerfile sets `SORDINI_IMAGE`.
+pub fn warning_of_volumes(dir: &Path) -> Option<String> {
+    std::env::var_os("SORDINI_IMAGE")?;
+    let mountinfo = platform::process::kernel_file("/proc/self/mountinfo")?;
+    let volumes = missed_volumes(&mountinfo, &nearest(dir))?;
+    Some(format!(
+        "{} is outside of the mounted volumes ({volumes}): its data is lost when the container is removed. To keep the data, copy it \
+         out of the stopped container into an empty volume, and mount that volume at this path",
+        dir.display()
+    ))
 }
 
 /// Does systemd delete the path when the service stops?
@@ -135,34 +189,9 @@ fn sandbox(path: &Path) -> Option<Sandbox> {
     sandbox_in(&mounts, path)
 }
 
-/// A mount covers its parent, and also the parent's other mounts below it, which stay in the list. So this descends as the kernel does.
 fn sandbox_in(mountinfo: &str, path: &Path) -> Option<Sandbox> {
-    struct Mount<'a> {
-        id: &'a str,
-        parent: &'a str,
-        source: &'a str,
-        point: &'a str,
-    }
-    let mounts = mountinfo
-        .lines()
-        .filter_map(|line| match Vec::from_iter(line.split(' '))[..] {
-            [id, parent, _, source, point, ..] => Some(Mount {
-                id,
-                parent,
-                source,
-                point,
-            }),
-            _ => None,
-        });
-    let mut mounts: Vec<_> = mounts.filter(|it| path.starts_with(it.point)).collect();
-    mounts.sort_by_key(|it| it.point.len());
-    let mut top = mounts.first()?;
-    while let Some(next) = mounts
-        .iter()
-        .find(|it| it.parent == top.id && it.id != top.id)
-    {
-        top = next;
-    }
+    let mounts = mounts(mountinfo);
+    let top = visible(&mounts, path)?;
     if top.source.contains("/systemd-private-") {
         return Some(Sandbox::PrivateTmp);
     }
@@ -171,9 +200,73 @@ fn sandbox_in(mountinfo: &str, path: &Path) -> Option<Sandbox> {
         .then_some(Sandbox::Hidden)
 }
 
+/// The mount points of the user's volumes, unless there are none or `path` is in one.
+fn missed_volumes(mountinfo: &str, path: &Path) -> Option<String> {
+    let mounts = mounts(mountinfo);
+    let volumes = mounts.iter().filter(|it| it.may_be_for_data());
+    let points: Vec<_> = volumes.map(|it| it.point.to_string_lossy()).collect();
+    (!points.is_empty() && !visible(&mounts, path)?.outlives_container()).then(|| points.join(", "))
+}
+
+fn mounts(mountinfo: &str) -> Vec<Mount<'_>> {
+    mountinfo
+        .lines()
+        .filter_map(|line| match Vec::from_iter(line.split(' '))[..] {
+            [id, parent, _, source, point, options, ..] => Some(Mount {
+                id,
+                parent,
+                source,
+                point: point.replace(r"\040", " ").into(),
+                is_writable: options.starts_with("rw"),
+                // A folder that is bound from the host's tmpfs stays.
+                is_in_memory: source == "/" && line.contains(" - tmpfs "),
+            }),
+            _ => None,
+        })
+        .collect()
+}
+
+/// A mount covers its parent, and also the parent's other mounts below it, which stay in the list. So this descends as the kernel does.
+fn visible<'a>(mounts: &'a [Mount<'a>], path: &Path) -> Option<&'a Mount<'a>> {
+    let mut above = Vec::from_iter(mounts.iter().filter(|it| path.starts_with(&it.point)));
+    above.sort_by_key(|it| it.point.as_os_str().len());
+    let mut top = *above.first()?;
+    while let Some(next) = above
+        .iter()
+        .find(|it| it.parent == top.id && it.id != top.id)
+    {
+        top = next;
+    }
+    Some(top)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_volume_that_outlives_the_container_keeps_data() {
+        let name = "0f".repeat(32);
+        let without_volume = format!(
+            "2 1 0:40 / / rw\n\
+             3 2 0:41 / /proc rw\n\
+             4 2 8:1 /docker/volumes/{name}/_data /anonymous rw\n\
+             5 2 8:1 /containerd/containers/{name}/volumes/{name} /of-image rw\n\
+             6 2 8:1 /kubelet/pods/1/volumes/kubernetes.io~empty-dir/a /empty rw\n\
+             7 2 8:1 /kubelet/pods/1/volumes/kubernetes.io~configmap/a /settings ro\n\
+             8 2 8:1 /home/a/keys /etc/kafka/secrets rw\n\
+             9 2 0:42 / /memory rw - tmpfs tmpfs rw\n"
+        );
+        let with_volume = format!(r"{without_volume}10 2 8:2 / /my\040disk rw");
+        for path in ["/logs", "/anonymous", "/of-image", "/empty/a", "/memory"].map(Path::new) {
+            assert_eq!(missed_volumes(&without_volume, path), None);
+            assert_eq!(
+                missed_volumes(&with_volume, path).as_deref(),
+                Some("/my disk")
+            );
+        }
+        assert_eq!(missed_volumes(&with_volume, Path::new("/my disk/a")), None);
+    }
 
     #[test]
     fn the_visible_mount_decides() {
