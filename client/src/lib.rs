@@ -29,6 +29,7 @@ mod metrics;
 mod outage;
 mod pipelines;
 mod property;
+mod scram;
 mod settings;
 mod share;
 mod streams;

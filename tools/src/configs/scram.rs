@@ -2,16 +2,14 @@
 
 use client::{Client, refused};
 use kafka_protocol::messages::{
-    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
-    alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion},
-    describe_user_scram_credentials_request::UserName,
+    DescribeUserScramCredentialsRequest, describe_user_scram_credentials_request::UserName,
 };
 use protocol::error::ErrorCode;
 use security::{
     quotas::key::Key,
     sasl::{
         Mechanism, Secret,
-        scram::{Hash, ITERATIONS, new_salt},
+        scram::{Hash, ITERATIONS},
     },
 };
 
@@ -85,6 +83,10 @@ fn parse(mechanism: &str, value: &str) -> Result<(u32, Secret), String> {
             "Invalid credential property {mechanism}: [iterations=...,password=...] is expected"
         )
     })?;
+    // A broker gets only the salted password, and so cannot check this.
+    if password.is_empty() {
+        return Err("Password must not be empty".to_owned());
+    }
     let min = *ITERATIONS.start();
     let iterations = match iterations {
         "" | "-1" => min,
@@ -104,29 +106,21 @@ pub(super) async fn alter(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let Changes { user, new, removed } = changes;
-    let deletions = removed.into_iter().map(|hash| {
-        ScramCredentialDeletion::default()
-            .with_name(user.clone().into())
-            .with_mechanism(hash.code())
-    });
-    let upsertions = new.into_iter().map(|(hash, iterations, password)| {
-        let salt = new_salt();
-        let salted = hash.salted_password(&password, &salt, iterations);
-        ScramCredentialUpsertion::default()
-            .with_name(user.clone().into())
-            .with_mechanism(hash.code())
-            .with_iterations(i32::try_from(iterations).unwrap_or(i32::MAX))
-            .with_salt(salt.into())
-            .with_salted_password(salted.into())
-    });
-    // One request for each: brokers take only one change of a user at a time.
-    let deletions =
-        deletions.map(|it| AlterUserScramCredentialsRequest::default().with_deletions(vec![it]));
-    let upsertions =
-        upsertions.map(|it| AlterUserScramCredentialsRequest::default().with_upsertions(vec![it]));
-    for request in deletions.chain(upsertions) {
-        for result in client.any(0, &request).await?.results {
-            refused(result.error_code, result.error_message.as_ref())?;
+    for hash in &removed {
+        client.delete_password(&user, *hash).await?;
+    }
+    for (hash, iterations, password) in &new {
+        client
+            .set_password(&user, *hash, *iterations, password)
+            .await?;
+    }
+    // The change is made, so a failure to look for the other mechanism is not an error.
+    for (name, hash) in client.scram_credentials().await.unwrap_or_default() {
+        if name == user && !removed.contains(&hash) && new.iter().all(|it| it.0 != hash) {
+            let mechanism = hash.mechanism();
+            console.error(&format!(
+                "warning: {user} also has a password for {mechanism}, which stays valid"
+            ));
         }
     }
     console.line(&format!("Completed updating config for user {user}."))
