@@ -1,16 +1,15 @@
 //! `sordini acls`: the equivalent of `kafka-acls.sh`.
 
-use std::collections::{BTreeMap, BTreeSet};
+pub(crate) mod lines;
+pub(crate) mod requests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use clap::Args;
-use client::{Client, refused};
-use kafka_protocol::{
-    messages::{
-        CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest,
-        create_acls_request::AclCreation, delete_acls_request::DeleteAclsFilter,
-    },
-    protocol::StrBytes,
-};
+use client::Client;
 use security::{
     acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceType, WILDCARD},
     escape::Escaped,
@@ -92,18 +91,51 @@ pub struct Options {
 
 /// A resource as entries name it, in the order of lists. `None` stands for every name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Resource {
-    kind: ResourceType,
-    name: Option<String>,
-    pattern_type: PatternType,
+pub(crate) struct Resource {
+    pub(crate) kind: ResourceType,
+    pub(crate) name: Option<String>,
+    pub(crate) pattern_type: PatternType,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Entry {
-    principal: String,
-    host: String,
-    operation: Operation,
-    permission: Permission,
+pub(crate) struct Entry {
+    pub(crate) principal: String,
+    pub(crate) host: String,
+    pub(crate) operation: Operation,
+    pub(crate) permission: Permission,
+}
+
+/// One ACL.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Binding {
+    pub(crate) resource: Resource,
+    pub(crate) entry: Entry,
+}
+
+impl Resource {
+    /// The filter that matches every resource.
+    pub(crate) const ANY: Self = Self {
+        kind: ResourceType::ANY,
+        name: None,
+        pattern_type: PatternType::ANY,
+    };
+}
+
+impl fmt::Display for Binding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Entry {
+            principal,
+            host,
+            operation,
+            permission,
+        } = &self.entry;
+        let (kind, pattern_type) = (self.resource.kind.word(), self.resource.pattern_type);
+        let name = self.resource.name.as_deref().unwrap_or_default();
+        write!(
+            f,
+            "{permission} {principal} {operation} on {kind}:{pattern_type}:{name} from {host}"
+        )
+    }
 }
 
 type Lists = BTreeMap<Resource, BTreeSet<Entry>>;
@@ -322,27 +354,13 @@ fn possible(kind: ResourceType) -> Vec<Operation> {
 }
 
 async fn add(client: &mut Client, lists: &Lists, console: &mut Console) -> Result<(), Failure> {
-    let mut creations = Vec::new();
     for (resource, entries) in lists {
         console.line(&format!("Adding ACLs for resource `{}`: ", shown(resource)))?;
         print_entries(" ", entries, console)?;
         console.line("")?;
-        creations.extend(entries.iter().map(|entry| {
-            AclCreation::default()
-                .with_resource_type(resource.kind.0)
-                .with_resource_name(text(resource.name.as_deref().unwrap_or_default()))
-                .with_resource_pattern_type(resource.pattern_type.0)
-                .with_principal(text(&entry.principal))
-                .with_host(text(&entry.host))
-                .with_operation(entry.operation.0)
-                .with_permission_type(entry.permission.0)
-        }));
     }
-    let request = CreateAclsRequest::default().with_creations(creations);
-    for result in client.any(3, &request).await?.results {
-        refused(result.error_code, result.error_message.as_ref())?;
-    }
-    Ok(())
+    let acls: Vec<_> = lists.iter().flat_map(bindings).collect();
+    Ok(requests::create(client, &acls).await?)
 }
 
 async fn remove(
@@ -355,32 +373,20 @@ async fn remove(
         if !is_forced && !is_confirmed(resource, entries, console)? {
             continue;
         }
-        let filter = DeleteAclsFilter::default()
-            .with_resource_type_filter(resource.kind.0)
-            .with_resource_name_filter(resource.name.as_deref().map(text))
-            .with_pattern_type_filter(resource.pattern_type.0)
-            .with_principal_filter(None)
-            .with_host_filter(None)
-            .with_operation(Operation::ANY.0)
-            .with_permission_type(Permission::ANY.0);
-        let filters = entries.iter().map(|entry| {
-            filter
-                .clone()
-                .with_principal_filter(Some(text(&entry.principal)))
-                .with_host_filter(Some(text(&entry.host)))
-                .with_operation(entry.operation.0)
-                .with_permission_type(entry.permission.0)
-        });
-        let filters = match entries.is_empty() {
-            true => vec![filter],
-            false => filters.collect(),
-        };
-        let request = DeleteAclsRequest::default().with_filters(filters);
-        for result in client.any(3, &request).await?.filter_results {
-            refused(result.error_code, result.error_message.as_ref())?;
+        match entries.is_empty() {
+            true => requests::delete_all(client, resource).await?,
+            false => requests::delete(client, &bindings((resource, entries))).await?,
         }
     }
     Ok(())
+}
+
+fn bindings((resource, entries): (&Resource, &BTreeSet<Entry>)) -> Vec<Binding> {
+    let bind = |entry: &Entry| Binding {
+        resource: resource.clone(),
+        entry: entry.clone(),
+    };
+    entries.iter().map(bind).collect()
 }
 
 fn is_confirmed(
@@ -407,40 +413,14 @@ async fn list(
     principals: &[String],
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let everything = Resource {
-        kind: ResourceType::ANY,
-        name: None,
-        pattern_type: PatternType::ANY,
-    };
     let resources = match asked.is_empty() {
-        true => vec![everything],
+        true => vec![Resource::ANY],
         false => asked.keys().cloned().collect(),
     };
     let mut found = Lists::new();
     for resource in resources {
-        let request = DescribeAclsRequest::default()
-            .with_resource_type_filter(resource.kind.0)
-            .with_resource_name_filter(resource.name.as_deref().map(text))
-            .with_pattern_type_filter(resource.pattern_type.0)
-            .with_principal_filter(None)
-            .with_host_filter(None)
-            .with_operation(Operation::ANY.0)
-            .with_permission_type(Permission::ANY.0);
-        let described = client.any(3, &request).await?;
-        refused(described.error_code, described.error_message.as_ref())?;
-        for resource in described.resources {
-            let entries = resource.acls.into_iter().map(|acl| Entry {
-                principal: acl.principal.to_string(),
-                host: acl.host.to_string(),
-                operation: Operation(acl.operation),
-                permission: Permission(acl.permission_type),
-            });
-            let resource = Resource {
-                kind: ResourceType(resource.resource_type),
-                name: Some(resource.resource_name.to_string()),
-                pattern_type: PatternType(resource.pattern_type),
-            };
-            found.entry(resource).or_default().extend(entries);
+        for acl in requests::describe(client, &resource).await? {
+            found.entry(acl.resource).or_default().insert(acl.entry);
         }
     }
     if principals.is_empty() {
@@ -493,8 +473,4 @@ fn print_entries(
         ))?;
     }
     Ok(())
-}
-
-fn text(text: &str) -> StrBytes {
-    text.to_owned().into()
 }

@@ -9,6 +9,7 @@
 //!
 //! `tests/transcripts` holds what Apache Kafka's own tools print, and these must print the same.
 
+mod accounts;
 mod acls;
 mod api_versions;
 mod balance;
@@ -118,6 +119,8 @@ pub enum Command {
     Migrate(migrate::Options),
     /// Subscribe to the metrics of clients (kafka-client-metrics.sh)
     ClientMetrics(Box<client_metrics::Options>),
+    /// Make accounts and their ACLs agree with a directory of files
+    Accounts(accounts::Options),
     /// Show and even out the load of the brokers
     Balance(balance::Options),
     /// Recover a quorum of controllers that has lost its majority
@@ -296,6 +299,7 @@ async fn dispatch(tool: Command, console: &mut Console) -> Result<(), Failure> {
         Command::DumpLog(options) => dump_log::run(&options, console),
         Command::Storage(options) => storage::run(options, console),
         Command::ClientMetrics(options) => client_metrics::run(*options, console).await,
+        Command::Accounts(options) => accounts::run(options, console).await,
         Command::Balance(options) => balance::run(options, console).await,
         Command::Metadata(options) => metadata::run(options, console),
         Command::Kubernetes(options) => kubernetes::run(options, console).await,

@@ -1,0 +1,207 @@
+//! The steps that lead from a cluster's accounts and ACLs to those of the files (pure).
+//!
+//! The tool may be killed after any step, so their order matters:
+//!
+//! - A marker is written before its subject and deleted after it. The next run then still knows its own.
+//! - A DENY is added before any ALLOW, and removed after it.
+//! - New ACLs are added before old ones are removed, so that a client whose line was rewritten keeps its access.
+//! - An account gets its password when its ACLs are in place, and loses it before they go.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use security::{
+    acl::Permission,
+    sasl::{Secret, scram::Hash},
+};
+
+use crate::acls::Binding;
+
+/// A controller takes at most 10,000.
+const ACLS_PER_REQUEST: usize = 1000;
+
+/// The content of the files.
+#[derive(Debug, Default)]
+pub(super) struct Wanted {
+    pub(super) passwords: BTreeMap<String, Secret>,
+    pub(super) acls: BTreeSet<Binding>,
+}
+
+/// The state of the cluster.
+#[derive(Debug, Default)]
+pub(super) struct Found {
+    pub(super) users: BTreeMap<String, BTreeMap<Hash, Password>>,
+    pub(super) acls: BTreeSet<Binding>,
+    pub(super) marked_users: BTreeSet<String>,
+    pub(super) marked_acls: BTreeSet<Binding>,
+    /// The owner and the id of each delegation token that the caller may see.
+    pub(super) tokens: Vec<(String, String)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Password {
+    AsInFile,
+    Unknown,
+}
+
+#[derive(Debug)]
+pub(super) struct Policy {
+    pub(super) prunes: bool,
+    pub(super) adopts: bool,
+    /// The tool's own SASL user.
+    pub(super) caller: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan<'a> {
+    pub(super) steps: Vec<Step<'a>>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// One request.
+#[derive(Debug)]
+pub(super) enum Step<'a> {
+    MarkUser(&'a str),
+    AdoptUser(&'a str),
+    AddPassword(&'a str, Hash, &'a Secret),
+    SetPassword(&'a str, Hash, &'a Secret),
+    RemovePassword(&'a str, Hash),
+    UnmarkUser(&'a str),
+    MarkAcls(Vec<&'a Binding>),
+    AdoptAcls(Vec<&'a Binding>),
+    AddAcls(Vec<&'a Binding>),
+    RemoveAcls(Vec<&'a Binding>),
+    UnmarkAcls(Vec<&'a Binding>),
+}
+
+pub(super) fn make<'a>(wanted: &'a Wanted, found: &'a Found, policy: &Policy) -> Plan<'a> {
+    let mut plan = Plan::default();
+    for user in &found.marked_users {
+        if !wanted.passwords.contains_key(user) {
+            plan.remove_user(user, found, policy);
+        }
+    }
+    plan.add_acls(wanted, found, policy);
+    plan.remove_acls(wanted, found, policy);
+    // The caller comes last: with a new password, it could not connect again to finish an interrupted run.
+    let mut accounts: Vec<_> = wanted.passwords.iter().collect();
+    accounts.sort_by_key(|(user, _)| policy.is_caller(user));
+    for (user, password) in accounts {
+        plan.add_user(user, password, found, policy);
+    }
+    plan
+}
+
+impl<'a> Plan<'a> {
+    fn remove_user(&mut self, user: &'a str, found: &Found, policy: &Policy) {
+        if let Some(passwords) = found.users.get(user) {
+            if let Some(why) = policy.reason_to_keep(Some(user)) {
+                self.warnings.push(format!(
+                    "the account {user} is not in the files, and stays {why}"
+                ));
+                return;
+            }
+            self.steps.extend(
+                passwords
+                    .keys()
+                    .map(|hash| Step::RemovePassword(user, *hash)),
+            );
+            for (_, id) in found.tokens.iter().filter(|(owner, _)| owner == user) {
+                self.warnings.push(format!(
+                    "the delegation token {id} authenticates as {user} until it expires"
+                ));
+            }
+        }
+        self.steps.push(Step::UnmarkUser(user));
+    }
+
+    fn add_acls(&mut self, wanted: &'a Wanted, found: &'a Found, policy: &Policy) {
+        let unmarked = wanted.acls.difference(&found.marked_acls);
+        let (foreign, new): (Vec<_>, Vec<_>) = unmarked.partition(|acl| found.acls.contains(acl));
+        if policy.adopts {
+            self.in_batches(Step::AdoptAcls, &foreign);
+        } else {
+            self.warnings.extend(
+                foreign
+                    .iter()
+                    .map(|acl| not_owned(&format!("the ACL {acl}"))),
+            );
+        }
+        self.in_batches(Step::MarkAcls, &new);
+        let (denying, allowing) = by_permission(wanted.acls.difference(&found.acls));
+        self.in_batches(Step::AddAcls, &denying);
+        self.in_batches(Step::AddAcls, &allowing);
+    }
+
+    fn remove_acls(&mut self, wanted: &'a Wanted, found: &'a Found, policy: &Policy) {
+        let mut dropped = Vec::new();
+        for acl in found.marked_acls.difference(&wanted.acls) {
+            match policy.reason_to_keep(acl.entry.principal.strip_prefix("User:")) {
+                Some(why) if found.acls.contains(acl) => {
+                    self.warnings.push(format!(
+                        "the ACL {acl} is not in the files, and stays {why}"
+                    ));
+                }
+                _ => dropped.push(acl),
+            }
+        }
+        let existing = dropped
+            .iter()
+            .copied()
+            .filter(|acl| found.acls.contains(acl));
+        let (denying, allowing) = by_permission(existing);
+        self.in_batches(Step::RemoveAcls, &allowing);
+        self.in_batches(Step::RemoveAcls, &denying);
+        self.in_batches(Step::UnmarkAcls, &dropped);
+    }
+
+    fn add_user(&mut self, user: &'a str, password: &'a Secret, found: &Found, policy: &Policy) {
+        let existing = found.users.get(user);
+        match existing {
+            _ if found.marked_users.contains(user) => (),
+            None => self.steps.push(Step::MarkUser(user)),
+            Some(_) if policy.adopts => self.steps.push(Step::AdoptUser(user)),
+            Some(_) => self
+                .warnings
+                .push(not_owned(&format!("the account {user}"))),
+        }
+        for hash in Hash::ALL {
+            match existing.and_then(|passwords| passwords.get(&hash)) {
+                None => self.steps.push(Step::AddPassword(user, hash, password)),
+                Some(Password::Unknown) => self.steps.push(Step::SetPassword(user, hash, password)),
+                Some(Password::AsInFile) => (),
+            }
+        }
+    }
+
+    fn in_batches(&mut self, step: fn(Vec<&'a Binding>) -> Step<'a>, acls: &[&'a Binding]) {
+        self.steps.extend(
+            acls.chunks(ACLS_PER_REQUEST)
+                .map(|batch| step(batch.to_vec())),
+        );
+    }
+}
+
+impl Policy {
+    fn is_caller(&self, user: &str) -> bool {
+        self.caller.as_deref() == Some(user)
+    }
+
+    /// Why an account or an ACL of this user stays, although it has a marker.
+    fn reason_to_keep(&self, user: Option<&str>) -> Option<&'static str> {
+        match user.is_some_and(|user| self.is_caller(user)) {
+            true => Some("because it is the caller's"),
+            false => (!self.prunes).then_some("without --prune"),
+        }
+    }
+}
+
+/// The ACLs that deny, and those that allow.
+fn by_permission<'a>(
+    acls: impl Iterator<Item = &'a Binding>,
+) -> (Vec<&'a Binding>, Vec<&'a Binding>) {
+    acls.partition(|acl| acl.entry.permission == Permission::DENY)
+}
+
+fn not_owned(subject: &str) -> String {
+    format!("{subject} existed before, so --prune will not remove it. --adopt takes it over.")
+}

@@ -1,0 +1,225 @@
+//! An account's file of ACLs, whose lines have the options of `sordini acls --add` (pure).
+//!
+//! The command line passes over words and options that have no effect, as Kafka's tool does. Nobody watches while a file is applied, so
+//! they are errors here.
+
+use std::net::IpAddr;
+
+use clap::{Args, Command, FromArgMatches};
+use regex::regex;
+use security::{
+    acl::{Acl, Parts, PatternType, ResourceType, WILDCARD},
+    escape::is_special,
+};
+
+use super::{Binding, Options, bindings};
+use crate::Failure;
+
+/// For users, resources and principals.
+pub(crate) const NAME_SIZE_MAX: usize = 1024;
+
+/// Of one line. A controller takes no more from one command.
+const ACLS_MAX: usize = 10_000;
+
+/// The lines with their numbers, without blank lines and lines of comment. A backslash at the end continues a line.
+pub(crate) fn split(text: &str) -> Vec<(usize, String)> {
+    let mut lines: Vec<(usize, String)> = Vec::new();
+    let mut is_continued = false;
+    for (number, line) in (1..).zip(text.lines().map(str::trim_end)) {
+        if line.is_empty() || line.trim_start().starts_with('#') {
+            continue;
+        }
+        // `--group #ops` names a group, although a shell would see a comment.
+        let line = regex!(r"((?:^|\s)--?(?:group|transactional-id)[ \t]+)(#\S)")
+            .replace_all(line, r"${1}\${2}");
+        match lines.last_mut().filter(|_| is_continued) {
+            Some((_, start)) => {
+                // The backslash goes here, because shlex would make an empty word of it.
+                start.pop();
+                start.push_str(&line);
+            }
+            None => lines.push((number, line.to_string())),
+        }
+        // A backslash that ends a comment leaves the line complete.
+        is_continued = line.ends_with('\\') && shlex::split(&line).is_none();
+    }
+    lines
+}
+
+/// The ACLs that a line makes for the account `user`.
+pub(crate) fn parse(line: &str, user: &str) -> Result<Vec<Binding>, String> {
+    let words =
+        shlex::split(line).ok_or("a quote is not closed, or nothing follows a backslash")?;
+    let mut options = options(&words)?;
+    options.add = true;
+    options.allow_principal.push(format!("User:{user}"));
+    check_effect(&options)?;
+    check_count(&options)?;
+    let lists = options.check().and_then(|()| options.lists());
+    let lists = lists.map_err(|failure| match failure {
+        Failure::Usage(why) | Failure::Refused(why) => why,
+        _ => "the line is invalid".to_owned(),
+    })?;
+    let acls: Vec<_> = lists.iter().flat_map(bindings).collect();
+    acls.iter().try_for_each(check_match)?;
+    Ok(acls)
+}
+
+/// Characters that come with text from a web page or a word processor, and make a name differ from its look.
+pub(crate) fn is_invisible(c: char) -> bool {
+    is_special(c)
+        || matches!(
+            c,
+            '\u{a0}' | '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202f}' | '\u{2060}'
+        )
+}
+
+fn options(words: &[String]) -> Result<Options, String> {
+    for (position, word) in (1..).zip(words) {
+        if NAME_SIZE_MAX < word.len() {
+            return Err(format!(
+                "word {position} is longer than {NAME_SIZE_MAX} bytes"
+            ));
+        }
+        if word.trim().contains(is_invisible) || regex!("(^|=)[‘’‚“”„–—]").is_match(word)
+        {
+            return Err(format!(
+                "word {position} has an invisible character, or a typographic quote or dash"
+            ));
+        }
+    }
+    let command = Options::augment_args(Command::new("acls"))
+        .no_binary_name(true)
+        .disable_help_flag(true);
+    let words = respell(&command, words)?;
+    let matches = command.try_get_matches_from(words);
+    matches
+        .and_then(|it| Options::from_arg_matches(&it))
+        .map_err(|err| {
+            let text = err.to_string();
+            let first = text.lines().next().unwrap_or_default();
+            first.trim_start_matches("error: ").to_owned()
+        })
+}
+
+/// Writes each option as `--name` or `--name=value`. Kafka's parser also takes one dash, a shortened name, and a flag twice or with `true`.
+///
+/// An error does not quote a stray word, which may be a misplaced password.
+fn respell(command: &Command, words: &[String]) -> Result<Vec<String>, String> {
+    let find = |word: &str| {
+        let name = word
+            .strip_prefix("--")
+            .or(word.strip_prefix('-'))?
+            .split('=')
+            .next()?;
+        let all = command
+            .get_arguments()
+            .filter_map(|it| Some((it.get_long()?, it.get_action().takes_values())));
+        let mut similar = all.filter(|(long, _)| {
+            *long == name || (word.starts_with("--") && long.starts_with(name))
+        });
+        similar.next().filter(|_| similar.next().is_none())
+    };
+    let (mut flags, mut others) = (Vec::new(), Vec::new());
+    let mut words = (1..).zip(words.iter().map(String::as_str)).peekable();
+    while let Some((position, word)) = words.next() {
+        let Some((long, takes_value)) = find(word) else {
+            return Err(match word.starts_with('-') {
+                true => format!("word {position} is not an option of `sordini acls`"),
+                false => format!(
+                    "word {position} belongs to no option. Repeat the option for each value, and quote spaces."
+                ),
+            });
+        };
+        let is_value = |(_, next): &(usize, &str)| match takes_value {
+            true => !next.starts_with("--") && find(next).is_none(),
+            false => *next == "true",
+        };
+        let value = word.split_once('=').map(|it| it.1);
+        match value.or_else(|| words.next_if(is_value).map(|it| it.1)) {
+            None | Some("true") if !takes_value => flags.push(format!("--{long}")),
+            Some(value) if !value.trim().is_empty() => others.push(format!("--{long}={value}")),
+            _ => return Err(format!("the value of --{long} is missing")),
+        }
+    }
+    flags.sort();
+    flags.dedup();
+    Ok([flags, others].concat())
+}
+
+/// Refuses an option that adds nothing to the ACLs of its line.
+fn check_effect(options: &Options) -> Result<(), &'static str> {
+    let has_role = options.producer || options.consumer;
+    let has_other_resource = (options.cluster && !options.idempotent)
+        || (!options.group.is_empty() && !options.consumer)
+        || !options.delegation_token.is_empty()
+        || !options.user_principal.is_empty();
+    if options.list || options.remove || !options.principal.is_empty() {
+        Err("a line only adds ACLs, so it cannot have --list, --remove or --principal")
+    } else if options.connection.has_address() || options.connection.common.command_config.is_some()
+    {
+        Err("a line cannot have options of the connection")
+    } else if !options.deny_host.is_empty() && options.deny_principal.is_empty() {
+        Err("--deny-host has no effect without --deny-principal")
+    } else if has_role && has_other_resource {
+        Err(
+            "--producer covers only topics and transactional ids, and --consumer topics and groups. Give other resources their own line.",
+        )
+    } else {
+        Ok(())
+    }
+}
+
+/// Options multiply, so their ACLs are counted before they are made. `--producer` and `--consumer` count as one operation.
+fn check_count(options: &Options) -> Result<(), String> {
+    let pairs = |principals: &[String], hosts: &[String]| {
+        principals.len().saturating_mul(hosts.len().max(1))
+    };
+    let names = [
+        &options.topic,
+        &options.group,
+        &options.transactional_id,
+        &options.delegation_token,
+        &options.user_principal,
+    ];
+    let resources = names.map(Vec::len).iter().sum::<usize>() + usize::from(options.cluster);
+    let count = pairs(&options.allow_principal, &options.allow_host)
+        .saturating_add(pairs(&options.deny_principal, &options.deny_host))
+        .saturating_mul(resources)
+        .saturating_mul(options.operation.len().max(1));
+    match count <= ACLS_MAX {
+        true => Ok(()),
+        false => Err(format!("the line makes more than {ACLS_MAX} ACLs")),
+    }
+}
+
+/// Refuses an ACL that cannot match the requests that its author means.
+fn check_match(Binding { resource, entry }: &Binding) -> Result<(), String> {
+    let (name, host) = (resource.name.as_deref().unwrap_or_default(), &*entry.host);
+    let acl = Acl::new(&Parts {
+        resource_type: resource.kind.0,
+        pattern_type: resource.pattern_type.0,
+        name,
+        principal: &entry.principal,
+        host,
+        operation: entry.operation.0,
+        permission: entry.permission.0,
+    });
+    if host != WILDCARD && host.parse::<IpAddr>().is_err() && !acl.has_range() {
+        Err(format!(
+            "the host {host} is neither an IP address nor a range. Names are never resolved."
+        ))
+    } else if name == WILDCARD && resource.pattern_type == PatternType::LITERAL {
+        Ok(())
+    } else if name.ends_with(WILDCARD) {
+        Err(format!(
+            "{name} is not a pattern. Write a literal * for all names, or a prefix with --resource-pattern-type prefixed."
+        ))
+    } else if resource.kind == ResourceType::TOPIC && name.contains([',', ';', '#']) {
+        Err(format!(
+            "no topic can be named {name}. Repeat --topic for each topic, and put a space before a comment."
+        ))
+    } else {
+        Ok(())
+    }
+}
