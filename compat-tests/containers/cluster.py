@@ -109,8 +109,9 @@ def start() -> None:
     daemon("coredns", "-conf=Corefile")
     wait_for(lambda: run("kubectl", "wait", "--for=condition=Ready", "node/node", "--timeout=5s"), START_TIMEOUT_S)
     apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "provisioner": "kubernetes.io/no-provisioner",
+           "allowVolumeExpansion": True,
            "metadata": {"name": "local", "annotations": {"storageclass.kubernetes.io/is-default-class": "true"}}},
-          *(volume(new_disk()) for _ in range(50)))
+          *(volume(new_disk()) for _ in range(80)))
 
 
 def isolate() -> None:

@@ -9,7 +9,7 @@ from containers import cluster
 from containers.cluster import ADDRESS, EXTERNAL_NETWORK
 from containers.engine import wait_for
 from containers.helm import CHART, TIMEOUT_S
-from containers.release import Release, refusal
+from containers.release import Release, refusal, run_printed_steps
 from hosts import ROOT, Failure, holds, run, same
 
 PRODUCER_WAIT_MAX_S = 2
@@ -33,8 +33,7 @@ def development(release: Release) -> None:
     release.wait_for_pods()
     release.check_records()
 
-    holds(refusal(lambda: release.upgrade(voters=3)), "delete statefulset sordini")
-    release.kubectl("delete", "statefulset", "sordini", "--cascade=foreground")
+    run_printed_steps(refusal(lambda: release.upgrade(voters=3)))
     release.upgrade(voters=3)
     release.wait_for_pods()
     wait_for(lambda: release.tool("topics --alter --topic '.*' --replication-factor 3"))

@@ -2,13 +2,15 @@
 
 import contextlib
 import json
+import os
 import pathlib
+import re
 import subprocess
 from collections.abc import Callable, Iterator
 
 from containers.cluster import REPOSITORY, Object, apply
 from containers.engine import CACHE, wait_for
-from containers.helm import TIMEOUT_S, helm, run_long
+from containers.helm import HELM, TIMEOUT_S, helm, run_long
 from hosts import ROOT, Failure, holds, run, same
 
 # All pods share one machine with two cores.
@@ -41,6 +43,9 @@ class Release:
         values = self.values | changes
         helm("--namespace", self.namespace, "upgrade", "--install", "sordini", str(self.chart), *options, values=values)
         self.values = values
+
+    def template(self, *options: str) -> str:
+        return helm("--namespace", self.namespace, "template", "sordini", str(self.chart), *options, values=self.values)
 
     def kubectl(self, *arguments: str, input: str = "") -> str:
         return run_long("kubectl", "--namespace", self.namespace, *arguments, input=input)
@@ -107,6 +112,18 @@ def is_ready(pod: Object | None) -> bool:
     if not pod or "deletionTimestamp" in pod["metadata"]:
         return False
     return any((condition["type"], condition["status"]) == ("Ready", "True") for condition in pod["status"].get("conditions", []))
+
+
+def run_printed_steps(message: str) -> None:
+    """Runs the commands that a message has in backticks."""
+    steps = re.findall(r"`(.+?)`", message)
+    if not steps:
+        raise Failure(f"there are no steps in {message!r}")
+    run_script("\n".join(["set -eo pipefail", *steps]))
+
+
+def run_script(script: str) -> None:
+    run_long("env", f"PATH={HELM.parent}:{os.environ['PATH']}", "bash", "-c", script)
 
 
 def refusal(step: Callable[[], object]) -> str:

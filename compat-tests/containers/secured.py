@@ -3,6 +3,7 @@
 import base64
 import json
 import pathlib
+from functools import partial
 
 from containers.cluster import ADDRESS
 from containers.engine import wait_for
@@ -13,6 +14,7 @@ from hosts import holds, run, same
 # With the characters that mean something to a shell, a properties file or a list of configs.
 PASSWORD = "a$(b) \\c\",[d]='é'"
 ACLS = "# The shop\r\n--producer --topic orders \r\n\r\n--consumer --topic orders --group '*'\r\n"
+SHOP = {"username": "shop", "password": "secret", "acls": ACLS}
 
 
 def accounts(release: Release) -> None:
@@ -57,6 +59,59 @@ def accounts(release: Release) -> None:
     same([it for it in (base64.b64decode(node_password).decode(), "admin-secret") if it in public], [])
     release.check_records()
     holds(refusal(lambda: release.upgrade(tls={})), "delete statefulset sordini")
+
+
+def removed_account(release: Release) -> None:
+    """An account or an ACL that leaves the values is removed, also the last one. An account that a tool has made stays."""
+    install_with_account(release, {"acls": f"{ACLS}--producer --topic wages\n"})
+    release.tool("configs --alter --entity-type users --entity-name guest --add-config SCRAM-SHA-512=[password=secret]")
+    release.upgrade(auth={"enabled": True, "accounts": []})
+    for mechanism in ("SCRAM-SHA-256", "SCRAM-SHA-512"):
+        holds(refusal(partial(release.kcat, "-L", "-m2", f"-Xsasl.mechanism={mechanism}")), "Authentication failed")
+    same("User:shop" in release.tool("acls --list"), False)
+    release.kcat("-L", "-Xsasl.username=guest")
+
+    auth = {"enabled": True, "accounts": ["shop-account"]}
+    release.upgrade(auth=auth)
+    release.secret("shop-account", SHOP)
+    release.upgrade(auth=auth | {"prune": False})
+    release.kcat("-t", "wages", "-P", input="a\n")
+    release.upgrade(auth=auth)
+    holds(refusal(lambda: release.kcat("-t", "wages", "-P", input="a\n")), "authorization failed")
+
+
+def account_secrets(release: Release) -> None:
+    """A name may end with CRLF. An empty password fails the upgrade, and the old one stays."""
+    install_with_account(release, {"username": "shop\r\n"})
+    release.secret("shop-account", SHOP | {"password": ""})
+    holds(refusal(release.upgrade), "shop-account/password")
+    release.kcat("-t", "orders", "-P", input="a\n")
+
+
+def acl_lines(release: Release) -> None:
+    """A comment grants nothing, and no word of a line is dropped. A wrong line fails the upgrade before anything is changed."""
+    install_with_account(release, {"acls": "--producer --topic orders  # --topic wages\n"})
+    holds(refusal(lambda: release.kcat("-t", "wages", "-P", input="a\n")), "authorization failed")
+    before = release.tool("acls --list")
+    release.secret("shop-account", SHOP | {"acls": "--producer --topic wages\n--topic orders --operation Read Write\n"})
+    holds(refusal(release.upgrade), "shop-account/acls")
+    same(release.tool("acls --list"), before)
+
+
+def install_with_account(release: Release, files: dict[str, str]) -> None:
+    """One node with the topics `orders` and `wages`. The user `shop` writes to the first."""
+    release.secret("shop-account", SHOP | files)
+    release.upgrade(voters=1, auth={"enabled": True, "accounts": ["shop-account"]})
+    release.wait_for_pods()
+    release.create_topic()
+    release.create_topic("wages")
+    log_in(release, "shop", "secret")
+    release.kcat("-t", "orders", "-P", input="a\n")
+
+
+def log_in(release: Release, user: str, password: str) -> None:
+    release.client = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-512", "sasl.username": user,
+                      "sasl.password": password}
 
 
 def expired_authority(release: Release) -> None:

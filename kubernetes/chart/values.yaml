@@ -1,6 +1,9 @@
 ---
 # The defaults are a cluster for production. docs/kubernetes.md explains each part.
 
+# For `condition: sordini.enabled` in a chart that depends on this one.
+# enabled: true
+
 image:
   # Required: the name under which you have pushed the image.
   repository: ""
@@ -13,14 +16,19 @@ imagePullSecrets: []
 voters: 3
 # Further pods, which are only brokers. An upgrade gives new ones their share, and empties those that it removes.
 extraBrokers: 0
+# An upgrade that replaces the pods first waits until all are ready. Turn this off only to repair a pod.
+waitForPods: true
 
-# Broker settings, such as `num.partitions: 6`. They win over those of the chart.
+# Broker settings, such as `num.partitions: 6`. They win over those of the chart, which only adds the entries that it needs to lists.
 # A value can refer to a variable as ${env:NAME}: POD_NAME, POD_INDEX, or one of extraEnv. Passwords must.
 config: {}
 
 persistence:
-  # None of these can be changed later. Claims are called NAME-POD, and stay when the release is uninstalled.
+  # Without it, a pod loses its records whenever it is replaced. Neither this nor the name can be changed later.
+  enabled: true
+  # Claims are called NAME-POD, and stay when the release is uninstalled.
   name: data
+  # An upgrade with another size or class prints the steps that it needs.
   size: 100Gi
   # Empty is the default class.
   storageClass: ""
@@ -43,6 +51,8 @@ auth:
   enabled: false
   # Names of Secrets. Each has `username` and `password`, and may have `acls`: lines with the flags of `sordini acls`.
   accounts: []
+  # Removes the accounts and ACLs that came from these Secrets, and are no longer in them.
+  prune: true
   # User names that may do everything.
   superUsers: []
   # A Secret whose `password` the nodes use. Empty makes a random one, which upgrades keep. Set it if you use `helm template`.
@@ -66,6 +76,8 @@ external:
   host: ""
   # The node port of pod 0. The other pods have the next ones.
   firstNodePort: 30094
+  # The networks that the load balancers admit, such as 203.0.113.0/24. Empty is all.
+  loadBalancerSourceRanges: []
   annotations: {}
 
 rack:
@@ -107,13 +119,26 @@ metrics:
     labels:
       grafana_dashboard: "1"
 
-# Empty is the release's name, with -sordini unless it has that word.
+# The next three cannot be changed later. NAME is the label app.kubernetes.io/name. Empty is sordini.
+nameOverride: ""
+# Empty is the release's name, with -NAME unless it has that word.
 fullnameOverride: ""
 # The Service that gives the pods their DNS names. Empty is FULLNAME-nodes.
 headlessServiceName: ""
 clusterDomain: cluster.local
+# For all objects and pods, except the claims.
+commonLabels: {}
+
+jobs:
+  # For the pods of both Jobs, for example to keep a service mesh's sidecar out.
+  podAnnotations: {}
+  podLabels: {}
 
 serviceAccount:
+  # Without it, all pods use an account of yours, which must exist before the installation or upgrade.
+  create: true
+  # Empty is FULLNAME, or `default` without `create`.
+  name: ""
   annotations: {}
 
 # Each pod needs a machine of its own.

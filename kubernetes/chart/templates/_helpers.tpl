@@ -1,6 +1,14 @@
+{{/* `helm upgrade --reuse-values` leaves out the defaults of values that the installed chart lacks. So templates allow for their absence,
+as in `ne VALUE false`. */}}
+
+{{- define "sordini.name" -}}
+{{- .Values.nameOverride | default "sordini" -}}
+{{- end }}
+
 {{/* Short enough for the suffixes of Services, Jobs and a StatefulSet's revision label. */}}
 {{- define "sordini.fullname" -}}
-{{- $name := ternary .Release.Name (printf "%s-sordini" .Release.Name) (contains "sordini" .Release.Name) -}}
+{{- $name := include "sordini.name" . -}}
+{{- $name = ternary .Release.Name (printf "%s-%s" .Release.Name $name) (contains $name .Release.Name) -}}
 {{- .Values.fullnameOverride | default $name | trunc 48 | trimSuffix "-" -}}
 {{- end }}
 
@@ -30,6 +38,10 @@
 {{- .Values.auth.nodeSecretName | default (printf "%s-node" (include "sordini.fullname" .)) -}}
 {{- end }}
 
+{{- define "sordini.serviceAccount" -}}
+{{- .Values.serviceAccount.name | default (ternary "default" (include "sordini.fullname" .) (eq .Values.serviceAccount.create false)) -}}
+{{- end }}
+
 {{/* Whether a pod reads its zone or its address from the API server. Empty if not. */}}
 {{- define "sordini.readsApi" -}}
 {{- if or .Values.rack.enabled (include "sordini.readsAddress" .) }}true{{ end -}}
@@ -40,17 +52,29 @@
 {{- end }}
 
 {{- define "sordini.selectorLabels" -}}
-app.kubernetes.io/name: sordini
+app.kubernetes.io/name: {{ include "sordini.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{/* The pods of Jobs have another name, so that no Service selects them. */}}
 {{- define "sordini.jobLabels" -}}
-app.kubernetes.io/name: sordini-job
+app.kubernetes.io/name: {{ include "sordini.name" . }}-job
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{- define "sordini.jobPodMetadata" -}}
+{{- $labels := include "sordini.jobLabels" . | fromYaml -}}
+labels: {{- merge $labels (default dict (.Values.jobs).podLabels) (default dict .Values.commonLabels) | toYaml | nindent 2 }}
+{{- with (.Values.jobs).podAnnotations }}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- end }}
+
 {{- define "sordini.labels" -}}
+{{ merge (include "sordini.ownLabels" . | fromYaml) (default dict .Values.commonLabels) | toYaml }}
+{{- end }}
+
+{{- define "sordini.ownLabels" -}}
 {{ include "sordini.selectorLabels" . }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
@@ -81,7 +105,7 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{/* The variables, mounts and volumes that /etc/sordini/client.properties needs. */}}
+{{/* The variables, mounts and volumes that /etc/sordini/client.properties needs. With .isOptional, a pod starts without the Secrets. */}}
 {{- define "sordini.clientEnv" -}}
 - name: BOOTSTRAP_SERVER
   value: {{ include "sordini.bootstrapServer" . }}
@@ -91,6 +115,9 @@ securityContext:
     secretKeyRef:
       name: {{ include "sordini.nodeSecret" . }}
       key: password
+      {{- if .isOptional }}
+      optional: true
+      {{- end }}
 {{- end }}
 {{- end }}
 
@@ -113,6 +140,9 @@ securityContext:
 - name: tls
   secret:
     secretName: {{ . }}
+    {{- if $.isOptional }}
+    optional: true
+    {{- end }}
 {{- end }}
 {{- end }}
 
@@ -124,15 +154,11 @@ securityContext:
 {{/* The metadata of an object. The argument is a list: the root context, the object's name, and perhaps further labels. */}}
 {{- define "sordini.metadata" -}}
 {{- $root := first . -}}
+{{- $labels := include "sordini.labels" $root | fromYaml -}}
+{{- range compact (slice . 2) }}{{ $labels = mergeOverwrite $labels . }}{{ end -}}
 name: {{ index . 1 }}
-namespace: {{ $root.Release.Namespace }}
-labels:
-  {{- include "sordini.labels" $root | nindent 2 }}
-  {{- range slice . 2 }}
-  {{- with . }}
-  {{- toYaml . | nindent 2 }}
-  {{- end }}
-  {{- end }}
+namespace: {{ quote $root.Release.Namespace }}
+labels: {{- toYaml $labels | nindent 2 }}
 {{- end }}
 
 {{/* Runs a script in a Job's container. Kubernetes would expand $(NAME) and $$ in a command, so each $ is doubled. */}}

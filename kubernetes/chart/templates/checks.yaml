@@ -1,4 +1,4 @@
-{{- /* Refuses values that the schema cannot judge, and changes that a running cluster cannot follow. */}}
+{{- /* Refuses values that the schema cannot judge. scripts/scale-down refuses changes that a running cluster cannot follow. */}}
 {{- $name := include "sordini.fullname" . }}
 {{- range $key := list "node.id" "broker.id" "process.roles" "controller.quorum.voters" }}
 {{- if hasKey $.Values.config $key }}
@@ -17,16 +17,28 @@
 {{- if and (eq .Values.external.type "LoadBalancer") .Values.external.host (not (contains "{index}" .Values.external.host)) }}
 {{- fail "external.host needs {index}, because each pod has a load balancer of its own." }}
 {{- end }}
-
-{{- with lookup "v1" "ConfigMap" .Release.Namespace $name }}
-{{- $voters := dig "metadata" "annotations" "sordini/voters" $.Values.voters . | int }}
-{{- $protocol := dig "metadata" "annotations" "sordini/protocol" (include "sordini.protocol" $) . }}
-{{- $grows := and (eq $voters 1) (eq (int $.Values.voters) 3) }}
-{{- if and (ne $voters (int $.Values.voters)) (not $grows) }}
-{{- fail (printf "The quorum has %d voters, and that number is fixed. Add or remove brokers by extraBrokers." $voters) }}
+{{- if and .Values.external.loadBalancerSourceRanges (ne .Values.external.type "LoadBalancer") }}
+{{- fail "external.loadBalancerSourceRanges needs external.type LoadBalancer." }}
 {{- end }}
-{{- if and (or $grows (ne $protocol (include "sordini.protocol" $))) (lookup "apps/v1" "StatefulSet" $.Release.Namespace $name) }}
-{{- $why := "Nodes with different voters, TLS or authentication cannot reach each other, so all must stop first." }}
-{{- fail (printf "%s Run `kubectl -n %s delete statefulset %s --cascade foreground`, which keeps the volumes, and upgrade again." $why $.Release.Namespace $name) }}
+{{- if and .Values.serviceAccount.annotations (eq .Values.serviceAccount.create false) }}
+{{- fail "serviceAccount.annotations needs serviceAccount.create. Annotate your own account instead." }}
+{{- end }}
+{{- if eq .Values.enabled false }}
+{{- fail (printf "enabled works only in a parent chart whose dependency has `condition: %s.enabled`." .Chart.Name) }}
+{{- end }}
+{{- range keys (default dict .Values.commonLabels) (default dict (.Values.jobs).podLabels) }}
+{{- if hasKey (include "sordini.ownLabels" $ | fromYaml) . }}
+{{- fail (printf "The chart sets the label %s, so commonLabels and jobs.podLabels cannot." .) }}
+{{- end }}
+{{- end }}
+
+{{- /* The script cannot see a change of the name, because it finds the cluster by that name. */}}
+{{- if and .Release.IsUpgrade (not (lookup "v1" "ConfigMap" .Release.Namespace $name)) }}
+{{- range (lookup "v1" "ConfigMap" .Release.Namespace "").items }}
+{{- $isOfRelease := eq (dig "labels" "app.kubernetes.io/instance" "" .metadata) $.Release.Name }}
+{{- $isOfChart := regexMatch (printf `^%s-\d+\.` $.Chart.Name) (dig "labels" "helm.sh/chart" "" .metadata) }}
+{{- if and $isOfRelease $isOfChart (dig "annotations" "sordini/voters" "" .metadata) }}
+{{- fail (printf "nameOverride and fullnameOverride cannot change: %s would start without the volumes of %s." $name .metadata.name) }}
+{{- end }}
 {{- end }}
 {{- end }}

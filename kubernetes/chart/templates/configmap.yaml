@@ -2,9 +2,10 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "sordini.metadata" (list . (include "sordini.fullname" .)) | nindent 2 }}
-  # For checks.yaml, at the next upgrade.
+  # For scripts/scale-down, at the next upgrade.
   annotations:
     sordini/voters: {{ .Values.voters | quote }}
+    sordini/replicas: {{ include "sordini.replicas" . | quote }}
     sordini/protocol: {{ include "sordini.protocol" . }}
 data:
   server.properties: | {{- include "sordini.serverProperties" . | trim | nindent 4 }}

@@ -1,5 +1,6 @@
-{{- if or .Values.auth.accounts .Values.extraBrokers }}
-# Creates the accounts with their ACLs, and gives new brokers their share.
+{{- $prunes := and .Values.auth.enabled (ne .Values.auth.prune false) }}
+{{- if or $prunes .Values.auth.accounts .Values.extraBrokers }}
+# Applies the accounts with their ACLs, and gives new brokers their share.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -12,11 +13,11 @@ spec:
   # A node may restart meanwhile.
   backoffLimit: 2
   template:
-    metadata:
-      labels: {{- include "sordini.jobLabels" . | nindent 8 }}
+    metadata: {{- include "sordini.jobPodMetadata" . | nindent 6 }}
     spec:
       {{- include "sordini.pod" . | nindent 6 }}
       restartPolicy: Never
+      serviceAccountName: {{ include "sordini.serviceAccount" . }}
       automountServiceAccountToken: false
       containers:
         - name: provision
@@ -25,15 +26,24 @@ spec:
           env:
             - {name: VOTERS, value: {{ quote .Values.voters }}}
             - {name: REPLICAS, value: {{ include "sordini.replicas" . | quote }}}
+            {{- if $prunes }}
+            - {name: PRUNE, value: "true"}
+            {{- end }}
             {{- include "sordini.clientEnv" . | nindent 12 }}
           volumeMounts:
             {{- include "sordini.clientMounts" . | nindent 12 }}
             {{- range $index, $secret := .Values.auth.accounts }}
             - {name: account-{{ $index }}, mountPath: /run/sordini/accounts/{{ $secret }}}
+            {{- else }}
+            {{- if $prunes }}
+            - {name: no-accounts, mountPath: /run/sordini/accounts}
+            {{- end }}
             {{- end }}
       volumes:
         {{- include "sordini.clientVolumes" . | nindent 8 }}
         {{- range $index, $secret := .Values.auth.accounts }}
         - {name: account-{{ $index }}, secret: {secretName: {{ quote $secret }}}}
+        {{- else }}
+        - {name: no-accounts, emptyDir: {}}
         {{- end }}
 {{- end }}

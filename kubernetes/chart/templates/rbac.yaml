@@ -1,12 +1,15 @@
 {{- $name := include "sordini.fullname" . }}
-{{- $subjects := list (dict "kind" "ServiceAccount" "name" $name "namespace" .Release.Namespace) }}
+{{- $account := include "sordini.serviceAccount" . }}
+{{- $subjects := list (dict "kind" "ServiceAccount" "name" $account "namespace" .Release.Namespace) }}
+{{- if ne .Values.serviceAccount.create false }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  {{- include "sordini.metadata" (list . $name) | nindent 2 }}
+  {{- include "sordini.metadata" (list . $account) | nindent 2 }}
   {{- with .Values.serviceAccount.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
+{{- end }}
 {{- if include "sordini.readsAddress" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -55,6 +55,9 @@ metadata:
   {{- end }}
 spec:
   type: {{ $.Values.external.type }}
+  {{- with $.Values.external.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
   # A broker leads partitions before its pod is ready.
   publishNotReadyAddresses: true
   selector:
