@@ -57,7 +57,19 @@ function token(seconds) {
   return part({ alg: 'none' }) + part({ sub: 'alice', iat: now - 600, exp: now + seconds })
 }
 
+// The calls of a NestJS microservice: the server subscribes to its patterns, and the client to their reply topics.
+async function firstStart(topic) {
+  const kafka = () => new Kafka({ brokers: process.env.BOOTSTRAP.split(','), logLevel: logLevel.NOTHING })
+  for (const topics of [[`${topic}.a`, `${topic}.b`], [`${topic}.a.reply`]]) {
+    const consumer = kafka().consumer({ groupId: topics[0] })
+    await consumer.connect()
+    await consumer.subscribe({ topics }).finally(() => consumer.disconnect())
+  }
+  await worksWith(topic, kafka())
+}
+
 const scenarios = {
+  'auto-create': firstStart,
   'login-plain': password('plain', 'adminplain', 'admin-secret', /Authentication failed: Invalid username or password/),
   'login-scram-256': password('scram-sha-256', 'adminscram256', 'admin-secret-256', /invalid credentials with SASL mechanism SCRAM-SHA-256/),
   'login-scram-512': password('scram-sha-512', 'adminscram512', 'admin-secret-512', /invalid credentials with SASL mechanism SCRAM-SHA-512/),

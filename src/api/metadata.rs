@@ -2,8 +2,8 @@
 //!
 //! - No topics asked for: all of them in v0, none since v1, where `null` asks for all.
 //! - A topic that is not there is created when the client allows it (v4; before, always) and
-//!   `auto.create.topics.enable` is on. The answer is UNKNOWN_TOPIC_OR_PARTITION even so: the client
-//!   asks again, and by then the topic is there.
+//!   `auto.create.topics.enable` is on. The response waits for it. Apache Kafka responds with UNKNOWN_TOPIC_OR_PARTITION at once, on which
+//!   KafkaJS gives up.
 //! - Since v12 one id makes the whole request one for ids: topics named in it are passed over.
 //! - A topic without name and id fails the whole request, as does, before v12, one with an id.
 //! - The addresses are those advertised on the listener the client came in by. A broker without that listener is
@@ -50,7 +50,7 @@ pub(crate) async fn handle(
         return refuse_all(req, &err);
     }
     broker.elections().await;
-    let image = broker.applied_image();
+    let mut image = broker.applied_image();
     let creates = broker.config().auto_create_topics_enable
         && (ctx.version < MAY_FORBID_CREATION || req.allow_auto_topic_creation);
     let mut missing = Vec::new();
@@ -81,6 +81,11 @@ pub(crate) async fn handle(
                     Err(err) => refuse(asked, &err),
                 });
             }
+            if !missing.is_empty() {
+                Box::pin(broker.host.create_missing_and_wait(missing)).await;
+                image = broker.applied_image();
+                describe_again(&mut topics, &image, ctx);
+            }
             activity
                 .iter()
                 .for_each(|it| record_unavailable(it, &topics));
@@ -92,9 +97,6 @@ pub(crate) async fn handle(
             .map(|topic| describe(&image, ctx, topic))
             .collect(),
     };
-    if !missing.is_empty() {
-        broker.host.create_missing(missing);
-    }
     if req.include_topic_authorized_operations {
         for topic in topics.iter_mut().filter(|topic| topic.error_code == 0) {
             let name = topic.name.as_deref().map_or("", |name| &**name);
@@ -111,6 +113,18 @@ pub(crate) async fn handle(
         .with_controller_id(broker.node_id().into())
         .with_topics(topics)
         .with_cluster_authorized_operations(cluster_operations)
+}
+
+/// Brings the topics that the client may describe up to a newer image.
+fn describe_again(topics: &mut [MetadataResponseTopic], image: &ClusterImage, ctx: &Context) {
+    let authorized = [0, ErrorCode::UnknownTopicOrPartition.code()];
+    for response in topics {
+        if authorized.contains(&response.error_code)
+            && let Some(topic) = response.name.as_ref().and_then(|it| image.topic(it))
+        {
+            *response = describe(image, ctx, topic);
+        }
+    }
 }
 
 /// Tells the console of the first few topics that the client has named and cannot use.

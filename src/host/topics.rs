@@ -1,18 +1,24 @@
 //! The topics that a broker creates on demand, for clients and for its services.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use cluster::ClusterImage;
 use controller::{
     decisions::topics::NewTopic,
     error::{Reason, Refusal},
 };
+use futures_util::FutureExt;
 use network::task;
+use tokio::task::{JoinHandle, unconstrained};
 use tracing::{info, warn};
 
 use super::Host;
 use crate::controller::{internal_topics, warnings};
 
 const LOG: &str = "sordini::broker::missing_topics";
+
+/// How long a request waits for the topics that it creates. The connection's next requests wait too.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Host {
     /// Creates a topic that a service needs. The caller finds out from the image whether it exists.
@@ -39,8 +45,26 @@ impl Host {
         }
     }
 
-    /// Creates these topics in the background: internal ones always, others if `auto.create.topics.enable` allows it.
-    pub(crate) fn create_missing(self: &Arc<Self>, names: Vec<String>) {
+    /// Like [`Self::create_missing`], and returns when this broker has applied the topics that were not refused, or after a short timeout.
+    pub(crate) async fn create_missing_and_wait(self: &Arc<Self>, names: Vec<String>) {
+        let applied = async {
+            let creation = self.create_missing(names)?;
+            // Without an active controller, each request would hold up the writes to other topics on its connection.
+            unconstrained(self.router().active_controller()).now_or_never()?;
+            let created = creation.await.ok()?;
+            let has_all = |image: &ClusterImage| created.iter().all(|it| image.topic(it).is_some());
+            self.partitions().applied_so(has_all).await;
+            Some(())
+        };
+        let _ = tokio::time::timeout(CREATION_TIMEOUT, applied).await;
+    }
+
+    /// Creates these topics in the background: internal ones always, others if `auto.create.topics.enable` allows it. The task returns
+    /// the names of those that exist now.
+    pub(crate) fn create_missing(
+        self: &Arc<Self>,
+        names: Vec<String>,
+    ) -> Option<JoinHandle<Vec<String>>> {
         let (config, image) = (self.config(), self.image());
         let topics: Vec<NewTopic> = names
             .into_iter()
@@ -62,26 +86,29 @@ impl Host {
                 }),
             })
             .collect();
-        if topics.is_empty() {
-            return;
-        }
-        let host = Arc::clone(self);
-        task::spawn(async move {
-            let wanted = topics.clone();
-            match host.link().create_topics(topics).await {
-                Ok(outcomes) => {
-                    for (topic, outcome) in wanted.iter().zip(outcomes) {
-                        match outcome {
-                            Ok(()) => host.explain(topic),
-                            // Two clients may request the same topic.
-                            Err(refusal) if refusal.reason == Reason::TopicAlreadyExists => (),
-                            Err(refusal) => host.warn_of_refusal(&topic.name, &refusal),
-                        }
-                    }
-                }
-                Err(err) => warn!(target: LOG, %err, "topics cannot be created automatically"),
-            }
+        (!topics.is_empty()).then(|| task::spawn(Arc::clone(self).create_and_log(topics)))
+    }
+
+    async fn create_and_log(self: Arc<Self>, topics: Vec<NewTopic>) -> Vec<String> {
+        let outcomes = self.link.create_topics(topics.clone()).await;
+        let outcomes = outcomes.unwrap_or_else(|err| {
+            warn!(target: LOG, %err, "topics cannot be created automatically");
+            Vec::new()
         });
+        let mut existing = Vec::new();
+        for (topic, outcome) in topics.into_iter().zip(outcomes) {
+            match outcome {
+                Ok(()) => self.explain(&topic),
+                // Two clients may request the same topic.
+                Err(refusal) if refusal.reason == Reason::TopicAlreadyExists => (),
+                Err(refusal) => {
+                    self.warn_of_refusal(&topic.name, &refusal);
+                    continue;
+                }
+            }
+            existing.push(topic.name);
+        }
+        existing
     }
 
     /// Logs that a coordinator's topic has fewer replicas than by Kafka's defaults.
