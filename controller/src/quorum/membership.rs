@@ -2,7 +2,10 @@
 
 pub(crate) mod voter_set;
 
-use std::sync::{Arc, Mutex};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
 
 use cluster::ClusterImage;
 use network::mutex::lock;
@@ -76,8 +79,16 @@ impl MembershipState {
 
     /// `host:port` of another voter or learner.
     pub(crate) fn address_of(&self, id: NodeId) -> Option<String> {
-        let address = self.voter_set().addresses.get(&id)?.clone();
+        let address = (self.peers).effective_address(id, self.voter_set().addresses.get(&id)?);
         (id != self.node.id && !address.is_empty()).then_some(address)
+    }
+
+    pub(super) fn override_addresses(&self, addresses: BTreeMap<NodeId, String>) {
+        if self.peers.set_overrides(addresses) {
+            let _alone = lock(&self.refreshing);
+            self.connect_to(&self.voter_set());
+            self.wake_watchers();
+        }
     }
 
     /// Forgets the connections and the progress of node `id`, unless it is a voter or a learner.
@@ -140,10 +151,14 @@ impl MembershipState {
         }
     }
 
-    fn set(&self, voter_set: VoterSet) {
+    fn connect_to(&self, voter_set: &VoterSet) {
         for (id, address) in &voter_set.addresses {
             self.peers.set_address(*id, address);
         }
+    }
+
+    fn set(&self, voter_set: VoterSet) {
+        self.connect_to(&voter_set);
         let new = Arc::new(voter_set);
         (self.voter_set).send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
     }

@@ -123,6 +123,12 @@ impl Voters {
         self.server.handle_partial_frame(part);
     }
 
+    /// Reaches these nodes at `host:port` in place of their recorded addresses, until the next call. It adds no node to the quorum.
+    #[doc(hidden)]
+    pub fn override_addresses(&self, addresses: BTreeMap<i32, String>) {
+        self.membership.override_addresses(addresses);
+    }
+
     /// Whether the quorum has other nodes than this one. Once the controller runs, this changes only to `true`.
     pub fn are_several(&self) -> bool {
         self.membership.has_peers()

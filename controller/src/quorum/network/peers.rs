@@ -41,6 +41,8 @@ pub(crate) struct Peers {
     node_id: NodeId,
     caller: Caller,
     nodes: Mutex<BTreeMap<NodeId, Arc<RemoteNode>>>,
+    /// Addresses that take the place of the recorded ones.
+    overrides: Mutex<BTreeMap<NodeId, String>>,
 }
 
 pub(crate) struct RemoteNode {
@@ -106,22 +108,36 @@ impl Peers {
                 .security
                 .caller(&format!("sordini-controller-{}", node.id)),
             nodes: Mutex::default(),
+            overrides: Mutex::default(),
         }
     }
 
     /// A new address (`host:port`) discards all that is known of the node. An empty one is ignored.
     pub(crate) fn set_address(&self, id: NodeId, address: &str) {
         let mut nodes = lock(&self.nodes);
+        let address = self.effective_address(id, address);
         let is_known = nodes.get(&id).is_some_and(|it| it.address == address);
         if !is_known && id != self.node_id && !address.is_empty() {
             let node = RemoteNode {
-                address: address.to_owned(),
+                address,
                 caller: self.caller.clone(),
                 idle: Mutex::default(),
                 state: Mutex::default(),
             };
             nodes.insert(id, Arc::new(node));
         }
+    }
+
+    /// Where node `id` is reached, if the quorum has `recorded` this address for it.
+    pub(crate) fn effective_address(&self, id: NodeId, recorded: &str) -> String {
+        let overridden = lock(&self.overrides).get(&id).cloned();
+        overridden.unwrap_or_else(|| recorded.to_owned())
+    }
+
+    /// Returns whether they have changed. They apply from the next [`Self::set_address`].
+    pub(crate) fn set_overrides(&self, overrides: BTreeMap<NodeId, String>) -> bool {
+        let mut known = lock(&self.overrides);
+        std::mem::replace(&mut *known, overrides) != *known
     }
 
     pub(crate) fn remove(&self, id: NodeId) {
