@@ -11,6 +11,7 @@ mod console;
 mod health;
 mod running;
 mod start;
+mod zookeeper;
 
 pub use self::{
     running::Running,

@@ -7,11 +7,13 @@ use crate::{
     settings::{Reader, Settings},
 };
 
-/// A node cannot tell whether other brokers have the same `zookeeper.connect`.
-pub(super) const ALONE: &str = "this broker is a cluster of its own, also if others have the same zookeeper.connect. Several brokers need \
-                                controller.quorum.voters (KAFKA_CONTROLLER_QUORUM_VOTERS)";
-
 impl Config {
+    /// [`Self::cluster_id`], unless it is only the container image's default.
+    #[doc(hidden)]
+    pub fn chosen_cluster_id(&self) -> Option<String> {
+        self.cluster_id.clone().filter(|it| it != IMAGE_CLUSTER_ID)
+    }
+
     /// A warning if a variable names another cluster than `actual`, the one that the node's volume belongs to.
     #[doc(hidden)]
     pub fn warning_of_cluster_id(&self, actual: &str) -> Option<String> {
@@ -27,7 +29,6 @@ impl Config {
 
 pub(super) fn refuse(read: &mut Reader<'_>, config: &Config) {
     refuse_quorum(read, config);
-    refuse_zookeeper(read, config);
     // A single node talks to no other broker, and needs none of these settings.
     if config.is_broker && !config.is_whole_quorum() {
         refuse_inter_broker(read, config);
@@ -55,61 +56,12 @@ fn refuse_quorum(read: &mut Reader<'_>, config: &Config) {
             "controller.quorum.voters",
             &format!("node {id} has the role of a controller, and is not among the voters"),
         );
-    } else if 1 < voters.len().max(servers) && read.list("controller.listener.names").is_empty() {
+    } else if 1 < voters.len().max(servers) && config.controller_listener_name.is_none() {
         read.refuse(
             "controller.quorum.voters",
             "the other controllers reach this one by a listener that controller.listener.names names",
         );
     }
-}
-
-/// Brokers that expect to meet in ZooKeeper would each be a cluster, and clients would take those for one.
-fn refuse_zookeeper(read: &mut Reader<'_>, config: &Config) {
-    const OFFSETS: &str = "offsets.topic.replication.factor";
-    const REPLICAS: [&str; 5] = [
-        "default.replication.factor",
-        "min.insync.replicas",
-        OFFSETS,
-        "transaction.state.log.min.isr",
-        "transaction.state.log.replication.factor",
-    ];
-    let settings = read.settings();
-    let is_several = |key: &&str| {
-        let value = settings
-            .fixed
-            .get(*key)
-            .and_then(|it| it.value.trim().parse().ok());
-        value.is_some_and(|count: i32| 1 < count)
-    };
-    // Brokers are usually numbered from 0 or 1, and a single one must lower Kafka's default of three replicas.
-    let is_later_broker =
-        (2..10).contains(&config.node_id) && !settings.fixed.contains_key(OFFSETS);
-    let key = REPLICAS
-        .into_iter()
-        .find(is_several)
-        .or(is_later_broker.then_some(OFFSETS));
-    if let Some(key) = key.filter(|_| relies_on_zookeeper(settings, config)) {
-        read.refuse(
-            key,
-            "it needs several brokers, and they do not find each other by zookeeper.connect. In its place, give each broker \
-             KAFKA_CONTROLLER_QUORUM_VOTERS=1@kafka1:9093,2@kafka2:9093,3@kafka3:9093 with your ids and hosts, and \
-             KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER. Add CONTROLLER://:9093 to KAFKA_LISTENERS, and CONTROLLER:PLAINTEXT to \
-             KAFKA_LISTENER_SECURITY_PROTOCOL_MAP. If this is the only broker, set the value to 1",
-        );
-    }
-}
-
-pub(super) fn warning_of_zookeeper(settings: &Settings, config: &Config) -> Option<String> {
-    relies_on_zookeeper(settings, config).then(|| ALONE.to_owned())
-}
-
-/// Is ZooKeeper the only place where the settings expect other nodes?
-fn relies_on_zookeeper(settings: &Settings, config: &Config) -> bool {
-    settings
-        .set_value("zookeeper.connect")
-        .is_some_and(|it| !it.trim().is_empty())
-        && config.controller_quorum_voters.is_empty()
-        && config.controller_quorum_bootstrap_servers.is_empty()
 }
 
 fn refuse_inter_broker(read: &mut Reader<'_>, config: &Config) {

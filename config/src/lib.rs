@@ -58,6 +58,8 @@ mod tokens;
 mod topic;
 mod transaction;
 mod unsupported;
+#[doc(hidden)]
+pub mod zookeeper;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
@@ -239,6 +241,7 @@ pub struct Config {
     telemetry: client_metrics::Telemetry,
     has_cluster_id_of_image: bool,
     advertises_localhost: bool,
+    zookeeper: Option<zookeeper::ZooKeeper>,
 }
 
 /// The name under which the address of metrics has its `ssl.*`.
@@ -374,7 +377,6 @@ impl Config {
         warnings.extend(oauthbearer::warnings(&config));
         warnings.extend(tls::warnings(&settings, &config));
         warnings.extend(cluster::warning_of_login(&settings, &config));
-        warnings.extend(cluster::warning_of_zookeeper(&settings, &config));
         warnings.extend(config.registry.warning());
         warnings.extend(memory::warning_of_budget(&settings, &config));
         warnings.extend(memory::warning_of_request_size(&settings, &config));
@@ -412,7 +414,7 @@ impl Config {
         };
         let registry = RegistryConfig::read(read, kafka_listeners);
         let console = ConsoleConfig::read(read, kafka_listeners);
-        let config = Config {
+        let mut config = Config {
             node_id: node_id(read),
             authorizer: authorizer::read(read),
             cluster_id: None,
@@ -550,7 +552,12 @@ impl Config {
             keeps_abandoned_remote_segments: read.boolean("sordini.remote.log.keep.abandoned"),
             has_cluster_id_of_image: false,
             advertises_localhost: network.advertises_localhost,
+            zookeeper: None,
         };
+        config.zookeeper = zookeeper::ZooKeeper::read(read, &config);
+        if let Some(quorum) = &settings.quorum {
+            quorum.apply(&mut config);
+        }
         unsupported::refuse(read, &config);
         cluster::refuse(read, &config);
         providers::refuse_dynamic(read);
@@ -561,9 +568,10 @@ impl Config {
 
 /// Is this node a broker and the only controller? Other brokers may join it, but its settings name none.
 fn is_alone(read: &mut Reader<'_>) -> bool {
-    let controllers = match listeners::voters(read).len() {
-        0 => read.list("controller.quorum.bootstrap.servers").len(),
-        voters => voters,
+    let controllers = match (&read.settings().quorum, listeners::voters(read).len()) {
+        (Some(found), _) => found.bootstrap_servers.len(),
+        (None, 0) => read.list("controller.quorum.bootstrap.servers").len(),
+        (None, voters) => voters,
     };
     read.list("process.roles").len() == 2 && controllers < 2
 }

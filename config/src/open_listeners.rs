@@ -83,8 +83,9 @@ impl Config {
             ));
         }
         let mut controllers = self.controller_listeners.iter();
-        if !self.controller_listeners.is_empty() && !controllers.any(|it| named.contains(&it.name))
-        {
+        // No setting names the listener of a quorum that was found by ZooKeeper.
+        let is_configured = !self.controller_listeners.is_empty() && self.settings.quorum.is_none();
+        if is_configured && !controllers.any(|it| named.contains(&it.name)) {
             return Err(Refused::InvalidRequest(
                 "requirement failed: controller.listener.names must contain at least one value appearing in the 'listeners' \
                  configuration when running the KRaft controller role"

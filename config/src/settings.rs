@@ -20,6 +20,7 @@ use crate::{
     providers::PROVIDERS,
     share, streams, table,
     tiering::{self, Build},
+    zookeeper::Quorum,
 };
 
 /// Where a value came from.
@@ -78,6 +79,8 @@ pub(super) struct Settings {
     /// `-Djavax.net.ssl.trustStore`
     pub(super) default_trust: security::tls::DefaultTrust,
     pub(super) build: Build,
+    /// The quorum that the node has found by ZooKeeper.
+    pub(super) quorum: Option<Quorum>,
 }
 
 /// The list for Java.
@@ -111,6 +114,7 @@ impl Settings {
             allowed_urls: self.allowed_urls.clone(),
             default_trust: self.default_trust.clone(),
             build: self.build,
+            quorum: self.quorum.clone(),
         }
     }
 
@@ -255,7 +259,7 @@ impl Settings {
         }
         if !of_zookeeper.is_empty() {
             warnings.push(format!(
-                "ZooKeeper is not needed any more, and these have no effect: {}",
+                "ZooKeeper holds no metadata, and these have no effect: {}",
                 of_zookeeper.join(", ")
             ));
         }

@@ -150,6 +150,7 @@ impl Config {
         settings.allowed_urls = java.remove(ALLOWED_URLS);
         settings.default_trust = security::tls::DefaultTrust::read(|name| java.get(name).cloned());
         let mut config = Config::build(settings)?;
+        config.restore_generated_id();
         config.cluster_id = told.cluster_id;
         config.has_cluster_id_of_image = told.has_cluster_id_of_image;
         config.first_accounts = told.accounts;
@@ -225,6 +226,7 @@ fn complete(fixed: &mut BTreeMap<String, Setting>) {
         let key = "delegation.token.secret.key";
         fixed.entry(key.to_owned()).or_insert(secret);
     }
+    crate::zookeeper::unset_generated_id(fixed);
     for (key, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
         let is_set = fixed
             .get(key)

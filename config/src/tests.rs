@@ -333,7 +333,7 @@ fn kafkas_defaults_are_accepted_when_set_explicitly() {
 #[test]
 fn unknown_and_idle_keys_are_warned_of() {
     let config = load(
-        "num.io.threads=4\nzookeeper.connect=a:2181\nnum.partitions=1\n\
+        "num.io.threads=4\nzookeeper.sync.time.ms=1\nnum.partitions=1\n\
          group.consumer.session.timeout.ms=46000\ngroup.consumer.min.session.timeout.ms=1000",
         &[],
         &[],
@@ -341,9 +341,8 @@ fn unknown_and_idle_keys_are_warned_of() {
     assert_eq!(
         config.expect("a configuration").warnings(),
         [
-            "ZooKeeper is not needed any more, and these have no effect: zookeeper.connect",
+            "ZooKeeper holds no metadata, and these have no effect: zookeeper.sync.time.ms",
             "configuration keys that have no effect here: num.io.threads",
-            crate::cluster::ALONE,
         ]
     );
 }

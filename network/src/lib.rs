@@ -1,4 +1,4 @@
-//! Connections to other nodes and to issuers of tokens.
+//! Connections to other nodes, to issuers of tokens and to ZooKeeper.
 //!
 //! A [`stream`] is a socket with or without TLS. A [`peer`] sends Kafka's requests over one. [`http`] sends an HTTP request.
 //! [`oauth`] reads keys and tokens from their issuers. The tasks of connections share a [`run_queue`]. [`task`] starts tasks with less generated code.
@@ -19,3 +19,5 @@ pub mod stream;
 #[doc(hidden)]
 pub mod task;
 pub mod text_file;
+#[doc(hidden)]
+pub mod zookeeper;

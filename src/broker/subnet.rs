@@ -14,14 +14,14 @@ use crate::request::Context;
 impl Broker {
     /// The host of a broker's endpoint, for the sender of a request.
     pub(crate) fn advertised_host(&self, ctx: &Context, endpoint: &Endpoint) -> String {
+        let config = self.fixed_config();
+        let is_own = || (config.advertised_listeners.iter()).any(|it| it.host == endpoint.host);
+        if !config.advertises_localhost() || !is_own() || ctx.is_relayed {
+            return endpoint.host.clone();
+        }
         // Read each time, because a container can join further networks.
-        let is_chosen = self.fixed_config().advertises_localhost()
-            && endpoint.host == "localhost"
-            && !ctx.is_relayed;
-        let own =
-            is_chosen.then(|| own_address_for(ctx.peer.to_canonical(), &interfaces(), &gateways()));
-        own.flatten()
-            .map_or_else(|| endpoint.host.clone(), |it| it.to_string())
+        let own = own_address_for(ctx.peer.to_canonical(), &interfaces(), &gateways());
+        own.map_or_else(|| "localhost".to_owned(), |it| it.to_string())
     }
 }
 

@@ -79,9 +79,10 @@ fn is_whole_cluster(config: &Config, image: &ClusterImage) -> bool {
             config.share.state_topic_replication_factor,
         ),
     ];
-    let expects_others = factors
-        .iter()
-        .any(|(key, factor)| 1 < *factor && config.is_set(key));
+    let expects_others = 1 < image.voter_nodes().len() && config.zookeeper().is_some()
+        || factors
+            .iter()
+            .any(|(key, factor)| 1 < *factor && config.is_set(key));
     let mut brokers = image.brokers.keys();
     config.is_whole_quorum() && !expects_others && brokers.all(|id| *id == config.node_id)
 }

@@ -17,7 +17,7 @@ const NAMES_MAX: usize = 10;
 /// Topics that cannot be created as the configuration says, or that have fewer replicas than it requires.
 pub(crate) fn of_replication(config: &Config, image: &ClusterImage) -> Vec<String> {
     // Remote brokers may still be starting. A topic that cannot be created then is logged when a client requests it.
-    let is_alone = config.is_broker && config.is_whole_quorum();
+    let is_alone = config.is_broker && config.is_whole_quorum() && image.voter_nodes().len() < 2;
     // The last stands for any topic that a client may name.
     let topics = [topic_name::OFFSETS, topic_name::TRANSACTIONS, ""].into_iter();
     let missing = topics.filter(|name| is_alone && image.topic(name).is_none());

@@ -46,6 +46,7 @@ use tracing::{error, info, warn};
 use uuid::Uuid;
 
 pub use self::error::StartError;
+pub(super) use self::metadata_dir::has_metadata;
 use self::{
     binding::{
         HttpPort, bind, bind_metrics, listen, metrics_access, serve, serve_added, serve_metrics,
@@ -55,6 +56,7 @@ use self::{
 use super::{
     Running, background, collectors,
     health::{Health, Phase},
+    zookeeper::Member,
 };
 use crate::{
     broker::{
@@ -101,8 +103,9 @@ pub fn start_on(disk: Arc<dyn Disk>, config: Config) -> Starting {
 }
 
 async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartError> {
-    let now = clock::now();
     metadata_dir::stay_in_log_dirs(&*disk, &mut config);
+    let member = Box::pin(Member::find(&*disk, &mut config)).await?;
+    let now = clock::now();
     let spaces = space::open(disk, &config);
     let disk: Arc<dyn Disk> = spaces.clone();
     let certificates = Arc::new(Certificates::open(&config)?);
@@ -158,10 +161,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     };
     // Other controllers may wait for this one, and it for them.
     let (early, controllers) = match &voters {
-        Some(voters)
-            if voters.are_several()
-                || metadata_dir::has_metadata(&*disk, &config.metadata_log_dir)? =>
-        {
+        Some(voters) if voters.are_several() || has_metadata(&*disk, &config.metadata_log_dir)? => {
             let early = Early::serve(listen(controllers, &config)?, voters, &config);
             (Some(early), Vec::new())
         }
@@ -196,16 +196,21 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
 
     let (open, added) = Listeners::new(addresses);
     let brokers_endpoints = open.endpoints(&config.advertised_listeners);
-    let mut followed = None;
+    let (mut followed, mut announcing) = (None, None);
     let (controller, images, active) = if let Some(voters) = voters {
         let home = metadata_dir::open(&disk, &config, &cluster_id, &directories, now)?;
+        let endpoints = open.endpoints(&config.advertised_controller_listeners);
+        if let Some(member) = &member {
+            let (home, voters, stopping) = ((&*disk, &*home), voters.clone(), stopping.subscribe());
+            announcing = Some(member.announce(home, &cluster_id, &endpoints, voters, stopping)?);
+        }
         let setup = controller_config(
             &config,
             voters,
             &cluster_id,
             disk,
             home,
-            open.endpoints(&config.advertised_controller_listeners),
+            endpoints,
             Arc::clone(&shared_config),
         );
         let controller = Controller::start_beside(setup, &directories)
@@ -233,7 +238,6 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let router = Router::new(&config, images, active, security, stopping.subscribe());
     let link = Link::new(controller, router);
 
-    let registration = registration(&config, &link, brokers_endpoints, &directories);
     let parts = Parts {
         config: shared_config,
         link,
@@ -256,7 +260,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         None => listen(controllers, broker.fixed_config())?,
     };
     let mut tasks = serve(&broker, controllers);
-    tasks.extend(scrapes.into_iter().chain([reloads]));
+    tasks.extend(scrapes.into_iter().chain(announcing).chain([reloads]));
     collectors::register_quorum(&broker, followed.as_ref());
     tasks.extend(followed.map(|task| fail_with_metadata(&broker, task)));
     if let Some(controller) = broker.link().own() {
@@ -267,7 +271,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     collectors::register(&broker);
     collectors::space::register(broker.metrics(), &spaces);
     tokio::select! {
-        joined = join_cluster(&broker, registration, &health, &mut tasks) => joined?,
+        joined = join_cluster(&broker, brokers_endpoints, member, &health, &mut tasks) => joined?,
         why = broker.failure() => return Err(StartError::Failed(why)),
     }
     tasks.extend(space::watch(&broker.host, &spaces));
@@ -302,13 +306,17 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
 /// Registers, opens the logs, and returns when the cluster lets the broker serve. Without a majority of the controllers it waits.
 async fn join_cluster(
     broker: &Arc<Broker>,
-    registration: Registration,
+    endpoints: Vec<Endpoint>,
+    member: Option<Member>,
     health: &Health,
     tasks: &mut Vec<JoinHandle<()>>,
 ) -> Result<(), StartError> {
     if broker.fixed_config().is_broker {
         health.enter(Phase::Registration);
-        broker.register(registration).await??;
+        if let Some(member) = &member {
+            member.wait_for_voters(broker).await;
+        }
+        broker.register(registration(broker, endpoints)).await??;
         tasks.push(send_heartbeats(broker));
         broker.is_registered().await;
     }
@@ -319,6 +327,9 @@ async fn join_cluster(
         broker.may_serve().await??;
         for directory in broker.partitions().directories() {
             directory.note_serving()?;
+        }
+        if let Some(member) = &member {
+            member.wait_for_brokers(broker).await;
         }
         if !broker.fixed_config().first_topics.is_empty() {
             tasks.push(task::spawn(Arc::clone(broker).create_first_topics()));
@@ -338,12 +349,9 @@ fn failed_directory(directories: &[Arc<Directory>]) -> Option<StartError> {
 }
 
 /// The registration that this broker sends to the controller.
-fn registration(
-    config: &Config,
-    link: &Link,
-    endpoints: Vec<Endpoint>,
-    directories: &[Arc<Directory>],
-) -> Registration {
+fn registration(broker: &Broker, endpoints: Vec<Endpoint>) -> Registration {
+    let (config, link) = (broker.fixed_config(), broker.link());
+    let directories = broker.partitions().directories();
     let mut features = features::tolerated();
     features.insert(recovery::FEATURE.to_owned(), (0, 1));
     features.insert(balancer::load::FEATURE.to_owned(), (0, 1));
@@ -403,6 +411,13 @@ fn known_cluster_id(disk: &dyn Disk, config: &Config) -> Result<Option<String>, 
     if config.cluster_id.is_some() && !config.has_cluster_id_of_image() {
         return Ok(config.cluster_id.clone());
     }
+    Ok(stored_cluster_id(disk, config)?.or_else(|| config.cluster_id.clone()))
+}
+
+pub(super) fn stored_cluster_id(
+    disk: &dyn Disk,
+    config: &Config,
+) -> Result<Option<String>, StartError> {
     for path in config.all_dirs() {
         match directory::cluster_id(disk, path) {
             Ok(Some(id)) => return Ok(Some(id)),
@@ -412,7 +427,7 @@ fn known_cluster_id(disk: &dyn Disk, config: &Config) -> Result<Option<String>, 
             Err(err) => return Err(err.into()),
         }
     }
-    Ok(config.cluster_id.clone())
+    Ok(None)
 }
 
 /// Another process on the same directories has their addresses as well, and is the better explanation for one that is taken.

@@ -36,6 +36,12 @@ pub fn replace(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     }
 }
 
+/// The content that [`replace`] has written. `None` if there is no such file.
+#[doc(hidden)]
+pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    read_small(disk, path)
+}
+
 /// As [`replace`], for what survives the process but need not survive the machine.
 pub(crate) fn replace_unsynced(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let tmp = tmp(path);

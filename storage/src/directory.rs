@@ -11,6 +11,7 @@
 //! .sordini_journal_0, _1                the newest records of synced logs, from the first group commit to a clean stop
 //! .sordini_journal_0.kept-TIME          a journal that could not be replayed whole, for the operator
 //! .sordini_ballast                      holds space for the time when another program has filled the disk
+//! .sordini_zookeeper                    the cluster that the node has found by ZooKeeper
 //! recovery-point-offset-checkpoint      below, a log is on the disk
 //! log-start-offset-checkpoint           below, records were deleted by request
 //! replication-offset-checkpoint         high watermarks, for their owner to write and read
@@ -61,7 +62,7 @@ use uuid::Uuid;
 #[doc(hidden)]
 pub use self::deleted::Returning;
 #[doc(hidden)]
-pub use self::unopened::has_journal;
+pub use self::unopened::{has_journal, node_id};
 pub use self::{
     calls::Progress,
     flusher::Flushed,

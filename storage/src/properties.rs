@@ -35,7 +35,8 @@ pub fn decode_uuid(text: &str) -> Option<Uuid> {
 }
 
 /// A random id that does not begin with `-`, which would look like an option on a command line.
-pub(crate) fn new_directory_id() -> Uuid {
+#[doc(hidden)]
+pub fn new_directory_id() -> Uuid {
     loop {
         let id = Uuid::new_v4();
         if !encode_uuid(id).starts_with('-') {
@@ -61,6 +62,11 @@ pub(crate) fn meta(identity: &Identity, directory_id: Uuid, now: i64) -> String 
 /// The cluster in a `meta.properties`.
 pub(crate) fn cluster_id(content: &[u8]) -> Option<String> {
     property(content, "cluster.id").filter(|id| !id.is_empty())
+}
+
+/// The node in a `meta.properties`.
+pub(crate) fn node_id(content: &[u8]) -> Option<i32> {
+    property(content, "node.id")?.parse().ok()
 }
 
 /// The directory id in a `meta.properties`, of any node.

@@ -67,6 +67,7 @@ mod topics;
 mod transactions;
 mod undelete;
 mod volumes;
+mod zookeeper;
 
 use std::sync::Mutex;
 

@@ -74,6 +74,8 @@ pub(crate) struct Nodes {
     pub(crate) has_two_directories: bool,
     /// Nodes are started without [`TIMEOUTS`] from now on.
     pub(crate) has_default_timeouts: bool,
+    /// Nodes are told their `node.id`.
+    pub(crate) has_ids: bool,
     /// The only variables that nodes have.
     pub(crate) environment: Vec<(&'static str, &'static str)>,
     /// The binary that nodes are started with from now on.
@@ -134,6 +136,7 @@ impl Nodes {
             is_encrypted: false,
             has_two_directories: false,
             has_default_timeouts: false,
+            has_ids: true,
             environment: Vec::new(),
             program: env!("CARGO_BIN_EXE_sordini").into(),
             dirs: (1..=BROKER).map(dir).collect(),
@@ -264,13 +267,11 @@ impl Nodes {
         let dir: &Path = self.dirs[&id].path();
         let directories = 1 + usize::from(self.has_two_directories);
         let log_dirs = [METADATA, SECOND].map(|name| dir.join(name).display().to_string());
-        let own = [
-            format!("node.id={id}"),
-            format!("log.dirs={}", log_dirs[..directories].join(",")),
-        ];
+        let log_dirs = format!("log.dirs={}", log_dirs[..directories].join(","));
+        let node_id = self.has_ids.then(|| format!("node.id={id}"));
         let mut command = Command::new(&self.program);
         command.env_clear().envs(self.environment.iter().copied());
-        for setting in own.into_iter().chain(settings) {
+        for setting in node_id.into_iter().chain([log_dirs]).chain(settings) {
             command.args(["--override", &setting]);
         }
         let log = File::options()

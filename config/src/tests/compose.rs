@@ -22,43 +22,44 @@ fn a_file_for_the_confluent_image_needs_no_zookeeper() {
         "PLAINTEXT://0.0.0.0:9092 PLAINTEXT_INTERNAL://0.0.0.0:29092"
     );
     assert!(config.is_broker && config.is_controller);
-    assert_eq!(
-        config.warnings(),
-        [
-            "ZooKeeper is not needed any more, and these have no effect: zookeeper.connect",
-            crate::cluster::ALONE,
-        ]
-    );
+    assert!(config.warnings().is_empty());
+    assert!(config.zookeeper().is_some_and(|it| !it.expects_several));
 }
 
 #[test]
-fn several_brokers_that_would_meet_in_zookeeper_are_refused() {
+fn the_settings_show_whether_several_brokers_meet_in_zookeeper() {
     const ZOOKEEPER: &str = "KAFKA_CFG_ZOOKEEPER_CONNECT=zookeeper:2181";
+    let needs_several = |file: &str, variable: &str| {
+        let config = load(file, &[ZOOKEEPER, variable], &[]).expect(variable);
+        config.zookeeper().map(|it| it.needs_several.is_some())
+    };
     for several in [
         "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR=3",
         "KAFKA_DEFAULT_REPLICATION_FACTOR=2",
         "KAFKA_MIN_INSYNC_REPLICAS=2",
         "KAFKA_BROKER_ID=2",
     ] {
-        let refusal = load("", &[ZOOKEEPER, several], &[]).expect_err(several);
-        let refusal = refusal.to_string();
-        assert!(
-            refusal.contains("KAFKA_CONTROLLER_QUORUM_VOTERS"),
-            "{refusal}"
-        );
-
+        assert_eq!(needs_several("", several), Some(true), "{several}");
         let quorum = "controller.quorum.voters=1@a:1,2@b:1\ncontroller.listener.names=C\nlisteners=PLAINTEXT://:2,C://:1";
-        let config = load(quorum, &[ZOOKEEPER, several], &[]).expect(several);
-        assert_eq!(config.warnings().len(), 1);
+        assert_eq!(needs_several(quorum, several), None, "{several}");
     }
     for (id, factor) in [
+        (-1, ""),
         (1, ""),
         (1001, ""),
         (2, "offsets.topic.replication.factor=1"),
     ] {
-        let alone = load(factor, &[ZOOKEEPER, &format!("KAFKA_BROKER_ID={id}")], &[]);
-        assert_eq!(alone.expect("one broker").warnings().len(), 2);
+        let id = format!("KAFKA_BROKER_ID={id}");
+        assert_eq!(needs_several(factor, &id), Some(false), "{id}");
     }
+}
+
+#[test]
+fn zookeeper_connect_has_servers_with_a_default_port_and_a_chroot() {
+    let config = load("zookeeper.connect=a, b:1,[::1]/c/d/", &[], &[]).expect("a configuration");
+    let zookeeper = config.zookeeper().expect("no quorum is named");
+    assert_eq!(zookeeper.servers, ["a:2181", "b:1", "[::1]:2181"]);
+    assert_eq!(zookeeper.chroot, "/c/d");
 }
 
 #[test]

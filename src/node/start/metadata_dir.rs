@@ -47,7 +47,7 @@ pub(super) fn stay_in_log_dirs(disk: &dyn Disk, config: &mut Config) {
 }
 
 /// Has a cluster begun in this directory? It need not exist.
-pub(super) fn has_metadata(disk: &dyn Disk, dir: &Path) -> Result<bool, Error> {
+pub(crate) fn has_metadata(disk: &dyn Disk, dir: &Path) -> Result<bool, Error> {
     if disk
         .size(dir)
         .is_err_and(|err| err.kind() == io::ErrorKind::NotFound)

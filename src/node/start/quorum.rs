@@ -84,7 +84,8 @@ pub(super) async fn voters(
             )
             .await?
         }
-        false => is_standalone,
+        // A node that begins a cluster by ZooKeeper may have been killed before its first record, which makes the quorum dynamic.
+        false => is_standalone || config.zookeeper().is_some() && config.is_whole_quorum(),
     };
     if is_alone && initial.is_empty() {
         // The first active controller writes its endpoints itself.

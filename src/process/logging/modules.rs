@@ -63,6 +63,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::metrics::endpoint",
     "sordini::node::health",
     "sordini::node::start::formatting",
+    "sordini::node::zookeeper",
     "sordini::own_token",
     "sordini::resident",
     "sordini::rights::audit",

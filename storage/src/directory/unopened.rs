@@ -77,6 +77,11 @@ pub fn id(disk: &dyn Disk, path: &Path) -> Result<Option<Uuid>, Error> {
     Ok(read_meta(disk, path)?.and_then(|it| properties::directory_id(&it)))
 }
 
+/// The node that the log directory at `path` belongs to. `None` also if it cannot be read, which opening it reports.
+pub fn node_id(disk: &dyn Disk, path: &Path) -> Option<i32> {
+    properties::node_id(&read_meta(disk, path).ok()??)
+}
+
 fn read_meta(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Error> {
     let path = path.join(META);
     read_small(disk, &path).map_err(|source| Error::Io {

@@ -1,0 +1,190 @@
+//! A ZooKeeper client that reads and writes persistent znodes. It has no watches, pings, TLS or SASL.
+//!
+//! Numbers are big-endian. A frame, a string and a buffer begin with their length, as an int32.
+
+use std::{io, time::Duration};
+
+use bytes::{Buf, BufMut, Bytes, TryGetError};
+use tokio::io::AsyncReadExt;
+
+use crate::stream::{Failure, Security, Stream};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The server closes a session that is idle for so long.
+const SESSION_TIMEOUT_MS: i32 = 18_000;
+
+/// ZooKeeper's own limit, `jute.maxbuffer`.
+const FRAME_MAX: usize = 1 << 20;
+
+const CREATE: i32 = 1;
+const GET_DATA: i32 = 4;
+const SET_DATA: i32 = 5;
+const GET_CHILDREN: i32 = 8;
+
+const CONNECTION_LOSS: i32 = -4;
+const NO_NODE: i32 = -101;
+const BAD_VERSION: i32 = -103;
+const NODE_EXISTS: i32 = -110;
+const SESSION_EXPIRED: i32 = -112;
+
+/// A session with one server. It cannot be used after an error.
+pub struct Session {
+    stream: Stream,
+}
+
+/// The number of changes that a znode had when it was read.
+#[derive(Debug, Clone, Copy)]
+pub struct Version(i32);
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// No server's name has an address.
+    #[error("{0}")]
+    Unresolved(String),
+    /// A server that is still starting refuses connections, or closes them.
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("it refuses a request with the error code {0}, and may require authentication")]
+    Refused(i32),
+}
+
+impl Session {
+    /// Connects to the first of `servers` (`host:port`) that responds.
+    pub async fn connect(servers: &[String]) -> Result<Self, Error> {
+        let mut failure = Error::Unresolved("no server is named".to_owned());
+        for server in servers {
+            match within_timeout(Self::open(server)).await {
+                Ok(session) => return Ok(session),
+                Err(err) if matches!(failure, Error::Unresolved(_)) => failure = err,
+                Err(_) => (),
+            }
+        }
+        Err(failure)
+    }
+
+    /// `None` if the znode does not exist.
+    pub async fn read(&mut self, path: &str) -> Result<Option<(Bytes, Version)>, Error> {
+        /// Two transaction ids and two timestamps precede the version.
+        const BEFORE_VERSION: usize = 32;
+        let Some(mut body) = self.call(GET_DATA, path, &[0]).await? else {
+            return Ok(None);
+        };
+        // The length of null is -1.
+        let size = usize::try_from(body.try_get_i32()?).unwrap_or(0);
+        let mut stat = body.get(size + BEFORE_VERSION..).unwrap_or_default();
+        let version = Version(stat.try_get_i32()?);
+        Ok(Some((body.slice(..size), version)))
+    }
+
+    /// False also if the znode does not exist.
+    pub async fn has_children(&mut self, path: &str) -> Result<bool, Error> {
+        match self.call(GET_CHILDREN, path, &[0]).await? {
+            Some(mut body) => Ok(0 < body.try_get_i32()?),
+            None => Ok(false),
+        }
+    }
+
+    /// Writes the znode if it is still as it was read, and returns whether it was. `None` creates it with its ancestors.
+    pub async fn compare_and_set(
+        &mut self,
+        path: &str,
+        read: Option<Version>,
+        data: &[u8],
+    ) -> Result<bool, Error> {
+        let Some(Version(version)) = read else {
+            for (end, _) in path.match_indices('/').skip(1) {
+                // The right to create is checked before the existence.
+                if self.read(&path[..end]).await?.is_none() {
+                    self.create(&path[..end], &[]).await?;
+                }
+            }
+            return self.create(path, data).await;
+        };
+        let mut fields = sized(data);
+        fields.put_i32(version);
+        Ok(self.call(SET_DATA, path, &fields).await?.is_some())
+    }
+
+    async fn open(server: &str) -> Result<Self, Error> {
+        let stream = match Stream::connect(server, &Security::default()).await {
+            Ok(stream) => stream,
+            Err(Failure::Address(why)) => return Err(Error::Unresolved(why)),
+            Err(other) => return Err(io::Error::other(other).into()),
+        };
+        let mut request = Vec::new();
+        request.put_i32(0); // protocol version
+        request.put_i64(0); // last transaction seen
+        request.put_i32(SESSION_TIMEOUT_MS);
+        request.put_i64(0); // session id
+        request.extend(sized(&[0; 16])); // password
+        request.put_u8(0); // not read-only
+        let mut session = Self { stream };
+        session.exchange(&request).await?;
+        Ok(session)
+    }
+
+    async fn create(&mut self, path: &str, data: &[u8]) -> Result<bool, Error> {
+        let mut fields = sized(data);
+        fields.put_i32(1); // one ACL
+        fields.put_i32(31); // all permissions
+        fields.extend([sized(b"world"), sized(b"anyone")].concat());
+        fields.put_i32(0); // persistent
+        Ok(self.call(CREATE, path, &fields).await?.is_some())
+    }
+
+    /// The response's body. `None` if the znode is not as the operation expects it.
+    async fn call(
+        &mut self,
+        operation: i32,
+        path: &str,
+        fields: &[u8],
+    ) -> Result<Option<Bytes>, Error> {
+        let mut request = Vec::new();
+        request.put_i32(1); // correlation id: only one request is in flight
+        request.put_i32(operation);
+        request.extend(sized(path.as_bytes()));
+        request.extend(fields);
+        let mut response = within_timeout(self.exchange(&request)).await?;
+        let (_correlation_id, _transaction) = (response.try_get_i32()?, response.try_get_i64()?);
+        match response.try_get_i32()? {
+            0 => Ok(Some(response)),
+            NO_NODE | BAD_VERSION | NODE_EXISTS => Ok(None),
+            CONNECTION_LOSS | SESSION_EXPIRED => {
+                Err(io::Error::other("the session has ended").into())
+            }
+            code => Err(Error::Refused(code)),
+        }
+    }
+
+    async fn exchange(&mut self, request: &[u8]) -> Result<Bytes, Error> {
+        self.stream.send(&sized(request)).await?;
+        let size = self.stream.read_u32().await? as usize;
+        if FRAME_MAX < size {
+            return Err(malformed());
+        }
+        let mut response = vec![0; size];
+        self.stream.read_exact(&mut response).await?;
+        Ok(response.into())
+    }
+}
+
+impl From<TryGetError> for Error {
+    fn from(_: TryGetError) -> Self {
+        malformed()
+    }
+}
+
+fn malformed() -> Error {
+    io::Error::other("the response is not ZooKeeper's").into()
+}
+
+fn sized(bytes: &[u8]) -> Vec<u8> {
+    let size = i32::try_from(bytes.len()).unwrap_or(i32::MAX);
+    [&size.to_be_bytes(), bytes].concat()
+}
+
+async fn within_timeout<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    let result = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
+    result.map_err(io::Error::from)?
+}

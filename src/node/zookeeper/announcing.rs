@@ -1,0 +1,122 @@
+//! The task that keeps a running node in the list of brokers, also after ZooKeeper has lost its data.
+//!
+//! It gives the controller the listed addresses of the other voters. Containers that are created anew may all have other names and
+//! addresses than the metadata records, and only a majority could change that record.
+
+use std::{collections::BTreeMap, convert::Infallible, mem::replace, time::Duration};
+
+use config::zookeeper::ZooKeeper;
+use controller::quorum::voters::Voters;
+use tokio::time::{Instant, sleep};
+use tracing::{debug, error, info, warn};
+
+use super::{
+    LOG,
+    brokers::{Brokers, Entry},
+    discovery::{APACHE_KAFKA, same_id},
+    store::{Error, Store},
+};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause between attempts to connect. A cluster must be in a new ZooKeeper before an empty node begins another one. On a single
+/// node the pause grows with the outage, because ZooKeeper may have been removed for good.
+const BACKOFF_MIN: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+struct Announcer {
+    node_id: i32,
+    own: Entry,
+    voters: Voters,
+    connected_at: Instant,
+    logged: Logged,
+}
+
+/// Each message is logged once.
+#[derive(Default)]
+struct Logged {
+    listed: bool,
+    apache_kafka: bool,
+    same_id: bool,
+    other_cluster: bool,
+    two_voters: bool,
+}
+
+pub(super) async fn run(
+    zookeeper: ZooKeeper,
+    node_id: i32,
+    own: Entry,
+    voters: Voters,
+) -> Infallible {
+    let mut announcer = Announcer {
+        node_id,
+        own,
+        voters,
+        connected_at: Instant::now(),
+        logged: Logged::default(),
+    };
+    loop {
+        let Err(err) = announcer.session(&zookeeper).await;
+        debug!(target: LOG, %err, "ZooKeeper cannot be used");
+        // A voter may move while the list cannot be read.
+        announcer.voters.override_addresses(BTreeMap::new());
+        let outage = announcer.connected_at.elapsed();
+        let backoff = match announcer.voters.are_several() {
+            true => BACKOFF_MIN,
+            false => (outage / 20).clamp(BACKOFF_MIN, BACKOFF_MAX),
+        };
+        sleep(backoff).await;
+    }
+}
+
+impl Announcer {
+    async fn session(&mut self, zookeeper: &ZooKeeper) -> Result<Infallible, Error> {
+        let mut store = Store::connect(zookeeper).await?;
+        if store.has_apache_kafka().await? && !replace(&mut self.logged.apache_kafka, true) {
+            error!(target: LOG, "{APACHE_KAFKA}");
+        }
+        let mut was_listed = false;
+        loop {
+            let mut brokers = store.read().await?;
+            let previous = brokers.entries.insert(self.node_id, self.own.clone());
+            if let Some(other) = previous.as_ref().filter(|it| **it != self.own)
+                && was_listed
+                && !replace(&mut self.logged.same_id, true)
+            {
+                error!(target: LOG, "{}", same_id(self.node_id, &other.address()));
+            }
+            if previous.as_ref() != Some(&self.own) && !store.write(&brokers).await? {
+                sleep(BACKOFF_MIN).await;
+                continue;
+            }
+            (was_listed, self.connected_at) = (true, Instant::now());
+            if let Some(cluster) = &self.own.cluster {
+                (self.voters).override_addresses(brokers.addresses_in(cluster));
+            }
+            self.log_state(&brokers);
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn log_state(&mut self, brokers: &Brokers) {
+        if !replace(&mut self.logged.listed, true) {
+            info!(target: LOG, "ZooKeeper lists this broker, with its controller at {}", self.own.address());
+        }
+        let others = (brokers.members()).filter(|(_, it, _)| it.cluster != self.own.cluster);
+        let others = Vec::from_iter(others.map(|(id, ..)| id));
+        if !others.is_empty() && !replace(&mut self.logged.other_cluster, true) {
+            error!(
+                target: LOG,
+                "the brokers {others:?} have the same zookeeper.connect, but belong to another cluster. Each cluster keeps its own \
+                 topics, and clients must not mix their addresses. See \"Separate clusters\" in docs/zookeeper.md"
+            );
+        }
+        let are_two = brokers.entries.len() == 2 && self.voters.ids().count() == 2;
+        if are_two && !replace(&mut self.logged.two_voters, true) {
+            warn!(
+                target: LOG,
+                "the cluster has two brokers, and its quorum needs both. It takes a third to elect leaders while one is down"
+            );
+        }
+    }
+}
