@@ -24,7 +24,7 @@ use crate::{jaas_file::JAAS_FILE, java_options};
 
 const PREFIX: &str = "KAFKA_";
 const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
-const DEFAULT_PREFIX: &str = "SORDINI_DEFAULT_";
+pub(super) const DEFAULT_PREFIX: &str = "SORDINI_DEFAULT_";
 
 /// The `CLUSTER_ID` of Apache Kafka's image and of ours, unless the user sets another.
 pub(super) const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";

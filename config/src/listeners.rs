@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, fmt, sync::LazyLock};
 use dns_lookup::AddrInfoHints;
 use nix::libc;
 
-use crate::settings::{Reader, Settings};
+use crate::{
+    environment::DEFAULT_PREFIX,
+    settings::{Origin, Reader, Settings},
+};
 
 /// One entry of `listeners` or `advertised.listeners`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -274,7 +277,8 @@ impl Network {
         // A broker that joins a cluster must tell the others its name.
         let is_default = ["listeners", "advertised.listeners"]
             .iter()
-            .all(|key| !settings.fixed.contains_key(*key));
+            .filter_map(|key| settings.fixed.get(*key))
+            .all(|it| matches!(&it.origin, Origin::Environment(name) if name.starts_with(DEFAULT_PREFIX)));
         let advertises_localhost =
             read.boolean("sordini.advertise.localhost") && is_default && crate::is_alone(read);
         if advertises_localhost {
