@@ -9,27 +9,44 @@ from typing import Any
 
 from hosts import ROOT, Failure, attempt, holds, run, same
 
-from .engine import IMAGE, docker, kcat, log_of, wait_for
+from .engine import IMAGE, docker, kcat, wait_for
 
 FILES = ROOT / "compat-tests/compose"
-REPLACED = (IMAGE, "apache/kafka", "confluentinc/cp-kafka", "bitnami/kafka", "wurstmeister/kafka")
+REPLACED = (IMAGE, "apache/kafka", "confluentinc/cp-kafka", "confluentinc/confluent-local", "bitnami/kafka", "debezium/kafka",
+            "strimzi/kafka", "wurstmeister/kafka")
 
 
-def cluster(file: pathlib.Path) -> None:
-    """A topic with three replicas is read and written after its leader is killed."""
+def cluster(file: pathlib.Path, directory: str = "/var/lib/kafka/data", port: int = 19092) -> str:
+    """A topic with three replicas is read and written after its leader is killed. Returns the brokers' addresses."""
     services = up(file)
     names, servers = list(services), addresses(services)
     wait_for(lambda: holds(kcat("-L", servers=servers), "3 brokers"))
-    compose("exec", "-T", names[0], "kafka-topics.sh", "--bootstrap-server", f"{names[0]}:19092",
+    compose("exec", "-T", names[0], "kafka-topics.sh", "--bootstrap-server", f"{names[0]}:{port}",
             "--create", "--topic", "orders", "--replication-factor", "3")
     kcat("-t", "orders", "-P", input="before\n", servers=servers)
     for name in names:
-        wait_for(partial(stores, name, "/var/lib/kafka/data", "before"))
+        wait_for(partial(stores, name, directory, "before"))
+    quorum = ("exec", "-T", names[0], "kafka-metadata-quorum.sh", "--bootstrap-server", f"{names[0]}:{port}", "describe", "--replication")
+    wait_for(lambda: same(compose(*quorum).count("Follower"), 2))
     leader = json.loads(kcat("-t", "orders", "-L", "-J", servers=servers))["topics"][0]["partitions"][0]["leader"]
     compose("kill", names[leader - 1])
     del services[names[leader - 1]]
     kcat("-t", "orders", "-P", input="after\n", servers=addresses(services))
     same(kcat("-t", "orders", "-C", "-c", "2", servers=addresses(services)), "before\nafter\n")
+    return servers
+
+
+def recreated_cluster(file: pathlib.Path, directory: str, port: int) -> None:
+    """As `cluster`. New containers then form the same cluster from the brokers' volumes. A ZooKeeper has lost its data by then."""
+    servers = cluster(file, directory, port)
+    compose("down", "--timeout", "2")
+    compose("up", "--wait")
+    client = partial(kcat, "-t", "orders", servers=servers)
+    wait_for(lambda: holds(kcat("-L", servers=servers), "3 brokers"))
+    client("-P", input="again\n")
+    same(client("-C", "-c", "3"), "before\nafter\nagain\n")
+    for name in load(file):
+        wait_for(partial(stores, name, directory, "again"))
 
 
 def single(file: pathlib.Path, directory: str, *settings: str) -> str:
@@ -63,16 +80,6 @@ def missing_jaas_file() -> None:
     holds(compose("logs"), "kafka_jaas.conf does not exist")
 
 
-def zookeeper_cluster() -> None:
-    """Brokers that would meet in ZooKeeper refuse to be three clusters, and say what to set."""
-    services = load(FILES / "zookeeper-cluster.yml")
-    compose("up", "--detach")
-    for name in services:
-        container = compose("ps", "-aq", name).strip()
-        same(docker("wait", container), "3\n")
-        holds(log_of(container), "KAFKA_CONTROLLER_QUORUM_VOTERS")
-
-
 def console(file: pathlib.Path) -> None:
     """Each broker's console is published, and only for this machine."""
     for service in up(file).values():
@@ -88,17 +95,31 @@ def up(file: pathlib.Path) -> dict[str, Any]:
 
 
 def load(file: pathlib.Path) -> dict[str, Any]:
-    """Writes ./compose.yaml with those services of the file that have a broker's image, and with ours in its place."""
+    """Writes ./compose.yaml with those services of the file that have a broker's image, and with ours in its place. Returns them.
+
+    Several brokers also keep the service `zookeeper`.
+    """
     project = json.loads(compose("-f", str(file), "--project-directory", ".", "config", "--format", "json"))
     services = {name: service for name, service in project["services"].items() if service["image"].split(":")[0] in REPLACED}
     if not services:
         raise Failure(f"{file} has no broker")
+    kept = services | ({"zookeeper": zookeeper()} if len(services) > 1 and "zookeeper" in project["services"] else {})
     for service in services.values():
         service["image"] = IMAGE
         service.pop("build", None)
-        service["depends_on"] = {name: how for name, how in service.get("depends_on", {}).items() if name in services}
-    pathlib.Path("compose.yaml").write_text(json.dumps(project | {"services": services}))
+        service["depends_on"] = {name: how for name, how in service.get("depends_on", {}).items() if name in kept}
+    pathlib.Path("compose.yaml").write_text(json.dumps(project | {"services": kept}))
     return services
+
+
+def zookeeper() -> dict[str, Any]:
+    """A service that runs ZooKeeper's jars. It has this machine's /usr for Java and its libraries, and no volume."""
+    classpath = run(f"{ROOT}/scripts/zookeeper", "classpath").strip()
+    java = pathlib.Path(shutil.which("java") or "java").resolve()
+    bound = ["/usr", java.parents[1], *pathlib.Path("/etc").glob("java*"), os.path.dirname(classpath)]
+    return {"image": "debian:bookworm-slim", "volumes": [f"{path}:{path}:ro" for path in bound],
+            "command": [str(java), "-XX:TieredStopAtLevel=1", "-Xmx128m", "-Dzookeeper.admin.enableServer=false", "-cp", classpath,
+                        "org.apache.zookeeper.server.ZooKeeperServerMain", "2181", "/tmp/zookeeper"]}
 
 
 def compose(*arguments: str) -> str:

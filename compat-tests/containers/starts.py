@@ -30,6 +30,21 @@ COMMANDS = {
     "bitnami-2.x": "/entrypoint.sh /run.sh --override num.partitions=3",
     "pipe": "kafka-server-start.sh <(echo num.partitions=3)",
     "wurstmeister": "KAFKA_NUM_PARTITIONS=3 start-kafka.sh",
+    "debezium": "KAFKA_NUM_PARTITIONS=3 /docker-entrypoint.sh start",
+    "strimzi": "./bin/kafka-storage.sh format --standalone -t $($KAFKA_HOME/bin/kafka-storage.sh random-uuid) -c config/server.properties "
+               "&& ./bin/kafka-server-start.sh ./config/server.properties --override num.partitions=3",
+}
+
+# Variables, and the broker that a client then finds at the container's port 9092.
+DEFAULTS = {
+    "HOST_NAME=other NODE_ROLE=broker": "1 at localhost:9092",
+    "NODE_ID=worker-a": "1 at localhost:9092",
+    "NODE_ID=2 HOST_NAME=other KAFKA_CFG_BROKER_ID=3": "3 at localhost:9092",
+    "ZOOKEEPER_CONNECT=removed:2181": "1 at localhost:9092",
+    "BROKER_ID=1 KAFKA_CONTROLLER_QUORUM_VOTERS=1@localhost:9093": "1 at localhost:9092",
+    "ZOOKEEPER_CONNECT=removed:2181 BROKER_ID=2 HOST_NAME=kafka ADVERTISED_PORT=19092": "2 at kafka:19092",
+    "ZOOKEEPER_CONNECT=removed:2181 KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://localhost:19092": "1 at localhost:19092",
+    "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092,PLAINTEXT_HOST://localhost:19092": "1 at localhost:19092",
 }
 
 
@@ -46,6 +61,7 @@ def without_variables() -> None:
         same(docker(*tool, "consume", "-b", f"{host}:9092", "--topic", "orders", "--group", "g", "--from-beginning", "--max-messages", "2"),
              "host\ncontainer\n")
         same(read("orders"), ["host", "container"])
+        holds(broker.exec("kafka-topics --bootstrap-server localhost:29092 --list"), "orders")
         same(broker.stop(), 0)
 
 
@@ -56,6 +72,28 @@ def commands() -> None:
         write("orders", name)
         holds(kcat("-L", "-t", "orders"), "with 3 partitions")
         docker("rm", "-fv", broker.id)
+
+
+def defaults() -> None:
+    """The defaults of Debezium's image and of confluent-local fill gaps, and leave other nodes alone."""
+    for variables, wanted in DEFAULTS.items():
+        broker = Container(*PUBLISHED, *(f"-e{variable}" for variable in variables.split())).serving()
+        holds(kcat("-L"), f"broker {wanted}")
+        docker("rm", "-fv", broker.id)
+
+
+def debezium_roles() -> None:
+    """A controller and one broker serve the commands of Debezium's image."""
+    docker("network", "create", "named")
+    for number, role in enumerate(("controller", "broker")):
+        node = Container("--network", "named", "--name", role, f"-eNODE_ID={number}", f"-eNODE_ROLE={role}",
+                         "-eKAFKA_CONTROLLER_QUORUM_VOTERS=0@controller:9093")
+    node.serving()
+    client = ("--network", "named", "-eKAFKA_BROKER=broker:9092")
+    docker("run", *client, IMAGE, "create-topic", "-p", "2", "-c", "compact", "orders")
+    same(docker("run", *client, IMAGE, "list-topics"), "orders\n")
+    kcat("-t", "orders", "-P", "-p1", "-K:", input="key:value\n", servers=node.inspect(".NetworkSettings.Networks.named.IPAddress"))
+    Container(*client, command=("watch-topic", "-a", "-k", "orders")).wait_for_log("key\tvalue")
 
 
 def init_scripts() -> None:

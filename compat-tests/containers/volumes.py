@@ -37,11 +37,11 @@ def of_apache_kafka() -> None:
     docker("run", *mount, IMAGE, "sordini", "migrate", "revert", "/opt/kafka/config/server.properties")
 
 
-def in_tmp() -> None:
-    """A volume at one of Apache Kafka's default directories outlives the container, with and without other variables."""
-    for name, variables in (("kafka-logs", ("-e", "KAFKA_NODE_ID=1")), ("kraft-combined-logs", ())):
+def at_default() -> None:
+    """A volume at another image's default directory outlives the container, with and without other variables."""
+    for path, variables in (("/tmp/kafka-logs", ("-e", "KAFKA_NODE_ID=1")), ("/tmp/kraft-combined-logs", ()), ("/kafka/data", ())):
         for values in (["first"], ["first", "second"]):
-            broker = Container(*PUBLISHED, *variables, "-v", f"{name}:/tmp/{name}").serving()
+            broker = Container(*PUBLISHED, *variables, "-v", f"{os.path.basename(path)}:{path}").serving()
             write("orders", values[-1])
             same(read("orders"), values)
             docker("rm", "-fv", broker.id)
@@ -55,6 +55,46 @@ def with_data_goes_first() -> None:
     broker = Container(*PUBLISHED, "-v", "data:/var/lib/kafka/data", "-v", "empty:/tmp/kafka-logs", "-v", "other:/kafka").serving()
     same(read("orders"), ["first"])
     holds(broker.log(), "/var/lib/kafka/data is used, and not /kafka/kafka-logs /tmp/kafka-logs")
+
+
+def missed() -> None:
+    """The node warns if its logs are in none of the user's volumes, and the warning's advice keeps the records."""
+    warning = "is outside of the mounted volumes"
+    settings = Container("-v", f"{os.getcwd()}:/etc/kafka/secrets", "-v", f"{ROOT}/LICENSE:/file").serving()
+    same(warning in settings.log(), False)
+    holds(Container("-v", "unused:/data", "-e", "KAFKA_LOG_DIRS=/tmp/logs").serving().log(), f"/tmp/logs {warning} (/data)")
+    # The image's anonymous volume covers this one.
+    broker = Container(*PUBLISHED, "-v", "above:/var/lib/kafka").serving()
+    holds(broker.log(), f"/var/lib/kafka/data {warning} (/var/lib/kafka)")
+    write("orders", "first")
+    broker.stop()
+    docker("cp", f"{broker.id}:/var/lib/kafka/data", "saved")
+    run("chown", "-R", "1000", "saved")
+    broker = Container(*PUBLISHED, "-v", "above:/var/lib/kafka", "-v", f"{os.getcwd()}/saved:/var/lib/kafka/data").serving()
+    same((read("orders"), warning in broker.log()), (["first"], False))
+
+
+def with_another_id() -> None:
+    """A node with data keeps its id and its directory, in spite of Debezium's variables and volume. It can gain a controller's listener."""
+    options = (*PUBLISHED, "-v", "data:/var/lib/kafka/data")
+    broker = Container(*options).serving()
+    write("orders", "first")
+    for variables in (("-eNODE_ID=2", "-eHOST_NAME=other"),
+                      ("-eKAFKA_LISTENERS=PLAINTEXT://:9092,CONTROLLER://:9093", "-eADVERTISED_HOST_NAME=localhost")):
+        broker.stop()
+        broker = Container(*options, *variables, "-v", "empty:/kafka/data").serving()
+        same(read("orders"), ["first"])
+
+
+def folder_of_root() -> None:
+    """Docker creates a missing folder for root. The manual's command gives it to the node."""
+    mount = ("-v", f"{os.getcwd()}/data:/kafka/data")
+    broker = Container(*mount)
+    same(broker.exit_code(), 4)
+    holds(broker.log(), "belongs to user 0")
+    (command,) = (line for line in (ROOT / "docs/docker.md").read_text().splitlines() if "sordini chown" in line)
+    run("sh", "-c", command)
+    Container(*mount).serving()
 
 
 def of_another_user() -> None:
