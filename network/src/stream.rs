@@ -7,7 +7,7 @@ mod accept;
 mod ahead;
 mod dial;
 mod login;
-mod lookup;
+pub(crate) mod lookup;
 
 use std::{
     io,

@@ -5,10 +5,15 @@
 use std::{io, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
-use tokio::io::AsyncReadExt;
+use tokio::{io::AsyncReadExt, time::timeout};
 
-use crate::stream::{Failure, Security, Stream};
+use crate::stream::{Security, Stream, lookup};
 
+/// Docker's name server knows a container at once, but takes ten seconds for an unknown name if it has no upstream server.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A server that is starting may accept a connection, and never respond on it.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The server closes a session that is idle for so long.
@@ -54,7 +59,7 @@ impl Session {
     pub async fn connect(servers: &[String]) -> Result<Self, Error> {
         let mut failure = Error::Unresolved("no server is named".to_owned());
         for server in servers {
-            match within_timeout(Self::open(server)).await {
+            match within(CONNECT_TIMEOUT, Self::open(server)).await {
                 Ok(session) => return Ok(session),
                 Err(err) if matches!(failure, Error::Unresolved(_)) => failure = err,
                 Err(_) => (),
@@ -107,11 +112,12 @@ impl Session {
     }
 
     async fn open(server: &str) -> Result<Self, Error> {
-        let stream = match Stream::connect(server, &Security::default()).await {
-            Ok(stream) => stream,
-            Err(Failure::Address(why)) => return Err(Error::Unresolved(why)),
-            Err(other) => return Err(io::Error::other(other).into()),
-        };
+        let resolved = timeout(LOOKUP_TIMEOUT, lookup::addresses_of(server)).await;
+        let resolved =
+            resolved.unwrap_or_else(|_| Err("its name does not resolve in time".to_owned()));
+        resolved.map_err(Error::Unresolved)?;
+        let stream = Stream::connect(server, &Security::default()).await;
+        let stream = stream.map_err(io::Error::other)?;
         let mut request = Vec::new();
         request.put_i32(0); // protocol version
         request.put_i64(0); // last transaction seen
@@ -145,7 +151,7 @@ impl Session {
         request.put_i32(operation);
         request.extend(sized(path.as_bytes()));
         request.extend(fields);
-        let mut response = within_timeout(self.exchange(&request)).await?;
+        let mut response = within(REQUEST_TIMEOUT, self.exchange(&request)).await?;
         let (_correlation_id, _transaction) = (response.try_get_i32()?, response.try_get_i64()?);
         match response.try_get_i32()? {
             0 => Ok(Some(response)),
@@ -184,7 +190,9 @@ fn sized(bytes: &[u8]) -> Vec<u8> {
     [&size.to_be_bytes(), bytes].concat()
 }
 
-async fn within_timeout<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
-    let result = tokio::time::timeout(REQUEST_TIMEOUT, call).await;
-    result.map_err(io::Error::from)?
+async fn within<T>(
+    limit: Duration,
+    call: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    timeout(limit, call).await.map_err(io::Error::from)?
 }

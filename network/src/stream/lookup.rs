@@ -22,7 +22,7 @@ type Lookups = BTreeMap<String, watch::Receiver<Option<Found>>>;
 
 static LOOKUPS: Mutex<Lookups> = Mutex::new(BTreeMap::new());
 
-pub(super) async fn addresses_of(address: &str) -> Found {
+pub(crate) async fn addresses_of(address: &str) -> Found {
     if let Ok(literal) = address.parse() {
         return Ok(vec![literal]);
     }
