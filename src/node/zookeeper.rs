@@ -44,8 +44,6 @@ use self::{
 use super::start::{StartError, has_metadata, stored_cluster_id};
 use crate::{broker::Broker, server::is_own_address};
 
-const LOG: &str = "sordini::node::zookeeper";
-
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a new node waits for the others that started with it. A listed broker may have been stopped meanwhile.
@@ -102,7 +100,7 @@ impl Member {
         }
         let warnings = config.set_quorum(member.quorum().await);
         for warning in warnings.map_err(|err| refusal(err.to_string()))? {
-            warn!(target: LOG, "{warning}");
+            warn!("{warning}");
         }
         Ok(Some(member))
     }
@@ -146,7 +144,7 @@ impl Member {
         };
         let missing = self.wait_for(broker, VOTERS_TIMEOUT, has_joined).await;
         if !missing.is_empty() {
-            warn!(target: LOG, "ZooKeeper lists the brokers {missing:?}, and they have not joined the quorum");
+            warn!("ZooKeeper lists the brokers {missing:?}, and they have not joined the quorum");
         }
     }
 
@@ -156,7 +154,6 @@ impl Member {
         let missing = self.wait_for(broker, BROKERS_TIMEOUT, serves).await;
         if !missing.is_empty() && self.zookeeper.generates_id {
             warn!(
-                target: LOG,
                 "the brokers {missing:?} do not serve, and still count for the quorum's majority. If this broker replaces one of \
                  them, see \"Generated ids\" in docs/zookeeper.md"
             );

@@ -151,6 +151,21 @@ fn the_first_broker_returns_empty_and_waits_for_those_with_metadata() {
 }
 
 #[test]
+fn a_broker_that_is_killed_before_its_first_metadata_begins_the_same_cluster_again() {
+    let Some(mut site) = Site::new() else { return };
+    site.start(&[1], &[]);
+    let cluster = site.cluster_id(1);
+    site.kill(&[1]);
+    let metadata = site.nodes.home(1).join("data/__cluster_metadata-0");
+    fs::remove_dir_all(metadata).expect("it was there");
+    site.start(&[2], &[]);
+    site.until_all_log(&[2], "waits for one of the brokers {1:");
+    site.start(&[1], &[]);
+    site.until_cluster(&[1, 2]);
+    assert_eq!(site.cluster_id(2), cluster);
+}
+
+#[test]
 fn a_new_cluster_begins_when_every_listed_broker_has_started_empty() {
     let Some(mut site) = Site::with_record() else {
         return;

@@ -11,7 +11,6 @@ use tokio::time::{Instant, sleep};
 use tracing::{debug, error, info, warn};
 
 use super::{
-    LOG,
     brokers::{Brokers, Entry},
     discovery::{APACHE_KAFKA, same_id},
     store::{Error, Store},
@@ -57,7 +56,7 @@ pub(super) async fn run(
     };
     loop {
         let Err(err) = announcer.session(&zookeeper).await;
-        debug!(target: LOG, %err, "ZooKeeper cannot be used");
+        debug!(%err, "ZooKeeper cannot be used");
         // A voter may move while the list cannot be read.
         announcer.voters.override_addresses(BTreeMap::new());
         let outage = announcer.connected_at.elapsed();
@@ -73,7 +72,7 @@ impl Announcer {
     async fn session(&mut self, zookeeper: &ZooKeeper) -> Result<Infallible, Error> {
         let mut store = Store::connect(zookeeper).await?;
         if store.has_apache_kafka().await? && !replace(&mut self.logged.apache_kafka, true) {
-            error!(target: LOG, "{APACHE_KAFKA}");
+            error!("{APACHE_KAFKA}");
         }
         let mut was_listed = false;
         loop {
@@ -83,7 +82,7 @@ impl Announcer {
                 && was_listed
                 && !replace(&mut self.logged.same_id, true)
             {
-                error!(target: LOG, "{}", same_id(self.node_id, &other.address()));
+                error!("{}", same_id(self.node_id, &other.address()));
             }
             if previous.as_ref() != Some(&self.own) && !store.write(&brokers).await? {
                 sleep(BACKOFF_MIN).await;
@@ -100,13 +99,15 @@ impl Announcer {
 
     fn log_state(&mut self, brokers: &Brokers) {
         if !replace(&mut self.logged.listed, true) {
-            info!(target: LOG, "ZooKeeper lists this broker, with its controller at {}", self.own.address());
+            info!(
+                "ZooKeeper lists this broker, with its controller at {}",
+                self.own.address()
+            );
         }
         let others = (brokers.members()).filter(|(_, it, _)| it.cluster != self.own.cluster);
         let others = Vec::from_iter(others.map(|(id, ..)| id));
         if !others.is_empty() && !replace(&mut self.logged.other_cluster, true) {
             error!(
-                target: LOG,
                 "the brokers {others:?} have the same zookeeper.connect, but belong to another cluster. Each cluster keeps its own \
                  topics, and clients must not mix their addresses. See \"Separate clusters\" in docs/zookeeper.md"
             );
@@ -114,7 +115,6 @@ impl Announcer {
         let are_two = brokers.entries.len() == 2 && self.voters.ids().count() == 2;
         if are_two && !replace(&mut self.logged.two_voters, true) {
             warn!(
-                target: LOG,
                 "the cluster has two brokers, and its quorum needs both. It takes a third to elect leaders while one is down"
             );
         }

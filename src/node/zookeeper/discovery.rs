@@ -15,7 +15,7 @@ use tracing::{info, warn};
 use uuid::Uuid;
 
 use super::{
-    LOG, StartError,
+    StartError,
     brokers::{Addresses, Brokers, Cluster, Decision, Entry, GeneratedIds},
     membership::Membership,
     store::{Error, Store},
@@ -29,7 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// No cluster begins sooner after the first read. A ZooKeeper that has just started has not heard from the other brokers yet.
+/// The first cluster in a list begins no sooner after the first read. A new ZooKeeper has not heard from all brokers yet.
 const BEGIN_DELAY: Duration = Duration::from_millis(1500);
 
 /// ZooKeeper ends the session of a killed broker up to one tick after its timeout.
@@ -91,7 +91,7 @@ pub(super) async fn run(zookeeper: &ZooKeeper, node: NewNode) -> Result<Option<F
         clusters: (Vec::new(), began),
     };
     let servers = zookeeper.servers.join(",");
-    info!(target: LOG, "looking for the other brokers in ZooKeeper at {servers}");
+    info!("looking for the other brokers in ZooKeeper at {servers}");
     let mut warn_at = began + WARNING_INTERVAL / 2;
     loop {
         let awaited = match discovery.round().await {
@@ -113,7 +113,7 @@ pub(super) async fn run(zookeeper: &ZooKeeper, node: NewNode) -> Result<Option<F
             Err(err) => format!("ZooKeeper at {servers}: {err}"),
         };
         if warn_at <= Instant::now() {
-            warn!(target: LOG, "this broker has no metadata, and waits for {awaited}");
+            warn!("this broker has no metadata, and waits for {awaited}");
             warn_at = Instant::now() + WARNING_INTERVAL;
         }
         sleep(POLL_INTERVAL).await;
@@ -140,7 +140,7 @@ pub(super) fn start_alone(zookeeper: &ZooKeeper, why: &str) -> Result<(), StartE
              docs/zookeeper.md shows. If this is the only broker, set {key} to 1"
         )));
     }
-    warn!(target: LOG, "this broker is a cluster of its own, because {unusable}");
+    warn!("this broker is a cluster of its own, because {unusable}");
     Ok(())
 }
 
@@ -175,11 +175,11 @@ impl Discovery<'_> {
             own.port = self.free_port(&brokers).await;
         }
         let decision = brokers.decide(&own, &running, self.generated_ids(&brokers));
+        // A node that was killed while it began a cluster has that id on its disk. It must not let another node go first.
+        let may_begin = listed.members().next().is_some() || BEGIN_DELAY <= self.waited();
         own.cluster = match (&decision, &self.node.history) {
             (Decision::Join(cluster), _) => Some(cluster.clone()),
-            (Decision::Begin, History::Alone(new)) if BEGIN_DELAY <= self.waited() => {
-                Some(new.clone())
-            }
+            (Decision::Begin, History::Alone(new)) if may_begin => Some(new.clone()),
             _ => None,
         };
         if decision == Decision::Begin && own.cluster.is_some() {
@@ -257,8 +257,8 @@ fn found(brokers: &Brokers, node_id: i32, port: u16, cluster: Cluster) -> Found 
     let (members, cluster_id) = (brokers.addresses_in(&cluster), cluster.id);
     let is_first = members.len() == 1;
     match is_first {
-        true => info!(target: LOG, node_id, cluster_id, "this broker begins a new cluster"),
-        false => info!(target: LOG, node_id, cluster_id, "this broker joins {members:?}"),
+        true => info!(node_id, cluster_id, "this broker begins a new cluster"),
+        false => info!(node_id, cluster_id, "this broker joins {members:?}"),
     }
     let joining = brokers.entries.iter().filter(|it| it.1.cluster.is_none());
     let ids = members.keys().chain(joining.map(|(id, _)| id));

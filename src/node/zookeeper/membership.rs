@@ -7,8 +7,6 @@ use storage::{checkpoint, disk::Disk, error::Error};
 use tracing::warn;
 use uuid::Uuid;
 
-use super::LOG;
-
 /// JSON, in the metadata directory.
 const FILE: &str = ".sordini_zookeeper";
 
@@ -28,7 +26,7 @@ impl Membership {
         let path = dir.join(FILE);
         let content = checkpoint::read(disk, &path).transpose()?;
         let parsed = content.and_then(|it| Ok(serde_json::from_slice(&it)?));
-        let warn = |err| warn!(target: LOG, "cannot read {}: {err}", path.display());
+        let warn = |err| warn!("cannot read {}: {err}", path.display());
         parsed.map_err(warn).ok()
     }
 
