@@ -52,7 +52,7 @@ RUN groupadd --gid 1000 appuser \
 COPY --chown=appuser:root docker/start /etc/kafka/docker
 COPY --chown=appuser:root docker/start /etc/confluent/docker
 COPY --chown=appuser:root docker/server.properties /opt/kafka/config/server.properties
-COPY docker/server.properties /usr/share/sordini/
+COPY docker/defaults.sh docker/server.properties /usr/share/sordini/
 COPY docker/bin /opt/kafka/bin
 COPY docker/bitnami /opt/bitnami/scripts/kafka
 COPY docker/cacert-entrypoint.sh /__cacert_entrypoint.sh
