@@ -2,6 +2,8 @@
 //!
 //! Ports are reserved first, so that one that is taken is found before anything is changed. They refuse connections until the
 //! broker serves, so that clients go to another broker meanwhile. Only metrics and health probes are served from the beginning.
+//!
+//! Only the discovery by ZooKeeper comes before that, because it chooses a port.
 
 mod binding;
 mod error;
