@@ -230,6 +230,7 @@ impl Machine for TransactionCoordinator {
             Timer::Abort(transactional_id) => match self.transactions.get(&transactional_id) {
                 Some(known) if known.state().status == Status::Ongoing => {
                     let aborted = known.fenced(env.now);
+                    known.state().assert_transition(&aborted);
                     let (append, tasks) = prepare(&transactional_id, &aborted, env.now);
                     let (producer, timeout_ms) = (known.state().producer, aborted.timeout_ms);
                     // Not before it is written: until then it is tried again.
@@ -363,6 +364,11 @@ impl TransactionCoordinator {
         env: &Env<'_>,
         told: impl Fn(&State) -> Response,
     ) -> Decided {
+        if cfg!(debug_assertions)
+            && let (Next::Write(state), Ok(known)) = (&next, self.find(transactional_id))
+        {
+            known.state().assert_transition(state);
+        }
         match next {
             Next::NeedsId => Decided::respond(Response::NeedsId),
             Next::Unchanged => match self.transactions.get(transactional_id) {
@@ -416,6 +422,7 @@ impl TransactionCoordinator {
         }
         let completed = state.completed(new_id, env.now);
         let completed = completed.ok_or(ErrorCode::InvalidTxnState)?;
+        state.assert_transition(&completed);
         Ok(Decided {
             append: vec![record::row(transactional_id, &completed)],
             tasks: Vec::new(),
@@ -549,6 +556,10 @@ fn prepare(
 }
 
 fn write_markers(transactional_id: &Arc<str>, state: &State) -> WriteMarkers {
+    debug_assert!(
+        state.status.is_prepared(),
+        "markers for the undecided {state:?}"
+    );
     WriteMarkers {
         transactional_id: Arc::clone(transactional_id),
         producer: state.producer,

@@ -12,6 +12,7 @@ mod deleting;
 mod ending;
 mod error;
 pub mod following;
+mod invariants;
 pub mod leading;
 pub mod marker;
 mod positions;
@@ -522,6 +523,10 @@ impl Partition {
         let log = &home.log;
         let high_watermark = self.high_watermark.get();
         let last_stable_offset = log.last_stable_offset(high_watermark, now)?;
+        debug_assert!(
+            last_stable_offset <= high_watermark,
+            "the last stable offset {last_stable_offset} is beyond the high watermark {high_watermark}"
+        );
         let end_offset = match isolation {
             Isolation::ReadUncommitted => high_watermark,
             Isolation::ReadCommitted => last_stable_offset,

@@ -48,6 +48,7 @@ impl Epochs {
             .partition_point(|(known, first)| *known < epoch && *first < start);
         self.entries.truncate(kept);
         self.entries.push((epoch, start));
+        self.assert_ends_ascend();
         true
     }
 
@@ -93,11 +94,27 @@ impl Epochs {
         let changed = holds_start > 0 || self.entries[0].1 != start;
         self.entries.drain(..holds_start);
         self.entries[0].1 = start;
+        self.assert_ends_ascend();
         changed
     }
 
     pub fn clear(&mut self) {
         self.entries.clear();
+    }
+
+    /// Entries change only at the two ends.
+    #[track_caller]
+    fn assert_ends_ascend(&self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let ends = [self.entries.first_chunk(), self.entries.last_chunk()];
+        for [a, b] in ends.into_iter().flatten() {
+            debug_assert!(
+                a.0 < b.0 && a.1 < b.1,
+                "the leader epoch {b:?} follows {a:?}"
+            );
+        }
     }
 }
 

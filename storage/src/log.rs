@@ -15,6 +15,7 @@ mod backlog;
 mod cache;
 mod compact;
 mod flush;
+mod invariants;
 mod journaling;
 mod lookup;
 mod pending;
@@ -311,6 +312,11 @@ impl Log {
             copies: Mutex::new(copies),
             told_postponed: AtomicI64::new(-1),
         };
+        if cfg!(debug_assertions)
+            && let (Ok(view), Ok(writer)) = (log.view.get_mut(), log.writer.get_mut())
+        {
+            view.assert_matches(writer);
+        }
         if start.shutdown != Shutdown::Clean {
             log.note_unflushed(flushed_offset);
         }

@@ -204,7 +204,78 @@ impl<'a> Change<'a> {
         if self.removing != partition.removing_replicas {
             record.removing_replicas = Some(self.removing.clone());
         }
+        self.assert_invariants(&record, unclean);
         (record != unchanged(self.topic.id, self.index)).then_some(record)
+    }
+
+    /// Asserts what holds after `record`. A partition that is inconsistent already is skipped: another controller may have written it.
+    #[track_caller]
+    fn assert_invariants(&self, record: &PartitionChangeRecord, is_unclean: bool) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let before = self.partition;
+        let is_within = |ids: &[i32], all: &[i32]| difference(ids, all).next().is_none();
+        if !is_within(&before.isr, &before.replicas)
+            || before.has_leader() && !before.isr.contains(&before.leader)
+        {
+            return;
+        }
+        let bumps_epoch = record.leader != LEADER_UNCHANGED;
+        let leader = if bumps_epoch {
+            record.leader
+        } else {
+            before.leader
+        };
+        let isr = record.isr.as_ref().unwrap_or(&before.isr);
+        let (replicas, elr) = (&self.replicas, &self.eligible);
+        debug_assert!(
+            is_within(isr, replicas),
+            "an ISR member is no replica: {before:?}, {record:?}"
+        );
+        debug_assert!(
+            is_within(elr, replicas),
+            "an ELR member is no replica: {before:?}, {record:?}"
+        );
+        debug_assert!(
+            !elr.iter().any(|id| isr.contains(id)),
+            "the ISR and the ELR overlap: {before:?}, {record:?}"
+        );
+        debug_assert!(
+            elr.is_empty() || isr.len() < replicas.len() && !is_unclean,
+            "the ELR outlives a full ISR or an unclean election: {before:?}, {record:?}"
+        );
+        debug_assert!(
+            self.lost.is_none_or(|(id, _)| !elr.contains(&id)),
+            "a replica that has lost records is eligible: {before:?}, {record:?}"
+        );
+        debug_assert!(
+            bumps_epoch || is_within(&before.replicas, replicas),
+            "a replica is removed in the same leader epoch: {before:?}, {record:?}"
+        );
+        if leader == NO_LEADER {
+            return;
+        }
+        debug_assert!(
+            isr.contains(&leader),
+            "the leader is not in the ISR: {before:?}, {record:?}"
+        );
+        debug_assert!(
+            !is_unclean || leader == before.leader || isr[..] == [leader],
+            "an unclean election leaves followers in the ISR: {before:?}, {record:?}"
+        );
+        if self.chosen.is_none() {
+            debug_assert!(
+                self.is_alive(leader),
+                "the leader is fenced or offline: {before:?}, {record:?}"
+            );
+            let was_eligible =
+                before.isr.contains(&leader) || before.eligible_leader_replicas.contains(&leader);
+            debug_assert!(
+                was_eligible || is_unclean || before.has_leader() || before.is_reassigning(),
+                "a clean election picks a replica outside the ISR and the ELR: {before:?}, {record:?}"
+            );
+        }
     }
 
     /// Completes a reassignment once all added replicas are in the ISR. If the replication factor shrinks, all remaining replicas must be.

@@ -144,6 +144,49 @@ impl State {
         self.producer.epoch == i16::MAX && self.next_producer_id == NO_ID
     }
 
+    /// Asserts that the coordinator may decide on `next`. Replay is not checked, because compaction removes the rows in between.
+    #[track_caller]
+    pub(super) fn assert_transition(&self, next: &Self) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let is_ongoing = self.status == Status::Ongoing;
+        let is_allowed = match next.status {
+            Status::Empty => !is_ongoing && !self.status.is_prepared(),
+            Status::Ongoing | Status::PrepareAbort => !self.status.is_prepared(),
+            Status::PrepareCommit => is_ongoing,
+            Status::CompleteCommit => self.status == Status::PrepareCommit,
+            Status::CompleteAbort => self.status == Status::PrepareAbort,
+        };
+        debug_assert!(is_allowed, "an invalid transition: {self:?} to {next:?}");
+        let (before, after) = (self.producer, next.producer);
+        if !is_exhausted(before.epoch) && self.next_producer_id == NO_ID {
+            debug_assert!(
+                before.id == after.id,
+                "the producer id changes with epochs left: {self:?} to {next:?}"
+            );
+            debug_assert!(
+                (before.epoch..=before.epoch + 1).contains(&after.epoch),
+                "the producer epoch falls or skips: {self:?} to {next:?}"
+            );
+        }
+        if next.status == Status::Ongoing || next.status.is_prepared() {
+            debug_assert!(
+                self.partitions.len() <= next.partitions.len(),
+                "a topic is dropped before its markers: {self:?} to {next:?}"
+            );
+            debug_assert!(
+                !is_ongoing || self.start_timestamp == next.start_timestamp,
+                "the timeout starts again: {self:?} to {next:?}"
+            );
+        } else {
+            debug_assert!(
+                next.partitions.is_empty(),
+                "partitions outlive their transaction: {self:?} to {next:?}"
+            );
+        }
+    }
+
     /// Every partition has its marker. `successor` is the id of a new producer, if there has to be one.
     pub fn completed(&self, successor: Option<i64>, now: i64) -> Option<Self> {
         let status = match self.status {

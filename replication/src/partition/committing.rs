@@ -139,6 +139,7 @@ impl Partition {
     /// Advances the high watermark to [`Leader::committed`](crate::replica::leader::Leader::committed), or without followers to the log end
     /// offset. It does not move while the ISR is below its minimum, or past records that must be flushed first.
     pub(super) fn advance(&self, role: &Role) {
+        self.assert_invariants(role);
         match role {
             Role::Alone => {
                 let log = &self.home.load().log;

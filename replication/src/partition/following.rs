@@ -293,8 +293,9 @@ impl Partition {
         asked: &Wanted,
         change: impl FnOnce(&Log) -> Result<(), Error>,
     ) -> Result<Position, Error> {
-        let _held = self.lock()?;
+        let role = self.lock()?;
         let log = self.followed_log(asked.leader_epoch)?;
+        self.assert_invariants(&role);
         let (here, then) = (self.position_of(&log), asked.position);
         if (here.offset, here.last_epoch) == (then.offset, then.last_epoch) {
             self.check_positions(&log)?;
@@ -346,6 +347,11 @@ impl Partition {
         }
         self.acknowledged_end.fetch_min(cut, Ordering::Relaxed);
         self.follow_watermark(log, high_watermark.min(cut));
+        debug_assert!(
+            self.high_watermark() <= cut,
+            "the high watermark {} is beyond the truncation to {cut}",
+            self.high_watermark()
+        );
         // Clients may have read what is gone.
         self.readers.notify(Event::Committed);
         Ok(())

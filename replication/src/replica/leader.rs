@@ -315,6 +315,43 @@ impl Leader {
         }
     }
 
+    /// Asserts that the followers' states fit each other, and the replicas and the ISR that the controller has committed.
+    #[track_caller]
+    pub(crate) fn assert_invariants(&self, replicas: &[i32], isr: &[i32]) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let others = replicas.iter().filter(|id| **id != self.node_id);
+        debug_assert!(
+            others.eq(self.followers.iter().map(|it| &it.id)),
+            "the followers {self} are not those of the replicas {replicas:?}"
+        );
+        let count = |state| self.followers.iter().filter(|it| it.state == state).count();
+        debug_assert!(
+            count(IsrState::Joining) + count(IsrState::Leaving).min(1) <= 1,
+            "several ISR proposals are in flight: {self}"
+        );
+        for follower in &self.followers {
+            let is_member = matches!(follower.state, IsrState::InSync | IsrState::Leaving);
+            debug_assert!(
+                is_member == isr.contains(&follower.id),
+                "{follower:?} contradicts the ISR {isr:?}"
+            );
+            debug_assert!(
+                is_member || !follower.is_doubted,
+                "{follower:?} is doubted outside the ISR"
+            );
+            debug_assert!(
+                is_member || follower.state == IsrState::Out || follower.end_offset.is_some(),
+                "{follower:?} holds back the high watermark without a fetch"
+            );
+            debug_assert!(
+                follower.end_offset.is_some() == follower.fetched.is_some(),
+                "{follower:?} has only a part of its last fetch"
+            );
+        }
+    }
+
     fn has_proposal(&self) -> bool {
         let mut states = self.followers.iter().map(|follower| follower.state);
         states.any(|it| matches!(it, IsrState::Joining | IsrState::Leaving))

@@ -239,6 +239,7 @@ impl<M: Machine> Runtime<M> {
             let appended = partition.append_own(&batch, shard.leader_epoch, origin, now)?;
             let producer = Producer::new(marker.producer_id, marker.producer_epoch);
             active.machine.end_transaction(producer, marker.commit);
+            active.assert_continues(&appended, 1);
             active.newest = Some(appended.clone());
             Ok((partition, appended))
         });
@@ -463,6 +464,7 @@ impl<M: Machine> Runtime<M> {
             let now = clock::now();
             match self.append(shard, &append, producer, guard, now) {
                 Ok(appended) => {
+                    active.assert_continues(&appended, append.len());
                     active.machine.set_record_timestamp(now);
                     for (offset, record) in (appended.base_offset..).zip(append) {
                         active.machine.replay(record, Origin { offset, producer });
@@ -608,6 +610,23 @@ impl<M: Machine> Shard<M> {
 }
 
 impl<M: Machine> Active<M> {
+    /// Asserts that the machine sees its records in the order of the log, and at their offsets.
+    #[track_caller]
+    fn assert_continues(&self, appended: &Appended, record_count: usize) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+        let newest = self.newest.as_ref();
+        debug_assert!(
+            newest.is_none_or(|it| it.end_offset <= appended.base_offset),
+            "{appended:?} does not follow {newest:?}"
+        );
+        debug_assert!(
+            usize::try_from(appended.end_offset - appended.base_offset) == Ok(record_count),
+            "{appended:?} does not have {record_count} records"
+        );
+    }
+
     fn respond(&mut self, ticket: Ticket, response: Outcome<M>) {
         if let Some(sender) = self.waiting.remove(&ticket.number()) {
             let after = self.newest.clone();

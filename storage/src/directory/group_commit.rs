@@ -140,6 +140,10 @@ impl Volume {
             None => side_by_side(logs, |log| drop(log.is_in_journal().then(|| log.flush()))),
         }
         self.check()?;
+        debug_assert!(
+            !self.is_replayed(generation - 1),
+            "generation {generation} is retired before the previous one"
+        );
         let path = self.root.join(FILES[index(generation)]);
         self.done(
             "write",
@@ -215,6 +219,11 @@ impl Volume {
     /// Writes and syncs the frame, even beyond the file's limit. A file that grows is filled with zeros up to a multiple of `step`.
     fn write_frame(&self, files: &mut Files, step: u64) -> Result<(), Error> {
         self.check()?;
+        debug_assert!(
+            !self.is_replayed(files.generation.saturating_sub(2)),
+            "generation {} overwrites a file that a replay needs",
+            files.generation
+        );
         let at = index(files.generation);
         let fail = |op, err| self.fail(op, &self.root.join(FILES[at]), err);
         let (file, size) = match &mut files.open[at] {

@@ -8,7 +8,7 @@ use std::{
 
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
-use super::{Log, Recent, Tail, Writer};
+use super::{Log, Recent, Tail, Writer, invariants};
 use crate::{
     aborted::Aborted,
     config::Config,
@@ -266,6 +266,7 @@ impl Log {
             let seen = backlog.and_then(|it| it.last_seen(header)).unwrap_or(now);
             let producers = self.producers_of(writer, now)?;
             let completed = producers.apply(header, header.base_offset, marker.as_ref(), seen);
+            invariants::assert_applied(producers, header, marker.is_some());
             let oldest = producers.oldest_ongoing();
             self.count_producers(producers);
             if let Some(completed) = completed
@@ -299,6 +300,17 @@ impl Log {
             view.tail.cached = cached;
             writer.active.segment.set_size(writer.active.size);
             view.end_offset = writer.next_offset;
+            view.assert_matches(writer);
+            debug_assert_eq!(
+                position, writer.active.size,
+                "the batches end where the segment does"
+            );
+            debug_assert!(
+                last.leader_epoch < 0
+                    || view.epochs.at(last.base_offset) == Some(last.leader_epoch),
+                "{last:?} contradicts {:?}",
+                view.epochs
+            );
         }
         if new_epoch {
             self.write_epochs(writer)?;
@@ -357,6 +369,7 @@ impl Log {
         view.segments
             .insert(base_offset, Arc::clone(&active.segment));
         view.tail = Tail::default();
+        view.assert_invariants();
         drop(view);
         let sealed = std::mem::replace(&mut writer.active, active);
         writer.unsynced.push(sealed.segment);

@@ -244,6 +244,17 @@ impl Log {
                 view.segments.remove(&source.base_offset);
             }
             view.segments.insert(copy.base_offset, Arc::clone(copy));
+            view.assert_invariants();
+            let last = sources.last().map(|it| it.base_offset);
+            let (active, synced) = (writer.active.segment.base_offset, view.recovery_point);
+            debug_assert!(
+                last < Some(active),
+                "compaction replaces segment {last:?}, and {active} is active"
+            );
+            debug_assert!(
+                last <= Some(synced),
+                "compaction replaces segment {last:?}, beyond the recovery point {synced}"
+            );
         }
         let at = self.removal_time(now);
         for source in sources {

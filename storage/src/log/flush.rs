@@ -64,6 +64,7 @@ impl Log {
         let mut view = self.view_mut();
         view.recovery_point = view.recovery_point.max(target.min(view.end_offset));
         view.flushed_offset = view.flushed_offset.max(view.recovery_point);
+        view.assert_invariants();
         let (recovery_point, flushed) = (view.recovery_point, view.flushed_offset);
         drop(view);
         self.place.volume.set_recovery_point(self, recovery_point);

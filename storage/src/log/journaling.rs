@@ -88,6 +88,7 @@ impl Log {
     pub(crate) fn note_journaled(&self, end_offset: i64) {
         let mut view = self.view_mut();
         view.flushed_offset = view.flushed_offset.max(end_offset);
+        view.assert_invariants();
     }
 
     pub(crate) fn is_in_journal(&self) -> bool {

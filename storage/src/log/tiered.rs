@@ -205,6 +205,7 @@ impl Log {
         view.segments = BTreeMap::from([(offset, Arc::clone(&writer.active.segment))]);
         (view.end_offset, view.flushed_offset, view.recovery_point) = (offset, offset, offset);
         (view.epochs, view.tail) = (epochs, Tail::default());
+        view.assert_matches(&writer);
         Ok(())
     }
 

@@ -42,6 +42,7 @@ impl Log {
         }
         let from = view.start_offset;
         view.start_offset = start;
+        view.assert_invariants();
         let epochs_changed = view.epochs.truncate_from_start(start);
         drop(view);
         self.note_start_offset();
@@ -168,12 +169,21 @@ impl Log {
         let Some(last) = reasons.len().checked_sub(1) else {
             return Ok(0);
         };
+        let deleted_end = candidates[last].end_offset;
+        debug_assert!(
+            deleted_end <= high_watermark.max(start_offset),
+            "retention deletes up to {deleted_end}, beyond the high watermark {high_watermark}"
+        );
+        debug_assert!(
+            local.is_none() || deleted_end <= copied_end.max(start_offset),
+            "local retention deletes up to {deleted_end}, but remote storage ends at {copied_end}"
+        );
         let deleted = segments.into_iter().take(reasons.len());
         let deleted: Vec<_> = deleted.map(|(segment, _)| segment).collect();
         // A log that is no longer tiered by now must not start below its first segment.
         let moved = match local.is_some() && self.config().tiering.is_some() {
             true => None,
-            false => self.move_start(&mut writer, candidates[last].end_offset),
+            false => self.move_start(&mut writer, deleted_end),
         };
         let mut snapshots = self.take_out(&mut writer, &deleted, now);
         drop(writer);
@@ -200,7 +210,7 @@ impl Log {
             // From here on the files do not tell the start offset.
             self.place.volume.write_start_offsets()?;
         }
-        self.sync_snapshot(candidates[last].end_offset)?;
+        self.sync_snapshot(deleted_end)?;
         // A power cut could bring segments back. In a tiered log they go one by one, because a gap would hide remote records.
         for some in deleted.chunks(if local.is_some() { 1 } else { deleted.len() }) {
             self.set_aside(some, &std::mem::take(&mut snapshots))?;
@@ -276,6 +286,7 @@ impl Log {
             for segment in segments {
                 view.segments.remove(&segment.base_offset);
             }
+            view.assert_invariants();
         }
         let mut snapshots = Vec::new();
         for segment in segments {

@@ -84,6 +84,10 @@ impl Log {
             let floor = view.segments.range(..=to).next_back();
             (view.start_offset, floor.map(|(_, s)| Arc::clone(s)))
         };
+        debug_assert!(
+            !self.is_in_journal(),
+            "a replay of the journal would undo the truncation to {to}"
+        );
         writer.truncations += 1;
         writer.backlog = None;
         let Some(floor) = floor else {
@@ -118,6 +122,7 @@ impl Log {
             view.tail = Tail::default();
             view.epochs.truncate_from_end(end);
             floor.set_size(size);
+            view.assert_invariants();
         }
         above.iter().for_each(|segment| keep(segment));
         self.drop_segments(&mut writer, &above, now)?;
@@ -181,6 +186,10 @@ impl Log {
         keep: Keep<'_>,
         now: i64,
     ) -> Result<(), Error> {
+        debug_assert!(
+            !self.is_in_journal(),
+            "a replay of the journal would undo the new start at {new_start}"
+        );
         self.place.volume.lower_positions(&self.name(), new_start)?;
         writer.truncations += 1;
         let mut stale = std::mem::take(&mut writer.snapshots);
@@ -220,6 +229,7 @@ impl Log {
             (view.flushed_offset, view.recovery_point) = (new_start, new_start);
             view.tail = Tail::default();
             view.epochs.clear();
+            view.assert_invariants();
         }
         // Removed without delay: the same names may come again.
         for segment in segments {
