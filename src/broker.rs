@@ -13,6 +13,7 @@ pub(crate) mod late_transactions;
 pub(crate) mod listeners;
 pub(crate) mod membership;
 mod parts;
+mod probes;
 mod reconfigure;
 mod refusals;
 pub(crate) mod refused_batches;
@@ -41,6 +42,7 @@ use self::{
     isr::IsrUpdates,
     listeners::{Listeners, certificates::Certificates, connections::Connections},
     membership::Membership,
+    probes::Probes,
     reconfigure::Overrides,
     refusals::Refusals,
     refused_batches::RefusedBatches,
@@ -74,6 +76,7 @@ pub struct Broker {
     keys: jwks::Readers,
     pub(crate) listeners: Listeners,
     pub(crate) connections: Arc<Connections>,
+    pub(crate) probes: Probes,
     pub(crate) quotas: Arc<Quotas>,
     /// The memory for requests.
     pub(crate) budget: Arc<Budget>,

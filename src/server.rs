@@ -10,7 +10,6 @@ mod listener;
 mod outbox;
 mod own_address;
 mod port;
-mod probes;
 mod refusal;
 pub(crate) mod relay;
 mod reply;

@@ -53,7 +53,6 @@ use super::{
     door::Guest,
     forwarding,
     outbox::{Meter, Outbox},
-    probes,
     reply::Dispatched,
     voters,
 };
@@ -289,7 +288,10 @@ impl Connection {
         self.set_ending(Ending::Reset);
         let ended = self.run().await;
         match ended {
-            Ok(()) if self.is_witness => probes::serve(Box::pin(self.serve_witness())).await,
+            Ok(()) if self.is_witness => {
+                let broker = Arc::clone(&self.broker);
+                broker.probes.serve(Box::pin(self.serve_witness())).await;
+            }
             _ => Box::pin(self.close(ended)).await,
         }
     }
