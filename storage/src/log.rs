@@ -63,6 +63,8 @@ pub use crate::{
 
 #[derive(Debug)]
 pub struct Log {
+    /// Unique in the process. Unlike an address, it sorts logs the same way in each run of a simulation.
+    pub(crate) serial: u64,
     place: Arc<Place>,
     /// Dangles unless the log is in a directory.
     own: Weak<Log>,
@@ -93,6 +95,8 @@ pub struct Log {
     /// The base offset of the last segment of which [`Log::postponed`] has told; -1 if none.
     told_postponed: AtomicI64,
 }
+
+static NEXT_SERIAL: AtomicU64 = AtomicU64::new(0);
 
 /// What only the writer needs.
 #[derive(Debug)]
@@ -311,6 +315,7 @@ impl Log {
             compacting: Mutex::new(()),
             copies: Mutex::new(copies),
             told_postponed: AtomicI64::new(-1),
+            serial: NEXT_SERIAL.fetch_add(1, Ordering::Relaxed),
         };
         if cfg!(debug_assertions)
             && let (Ok(view), Ok(writer)) = (log.view.get_mut(), log.writer.get_mut())

@@ -156,7 +156,7 @@ impl Volume {
             }
             let mut requests = std::mem::take(&mut queue.waiting);
             drop(queue);
-            requests.sort_by_key(|it| Arc::as_ptr(&it.log));
+            requests.sort_by_key(|it| it.log.serial);
             let mut by_log: Vec<Vec<Request>> = Vec::new();
             for request in requests {
                 match by_log
@@ -200,7 +200,7 @@ impl Volume {
 
     /// Makes one commit for all requests, and passes those that it has not served to the flusher.
     fn commit_all(&self, mut requests: Vec<Request>) {
-        requests.sort_by_key(|it| Arc::as_ptr(&it.log));
+        requests.sort_by_key(|it| it.log.serial);
         let by_log = requests.chunk_by(|a, b| Arc::ptr_eq(&a.log, &b.log));
         let due = by_log.filter(|same| same.iter().any(|it| it.log.flushed_offset() < it.upto));
         // The flusher reports a failure to each caller.
