@@ -1,0 +1,196 @@
+//! The checks after the faults of a round have ended. The other clients go on meanwhile.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use kafka_protocol::messages::BrokerId;
+use simulator::{now, random};
+use tokio::runtime::Runtime;
+use tracing::info;
+
+use crate::{
+    clients::{self, Client, admin::Election, consumer::read_all, producer::write_once},
+    judge::{Exception, compare_replicas},
+    setup::{COMPACTED, PLAIN, Partition, TOPICS},
+    world::World,
+};
+
+/// From the last repair until every partition has taken a write and has a full ISR.
+const RECOVERY_MAX: Duration = Duration::from_secs(90);
+
+/// The operator forces an election after this long.
+const OPERATOR_DELAY: Duration = Duration::from_secs(30);
+
+/// A transaction that stays open for longer hangs. The clients' timeout is at most a minute.
+const TRANSACTION_MAX: Duration = Duration::from_secs(100);
+
+pub(crate) struct Auditor {
+    client: Client,
+    runtime: Runtime,
+}
+
+impl Auditor {
+    pub(crate) fn new(world: &World) -> Self {
+        Self {
+            client: Client::new(&world.setup, &world.judge, Duration::from_secs(2)),
+            runtime: clients::runtime(),
+        }
+    }
+
+    pub(crate) fn create_topics(&mut self, world: &mut World) {
+        for (name, partitions) in TOPICS {
+            let configs: &[_] = match name {
+                COMPACTED => &[("cleanup.policy", "compact"), ("segment.ms", "5000")],
+                PLAIN => &[],
+                _ => random::one_of::<&[_]>(&[&[], &[("segment.ms", "5000")]]),
+            };
+            let replicas = world.setup.replicas(name);
+            self.expect(world, now() + RECOVERY_MAX, async |client| {
+                let created = client
+                    .create_topic(name, partitions, replicas, configs)
+                    .await;
+                created.ok_or(format!("{name} is not created"))
+            });
+        }
+    }
+
+    /// A broken node that has long been in no ISR must not hold up the partitions that have two other replicas.
+    pub(crate) fn expect_writes_without(&mut self, world: &mut World, casualty: i32) {
+        info!("AUDIT without node {casualty}");
+        let deadline = now() + RECOVERY_MAX;
+        for partition in Partition::of(&[PLAIN]) {
+            self.write(
+                world,
+                deadline,
+                partition,
+                &format!(" without node {casualty}"),
+            );
+        }
+    }
+
+    pub(crate) fn audit(&mut self, world: &mut World) {
+        info!("AUDIT");
+        let deadline = now() + RECOVERY_MAX;
+        self.expect_full_isrs(world, deadline);
+        let audits = Vec::from_iter(Partition::all().into_iter().map(|partition| {
+            let promises = world.judge.promises(partition);
+            (
+                partition,
+                promises,
+                self.write(world, deadline, partition, ""),
+            )
+        }));
+        let hangs_at = now() + TRANSACTION_MAX;
+        for (partition, promises, end_offset) in audits {
+            let read = self.expect(world, hangs_at + RECOVERY_MAX, async |client| {
+                let read = read_all(client, partition).await;
+                let read = read.filter(|it| end_offset < it.offsets.end || hangs_at < now());
+                read.ok_or(format!("{partition} cannot be read"))
+            });
+            world.judge.audit(partition, promises, &read, end_offset);
+            let deleted = world.judge.deleted_below(partition);
+            self.compare(
+                world,
+                &partition.to_string(),
+                read.offsets.start.max(deleted)..end_offset,
+            );
+        }
+    }
+
+    fn compare(&mut self, world: &mut World, partition: &str, offsets: std::ops::Range<i64>) {
+        let isr = &self.client.metadata[partition].isr_nodes;
+        compare_replicas(
+            partition,
+            &Vec::from_iter(isr.iter().map(|it| &world.nodes[&it.0])),
+            offsets,
+        );
+    }
+
+    fn write(
+        &mut self,
+        world: &mut World,
+        deadline: Duration,
+        partition: Partition,
+        circumstance: &str,
+    ) -> i64 {
+        self.expect(world, deadline, async |client| {
+            let written = write_once(client, partition).await;
+            written.ok_or_else(|| {
+                format!(
+                    "{partition} takes no write{circumstance}: {}",
+                    describe(client, &partition.to_string())
+                )
+            })
+        })
+    }
+
+    fn expect_full_isrs(&mut self, world: &mut World, deadline: Duration) {
+        let (brokers, replaced, forces_at) = (
+            world.setup.roles.brokers,
+            world.round.replaced,
+            now() + OPERATOR_DELAY,
+        );
+        let mut forced = BTreeSet::new();
+        self.expect(world, deadline, async |client| {
+            for (name, it) in client.metadata.clone() {
+                let has_lost_a_disk =
+                    replaced.is_some_and(|id| it.replica_nodes.contains(&BrokerId(id)));
+                if it.leader_id.0 < 0
+                    && has_lost_a_disk
+                    && forces_at < now()
+                    && forced.insert(name.clone())
+                {
+                    info!("the operator forces an election in {name}");
+                    client.judge.count(Exception::ForcedElection);
+                    client.elect(Election::Unclean, Some(&name)).await;
+                }
+            }
+            for &broker in brokers {
+                client
+                    .refresh_from(broker)
+                    .await
+                    .ok_or(format!("node {broker} does not serve"))?;
+                let mut partitions = client.metadata.iter();
+                if let Some((name, _)) = partitions.find(|(_, it)| {
+                    it.leader_id.0 < 0 || it.isr_nodes.len() < it.replica_nodes.len()
+                }) {
+                    return Err(format!(
+                        "{name} has {}, says node {broker}",
+                        describe(client, name)
+                    ));
+                }
+            }
+            match client.lagging_voters().await {
+                Some(lagging) if lagging.is_empty() => Ok(()),
+                lagging => Err(format!("the voters {lagging:?} lack metadata")),
+            }
+        });
+    }
+
+    /// Repeats `attempt` with new metadata until it succeeds.
+    fn expect<T>(
+        &mut self,
+        world: &mut World,
+        deadline: Duration,
+        mut attempt: impl AsyncFnMut(&mut Client) -> Result<T, String>,
+    ) -> T {
+        let began = now();
+        loop {
+            match self.runtime.block_on(attempt(&mut self.client)) {
+                Ok(value) => return value,
+                Err(why) => assert!(now() < deadline, "unavailable: {why}"),
+            }
+            world.run_for(Duration::from_millis(300) + (now() - began) / 8);
+            self.runtime.block_on(self.client.refresh());
+        }
+    }
+}
+
+fn describe(client: &Client, partition: &str) -> String {
+    let described = client.metadata.get(partition);
+    described.map_or(String::new(), |it| {
+        format!(
+            "leader {:?}, ISR {:?}, replicas {:?}",
+            it.leader_id, it.isr_nodes, it.replica_nodes
+        )
+    })
+}

@@ -1,0 +1,168 @@
+//! The requests of an operator. Each is sent once, and returns `None` unless it is known to have succeeded.
+
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, DeleteRecordsRequest,
+    DescribeQuorumRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+    alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+    alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
+    delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
+    describe_quorum_request::{PartitionData, TopicData},
+    elect_leaders_request::TopicPartitions,
+    incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+};
+use protocol::error::ErrorCode;
+
+use super::Client;
+use crate::{
+    common::{self, topic_name},
+    setup::Partition,
+};
+
+const TOPIC_RESOURCE: i8 = 2;
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Election {
+    Preferred = 0,
+    Unclean = 1,
+}
+
+impl Client {
+    pub(crate) async fn create_topic(
+        &mut self,
+        name: &str,
+        partitions: i32,
+        replicas: usize,
+        configs: &[(&str, &str)],
+    ) -> Option<()> {
+        let mut request = common::Client::new_topic(name, partitions, configs);
+        request.topics[0].replication_factor = replicas.try_into().unwrap();
+        let code = self.call_any(7, &request).await?.topics[0].error_code;
+        [0, ErrorCode::TopicAlreadyExists.code()]
+            .contains(&code)
+            .then_some(())
+    }
+
+    pub(crate) async fn set_config(
+        &mut self,
+        topic: &'static str,
+        key: &'static str,
+        value: usize,
+    ) -> Option<()> {
+        let config = AlterableConfig::default()
+            .with_name(key.into())
+            .with_value(Some(value.to_string().into()));
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(TOPIC_RESOURCE)
+            .with_resource_name(topic.into())
+            .with_configs(vec![config]);
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        succeeded(self.call_any(1, &request).await?.responses[0].error_code)
+    }
+
+    /// Without replicas, it cancels a reassignment.
+    pub(crate) async fn reassign(
+        &mut self,
+        partition: &str,
+        replicas: Option<Vec<i32>>,
+    ) -> Option<()> {
+        let (topic, index) = split(partition);
+        let replicas = replicas.map(|it| it.into_iter().map(BrokerId).collect());
+        let moved = ReassignablePartition::default()
+            .with_partition_index(index)
+            .with_replicas(replicas);
+        let topic = ReassignableTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![moved]);
+        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+        succeeded(
+            self.call_any(0, &request)
+                .await?
+                .responses
+                .first()?
+                .partitions[0]
+                .error_code,
+        )
+    }
+
+    pub(crate) async fn move_replica(
+        &mut self,
+        partition: &str,
+        broker: i32,
+        dir: String,
+    ) -> Option<()> {
+        let (topic, index) = split(partition);
+        let topic = AlterReplicaLogDirTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(vec![index]);
+        let dir = AlterReplicaLogDir::default()
+            .with_path(dir.into())
+            .with_topics(vec![topic]);
+        let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
+        succeeded(self.call(broker, 2, &request).await?.results[0].partitions[0].error_code)
+    }
+
+    /// Of one partition, or of all.
+    pub(crate) async fn elect(
+        &mut self,
+        election: Election,
+        partition: Option<&str>,
+    ) -> Option<()> {
+        let named = |(topic, index)| {
+            vec![
+                TopicPartitions::default()
+                    .with_topic(topic_name(topic))
+                    .with_partitions(vec![index]),
+            ]
+        };
+        let request = ElectLeadersRequest::default()
+            .with_election_type(election as i8)
+            .with_topic_partitions(partition.map(split).map(named));
+        succeeded(self.call_any(2, &request).await?.error_code)
+    }
+
+    pub(crate) async fn delete_records(&mut self, partition: Partition, offset: i64) -> Option<()> {
+        let before = DeleteRecordsPartition::default()
+            .with_partition_index(partition.index)
+            .with_offset(offset);
+        let topic = DeleteRecordsTopic::default()
+            .with_name(topic_name(partition.topic))
+            .with_partitions(vec![before]);
+        let request = DeleteRecordsRequest::default()
+            .with_topics(vec![topic])
+            .with_timeout_ms(self.timeout_ms());
+        let leader = self.leader(partition)?;
+        self.judge.request_deletion(partition, offset);
+        succeeded(self.call(leader, 2, &request).await?.topics[0].partitions[0].error_code)?;
+        self.judge.acknowledge_deletion(partition, offset);
+        Some(())
+    }
+
+    /// The voters that lack committed metadata.
+    pub(crate) async fn lagging_voters(&mut self) -> Option<Vec<i32>> {
+        let topic = TopicData::default()
+            .with_topic_name(topic_name("__cluster_metadata"))
+            .with_partitions(vec![PartitionData::default()]);
+        let response = self
+            .call_any(
+                1,
+                &DescribeQuorumRequest::default().with_topics(vec![topic]),
+            )
+            .await?;
+        let quorum = response.topics.first()?.partitions.first()?;
+        succeeded(quorum.error_code)?;
+        let lagging = quorum
+            .current_voters
+            .iter()
+            .filter(|it| it.log_end_offset < quorum.high_watermark);
+        Some(lagging.map(|it| it.replica_id.0).collect())
+    }
+}
+
+fn split(partition: &str) -> (&str, i32) {
+    let (topic, index) = partition.rsplit_once('-').unwrap();
+    (topic, index.parse().unwrap())
+}
+
+fn succeeded(code: i16) -> Option<()> {
+    (code == 0).then_some(())
+}

@@ -1,0 +1,130 @@
+//! The disks of a node, in memory. Their calls take simulated time, and can block or fail.
+
+mod calls;
+mod content;
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use nix::errno::Errno;
+use simulator::{Process, now, pause, random};
+
+pub(crate) use self::content::Content;
+use self::content::Inode;
+
+pub(crate) const SIZE_BYTES: u64 = 256 << 20;
+
+/// All disks of a node. The first one is mounted at `/disk0`.
+#[derive(Debug, Clone)]
+pub(crate) struct Disks(pub(crate) Vec<Volume>);
+
+#[derive(Debug, Clone)]
+pub(crate) struct Volume {
+    pub(crate) log_dir: PathBuf,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct State {
+    pub(crate) content: Content,
+    pub(crate) health: Health,
+    pub(crate) free_bytes: u64,
+    pub(crate) sync_time_max: Duration,
+    /// The process freezes in place of the call at which this count ends, so that a fault can strike between any two steps. Writes to
+    /// open files do not count, because they would hide the rare calls.
+    pub(crate) calls_until_freeze: Option<u32>,
+    mounts: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Health {
+    Good,
+    /// Every change blocks.
+    Hung,
+    /// Calls fail with EIO if their path has this text.
+    Failed(&'static str),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Call {
+    Read,
+    Write,
+    /// A sync, or a change of a name or a size.
+    Step,
+}
+
+impl Disks {
+    pub(crate) fn new(count: usize) -> Self {
+        let volume = |index| Volume {
+            log_dir: format!("/disk{index}/data").into(),
+            state: Arc::new(Mutex::new(State {
+                content: Content::empty(),
+                health: Health::Good,
+                free_bytes: SIZE_BYTES,
+                sync_time_max: Duration::from_millis(1),
+                calls_until_freeze: None,
+                mounts: 0,
+            })),
+        };
+        Self((0..count).map(volume).collect())
+    }
+}
+
+impl Volume {
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    /// Loses what was not synced. The node must not run.
+    pub(crate) fn remount(&self) {
+        let mut state = self.state();
+        state.content.lose_cache();
+        state.mounts += 1;
+    }
+
+    /// The folders of the log directory, each with its segments in order.
+    pub(crate) fn segments(&self) -> Vec<(String, Vec<Bytes>)> {
+        let content = &self.state().content;
+        let entries = |dir| content.data(dir).entries.iter();
+        let segments = |dir| {
+            let files = entries(dir).filter(|(name, _)| name.ends_with(".log"));
+            Vec::from_iter(files.map(|(_, it)| Bytes::copy_from_slice(&content.data(*it).bytes)))
+        };
+        let folders = content.find(&self.log_dir).into_iter().flat_map(entries);
+        folders
+            .map(|(name, dir)| (name.clone(), segments(*dir)))
+            .collect()
+    }
+
+    fn enter(&self, call: Call, path: &Path) -> io::Result<MutexGuard<'_, State>> {
+        simulator::preempt();
+        while call != Call::Read && self.state().health == Health::Hung {
+            pause(Duration::from_millis(100));
+        }
+        let left = self.state().calls_until_freeze;
+        if let (Call::Step, Some(left)) = (call, left) {
+            self.state().calls_until_freeze = left.checked_sub(1);
+            if left == 0 {
+                Process::current().freeze();
+            }
+        }
+        let state = self.state();
+        match state.health {
+            Health::Failed(part) if path.to_string_lossy().contains(part) => Err(Errno::EIO.into()),
+            _ => Ok(state),
+        }
+    }
+
+    /// What is written while it waits does not become durable.
+    fn sync(&self, path: &Path, only: Option<Inode>) -> io::Result<()> {
+        let (began, time_max) = (now(), self.state().sync_time_max);
+        pause(random::within(time_max / 10..time_max));
+        self.enter(Call::Step, path)?.content.sync(only, began);
+        Ok(())
+    }
+}

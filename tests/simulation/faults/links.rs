@@ -1,0 +1,58 @@
+//! Faults of the network.
+
+use simulator::{Link, random};
+use tracing::info;
+
+use super::{any_node, length};
+use crate::{clients, node::host, world::World};
+
+/// One or two nodes are cut off from the others. Clients reach both sides.
+pub(super) fn partition(world: &mut World) {
+    let ids = random::shuffled(world.setup.roles.ids());
+    let (some, others) = ids.split_at(random::within(1..ids.len().min(3)));
+    set(
+        world,
+        [links(some, others), links(others, some)].concat(),
+        Link::Cut,
+    );
+}
+
+pub(super) fn one_way(world: &mut World) {
+    set(world, one_direction(world), Link::Cut);
+}
+
+pub(super) fn delay(world: &mut World) {
+    set(
+        world,
+        one_direction(world),
+        Link::Delay(random::millis(50..3200)),
+    );
+}
+
+/// To or from a node: the links of one other node, of all nodes, or of all clients.
+fn one_direction(world: &World) -> Vec<(i32, i32)> {
+    let node = [any_node(world)];
+    let others = random::one_of(&[
+        vec![any_node(world)],
+        world.setup.roles.ids(),
+        clients::HOSTS.collect(),
+    ]);
+    random::one_of(&[links(&node, &others), links(&others, &node)])
+}
+
+fn links(from: &[i32], to: &[i32]) -> Vec<(i32, i32)> {
+    let all = from
+        .iter()
+        .flat_map(|from| to.iter().map(|to| (*from, *to)));
+    all.filter(|(from, to)| from != to).collect()
+}
+
+fn set(world: &mut World, links: Vec<(i32, i32)>, link: Link) {
+    world.rush();
+    let time = length();
+    info!("{link:?} on the links {links:?} for {time:?}");
+    for (from, to) in links {
+        simulator::set_link(host(from), host(to), link);
+        world.repair_after(time, move |world| world.mend_link(from, to));
+    }
+}

@@ -1,0 +1,117 @@
+//! What an operator does meanwhile. Each command runs beside the further faults, and may fail by them.
+
+use std::time::Duration;
+
+use simulator::{FIRST_HOST, Process, random};
+use tokio::time::sleep;
+use tracing::info;
+
+use crate::{
+    clients::{self, Client, admin::Election, consumer::read_all},
+    setup::{PURGED, Partition, QUIET, TOPICS},
+    world::World,
+};
+
+/// Some reassignments are cancelled.
+pub(super) fn reassign(world: &mut World) {
+    let setup = world.setup;
+    // A partition could otherwise come to need the casualty.
+    let count = if world.round.casualty.is_none() {
+        random::within(1..8)
+    } else {
+        0
+    };
+    command(world, async move |client| {
+        for partition in some_partitions(client, count) {
+            let mut replicas = random::shuffled(setup.roles.brokers.iter().copied());
+            replicas.truncate(setup.replicas(partition.rsplit_once('-').unwrap().0));
+            info!("{partition} moves to {replicas:?}");
+            client.reassign(&partition, Some(replicas)).await;
+            if random::chance(20) {
+                sleep(random::millis(1..1000)).await;
+                info!("the move of {partition} is cancelled");
+                client.reassign(&partition, None).await;
+            }
+        }
+        client.elect(Election::Preferred, None).await;
+    });
+}
+
+pub(super) fn move_between_disks(world: &mut World) {
+    let id = random::one_of(world.setup.roles.brokers);
+    let dir = random::one_of(&world.nodes[&id].disks.0)
+        .log_dir
+        .display()
+        .to_string();
+    command(world, async move |client| {
+        for partition in some_partitions(client, 5) {
+            info!("{partition} moves to {dir} of node {id}");
+            client.move_replica(&partition, id, dir.clone()).await;
+        }
+    });
+}
+
+pub(super) fn elect(world: &mut World) {
+    command(world, async |client| {
+        _ = client.elect(Election::Preferred, None).await
+    });
+}
+
+pub(super) fn change_setting(world: &mut World) {
+    let (topic, _) = random::one_of(&TOPICS);
+    let min_isr = random::one_of(&[1, 2]).min(world.setup.replicas(topic));
+    let (key, value) = random::one_of(&[
+        ("min.insync.replicas", min_isr),
+        ("segment.ms", 2000),
+        ("flush.ms", 500),
+    ]);
+    if key == "min.insync.replicas" {
+        world.copies.promised = world.copies.promised.min(value);
+    }
+    info!("{topic} gets {key}={value}");
+    command(world, async move |client| {
+        _ = client.set_config(topic, key, value).await
+    });
+}
+
+/// Up to a record that a consumer has read, or beyond the last one, as Kafka Streams does.
+pub(super) fn delete_records(world: &mut World) {
+    for partition in Partition::of(&[PURGED, QUIET]) {
+        start(world, async move |client| {
+            let Some(read) = read_all(client, partition).await else {
+                return;
+            };
+            client.judge.read(partition, &read.records);
+            let (start, end) = (read.offsets.start, read.offsets.end);
+            let after_last = read.records.last().map_or(end, |(offset, _)| offset + 1);
+            let offset = random::one_of(&[end, after_last, random::within(start..end + 1)]);
+            let outcome = client.delete_records(partition, offset).await;
+            info!(?outcome, "DeleteRecords of {partition} before {offset}");
+        });
+    }
+}
+
+fn some_partitions(client: &Client, count: usize) -> Vec<String> {
+    let mut partitions = random::shuffled(client.metadata.keys().cloned());
+    partitions.truncate(count);
+    partitions
+}
+
+fn command(world: &mut World, work: impl AsyncFnOnce(&mut Client) + Send + 'static) {
+    world.rush();
+    start(world, work);
+}
+
+fn start(world: &mut World, work: impl AsyncFnOnce(&mut Client) + Send + 'static) {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+    let mut client = Client::new(&world.setup, &world.judge, TIMEOUT);
+    let process = Process::spawn(FIRST_HOST, move || {
+        clients::runtime().block_on(async {
+            while client.refresh().await.is_none() {
+                sleep(TIMEOUT / 20).await;
+            }
+            work(&mut client).await;
+        });
+    });
+    world.repair_after(2 * TIMEOUT, move |_| process.kill());
+}

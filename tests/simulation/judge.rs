@@ -1,0 +1,364 @@
+//! The judge. It sees what clients see and what the disks hold, and nothing inside a node. A broken promise panics at once.
+
+mod copies;
+mod exceptions;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    sync::{Mutex, MutexGuard},
+    time::Duration,
+};
+
+use protocol::error::ErrorCode;
+use simulator::now;
+
+pub(crate) use self::{
+    copies::{Copies, compare_replicas},
+    exceptions::Exception,
+};
+use crate::setup::{COMPACTED, Partition};
+
+/// Ids rise in the order of sending.
+pub(crate) type RecordId = usize;
+pub(crate) type TransactionId = usize;
+
+#[derive(Default)]
+pub(crate) struct Judge(Mutex<History>);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// Open or aborted.
+    NotCommitted,
+    /// A commit was sent.
+    InDoubt,
+    /// A commit was acknowledged, or a client has read a part of it.
+    Committed,
+}
+
+/// What a `read_committed` consumer finds in a range of offsets.
+pub(crate) struct Read {
+    pub(crate) offsets: Range<i64>,
+    pub(crate) stable_offset: i64,
+    pub(crate) records: Vec<(i64, RecordId)>,
+}
+
+/// What a read that begins now must show.
+pub(crate) struct Promises {
+    records: Vec<RecordId>,
+    start_offset: i64,
+}
+
+#[derive(Default)]
+struct History {
+    records: Vec<Record>,
+    transactions: Vec<Transaction>,
+    offsets: BTreeMap<(Partition, i64), RecordId>,
+    deletions: BTreeMap<Partition, Deletion>,
+    /// A marker or a coordinator's record may be lost, by one of the exceptions.
+    may_lack_state: bool,
+    exceptions: BTreeMap<Exception, usize>,
+}
+
+#[derive(Debug)]
+struct Record {
+    partition: Partition,
+    producer: Option<i64>,
+    transaction: Option<TransactionId>,
+    offset: Option<i64>,
+    /// When it was first acknowledged or read.
+    promised_at: Option<Duration>,
+    /// Why it may be lost.
+    exception: Option<Exception>,
+}
+
+struct Transaction {
+    group: &'static str,
+    outcome: Outcome,
+    may_arrive_again: bool,
+}
+
+/// The highest offsets of DeleteRecords.
+#[derive(Clone, Copy, Default)]
+struct Deletion {
+    requested: i64,
+    acknowledged: i64,
+}
+
+/// Half of the keys are never written again, so that a compaction must keep old records too.
+pub(crate) fn key_of(record: RecordId) -> usize {
+    if record.is_multiple_of(2) {
+        record
+    } else {
+        record % 16
+    }
+}
+
+impl Judge {
+    pub(crate) fn send(
+        &self,
+        partition: Partition,
+        producer: Option<i64>,
+        transaction: Option<TransactionId>,
+        count: usize,
+    ) -> Range<RecordId> {
+        let records = &mut self.history().records;
+        let first = records.len();
+        records.resize_with(first + count, || Record {
+            partition,
+            producer,
+            transaction,
+            offset: None,
+            promised_at: None,
+            exception: None,
+        });
+        first..first + count
+    }
+
+    pub(crate) fn acknowledge(&self, records: Range<RecordId>, base_offset: Option<i64>) {
+        for (delta, id) in (0..).zip(records) {
+            self.history().promise(id, base_offset.map(|it| it + delta));
+        }
+    }
+
+    /// A real producer would exit, or write its batches a second time in a new epoch.
+    pub(crate) fn fatal_error(&self, partition: Partition, error: ErrorCode) {
+        let mut history = self.history();
+        let own = history
+            .records
+            .iter()
+            .filter(|it| it.partition == partition);
+        match own.filter_map(|it| it.exception).next() {
+            Some(exception) => history.count(exception),
+            None => history.break_transaction(format!(
+                "fatal error: a producer of {partition} gets {error:?}"
+            )),
+        }
+    }
+
+    pub(crate) fn begin(&self, group: &'static str) -> TransactionId {
+        let transactions = &mut self.history().transactions;
+        transactions.push(Transaction {
+            group,
+            outcome: Outcome::NotCommitted,
+            may_arrive_again: false,
+        });
+        transactions.len() - 1
+    }
+
+    pub(crate) fn end(&self, transaction: TransactionId, outcome: Outcome) {
+        self.history().transactions[transaction].outcome = outcome;
+    }
+
+    /// An attempt of this OffsetCommit got no response, so it may overtake later commits.
+    pub(crate) fn may_arrive_again(&self, commit: TransactionId) {
+        self.history().transactions[commit].may_arrive_again = true;
+    }
+
+    pub(crate) fn request_deletion(&self, partition: Partition, offset: i64) {
+        let deletions = &mut self.history().deletions;
+        let requested = &mut deletions.entry(partition).or_default().requested;
+        *requested = offset.max(*requested);
+    }
+
+    pub(crate) fn acknowledge_deletion(&self, partition: Partition, offset: i64) {
+        let deletions = &mut self.history().deletions;
+        let acknowledged = &mut deletions.entry(partition).or_default().acknowledged;
+        *acknowledged = offset.max(*acknowledged);
+    }
+
+    /// Replicas may have deleted the records before this offset.
+    pub(crate) fn deleted_below(&self, partition: Partition) -> i64 {
+        self.history().deletion(partition).requested
+    }
+
+    pub(crate) fn read(&self, partition: Partition, records: &[(i64, RecordId)]) {
+        let (mut history, mut last_of_producers) = (self.history(), BTreeMap::new());
+        for &(offset, id) in records {
+            history.promise(id, Some(offset));
+            let record = &history.records[id];
+            assert_eq!(record.partition, partition, "misplaced: record {id}");
+            let last = record
+                .producer
+                .and_then(|it| last_of_producers.insert(it, id));
+            assert!(
+                last < Some(id),
+                "reordered: record {id} follows {last:?}: {record:?}"
+            );
+            if let Some(transaction) = record.transaction {
+                history.see(transaction, &format!("{partition} at {offset}"));
+            }
+        }
+    }
+
+    pub(crate) fn read_offset(&self, group: &str, read: Option<TransactionId>) {
+        let mut history = self.history();
+        if let Some(transaction) = read {
+            history.see(transaction, &format!("the offset of group {group}"));
+        }
+        let is_committed = |it: &Transaction| it.group == group && it.outcome == Outcome::Committed;
+        let committed = history.transactions.iter().rposition(is_committed);
+        if read < committed && !read.is_some_and(|it| history.transactions[it].may_arrive_again) {
+            history.break_transaction(format!(
+                "offset lost: group {group} has {read:?}, not {committed:?}"
+            ));
+        }
+    }
+
+    pub(crate) fn promises(&self, partition: Partition) -> Promises {
+        let history = self.history();
+        let is_committed =
+            |id: TransactionId| history.transactions[id].outcome == Outcome::Committed;
+        let is_due = |it: &Record| {
+            it.partition == partition
+                && it.promised_at.is_some()
+                && it.transaction.is_none_or(is_committed)
+        };
+        Promises {
+            records: Vec::from_iter(
+                (0..history.records.len()).filter(|id| is_due(&history.records[*id])),
+            ),
+            start_offset: history.deletion(partition).acknowledged,
+        }
+    }
+
+    /// Checks a read of the whole partition. `end_offset` is that of a record which was written after the promises were taken.
+    pub(crate) fn audit(
+        &self,
+        partition: Partition,
+        promises: Promises,
+        read: &Read,
+        end_offset: i64,
+    ) {
+        self.read(partition, &read.records);
+        let mut history = self.history();
+        let (start, deleted) = (read.offsets.start, history.deletion(partition).requested);
+        assert!(
+            promises.start_offset <= start,
+            "undeleted: {partition} starts at {start}, not at {}",
+            promises.start_offset
+        );
+        let hangs = read.offsets.end <= end_offset;
+        if hangs {
+            history.break_transaction(format!(
+                "hanging: a transaction stops {partition} at {}",
+                read.stable_offset
+            ));
+        }
+        let found = BTreeSet::from_iter(read.records.iter().map(|(_, id)| *id));
+        let last_of_keys = BTreeMap::from_iter(
+            read.records
+                .iter()
+                .map(|(offset, id)| (key_of(*id), *offset)),
+        );
+        for id in promises
+            .records
+            .into_iter()
+            .filter(|it| !found.contains(it))
+        {
+            let Record {
+                offset,
+                transaction,
+                exception,
+                ..
+            } = history.records[id];
+            let is_compacted =
+                partition.topic == COMPACTED && offset < last_of_keys.get(&key_of(id)).copied();
+            let is_out_of_reach = hangs && offset.is_none_or(|it| read.offsets.end <= it);
+            if is_compacted || is_out_of_reach || offset.unwrap_or(0) < deleted {
+                continue;
+            }
+            if transaction.is_some() && exception.is_none() && history.may_lack_state {
+                history.records[id].exception = Some(Exception::CoordinatorState);
+            }
+            history.lose(id, "lost");
+        }
+    }
+
+    pub(crate) fn count(&self, exception: Exception) {
+        self.history().count(exception);
+    }
+
+    /// What the run has done, and how often it has used each exception.
+    pub(crate) fn counts(&self) -> Vec<(String, usize)> {
+        let history = self.history();
+        let promised = history.records.iter().filter(|it| it.promised_at.is_some());
+        let committed = history
+            .transactions
+            .iter()
+            .filter(|it| it.outcome == Outcome::Committed);
+        let uses = |it: Exception| {
+            (
+                format!("exception: {}", it.sentence()),
+                history.exceptions.get(&it).copied().unwrap_or(0),
+            )
+        };
+        let work = [
+            ("acknowledged records".to_owned(), promised.count()),
+            ("commits".to_owned(), committed.count()),
+        ];
+        work.into_iter().chain(Exception::ALL.map(uses)).collect()
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.0.lock().unwrap()
+    }
+}
+
+impl History {
+    fn promise(&mut self, id: RecordId, offset: Option<i64>) {
+        if let Some(offset) = offset {
+            if self.records[id].offset.is_some_and(|it| it != offset) {
+                self.lose(id, &format!("doubled or moved to {offset}"));
+            }
+            let place = (self.records[id].partition, offset);
+            if let Some(other) = self.offsets.get(&place).copied().filter(|it| *it != id) {
+                // The acknowledgement of a record that is lost can arrive after that of its successor.
+                if self.records[other].exception.is_none() && self.records[id].exception.is_some() {
+                    return self.lose(id, "lost");
+                }
+                self.lose(other, &format!("lost, and replaced by record {id}"));
+            }
+            self.offsets.insert(place, id);
+            self.records[id].offset = Some(offset);
+        }
+        self.records[id].promised_at.get_or_insert(now());
+    }
+
+    fn lose(&mut self, id: RecordId, how: &str) {
+        let record = &mut self.records[id];
+        let Some(exception) = record.exception else {
+            panic!("{how}: record {id}: {record:?}");
+        };
+        record.promised_at = None;
+        if let Some(offset) = record.offset.take() {
+            self.offsets.remove(&(record.partition, offset));
+        }
+        self.count(exception);
+    }
+
+    fn see(&mut self, transaction: TransactionId, place: &str) {
+        let before = std::mem::replace(
+            &mut self.transactions[transaction].outcome,
+            Outcome::Committed,
+        );
+        if before == Outcome::NotCommitted {
+            self.break_transaction(format!(
+                "dirty read: transaction {transaction} is not committed, and shows in {place}"
+            ));
+        }
+    }
+
+    fn break_transaction(&mut self, how: String) {
+        assert!(self.may_lack_state, "{how}");
+        self.count(Exception::CoordinatorState);
+    }
+
+    fn deletion(&self, partition: Partition) -> Deletion {
+        self.deletions.get(&partition).copied().unwrap_or_default()
+    }
+
+    fn count(&mut self, exception: Exception) {
+        *self.exceptions.entry(exception).or_default() += 1;
+    }
+}

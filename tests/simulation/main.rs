@@ -1,0 +1,73 @@
+//! A deterministic simulation of whole nodes, on the kernel of the crate `simulator`. `ARCHITECTURE.md` says how to use it.
+//!
+//! ```text
+//! seeds      runs each seed in a process of its own
+//! world      the course of a seed
+//! setup      the nodes and settings that it draws
+//! faults     what strikes them, and what an operator does
+//! clients    producers, transactions and consumers
+//! audit      after the faults: every partition recovers, and is read in full
+//! judge      the promises, and their exceptions
+//! node       the product as a simulated process
+//! disk       its disks
+//! trace      the logs
+//! timeouts   single stories about timeouts, leases and quotas
+//! ```
+
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+#![allow(clippy::print_stdout, reason = "a seed's trace is its output")]
+
+#[path = "../common/mod.rs"]
+mod common;
+
+mod audit;
+mod clients;
+mod disk;
+mod faults;
+mod judge;
+mod node;
+mod seeds;
+mod setup;
+mod timeouts;
+mod trace;
+mod world;
+
+use std::{
+    env,
+    time::{Duration, Instant},
+};
+
+#[test]
+fn fixed_seeds_keep_all_promises() {
+    let counts = seeds::run_all(0..10, "");
+    assert!(1000 < counts["acknowledged records"] && 100 < counts["commits"]);
+}
+
+#[test]
+fn a_seed_has_one_trace() {
+    let [first, again, other] = [1, 1, 2].map(|seed| seeds::run(seed, "", None).trace);
+    let difference = first.lines().zip(again.lines()).find(|(a, b)| a != b);
+    assert_eq!(difference, None);
+    assert!(first == again && first != other && first.contains("digest"));
+}
+
+#[test]
+#[ignore = "make simulate"]
+fn new_seeds() {
+    let first = seeds::number("FIRST_SEED").unwrap_or(network::clock::now().unsigned_abs());
+    let end = Instant::now() + Duration::from_secs(60 * seeds::number("MINUTES").unwrap_or(10));
+    println!("seeds from {first} on");
+    seeds::run_all(
+        (first..).take_while(|_| Instant::now() < end),
+        &env::var("FAULTS").unwrap_or_default(),
+    );
+}
+
+#[test]
+#[ignore = "make simulate SEED=n"]
+fn one_seed() {
+    seeds::run_here(
+        seeds::number("SEED").expect("SEED"),
+        &env::var("FAULTS").unwrap_or_default(),
+    );
+}

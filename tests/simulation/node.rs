@@ -1,0 +1,154 @@
+//! A host with its disks, on which the product runs as `main` runs it.
+
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::{Arc, Mutex},
+};
+
+use simulator::Process;
+use sordini::Config;
+use tokio::sync::Notify;
+
+use crate::disk::Disks;
+
+pub(crate) struct Node {
+    pub(crate) id: i32,
+    pub(crate) disks: Disks,
+    /// As `key=value`, for the next start. A later one wins.
+    pub(crate) settings: Vec<String>,
+    process: Option<Process>,
+    sigterm: Arc<Notify>,
+    failure: Arc<Mutex<Option<String>>>,
+}
+
+/// The roles of the nodes. Their ids begin at 1.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Roles {
+    pub(crate) brokers: &'static [i32],
+    pub(crate) controllers: &'static [i32],
+}
+
+pub(crate) fn host(id: i32) -> Ipv4Addr {
+    Ipv4Addr::new(10, 0, 0, id.try_into().unwrap())
+}
+
+/// Where a broker listens for clients.
+pub(crate) fn address(id: i32) -> SocketAddr {
+    (host(id), 9092).into()
+}
+
+pub(crate) fn controller_address(id: i32) -> SocketAddr {
+    (host(id), 9093).into()
+}
+
+impl Roles {
+    pub(crate) const fn combined(ids: &'static [i32]) -> Self {
+        Self {
+            brokers: ids,
+            controllers: ids,
+        }
+    }
+
+    pub(crate) fn ids(self) -> Vec<i32> {
+        (1..=*self.brokers.iter().chain(self.controllers).max().unwrap()).collect()
+    }
+}
+
+impl Node {
+    /// It has only the settings without which it would not find its disks and its cluster.
+    pub(crate) fn new(id: i32, roles: Roles, disk_count: usize) -> Self {
+        let disks = Disks::new(disk_count);
+        let own = [
+            (
+                roles.brokers,
+                "broker",
+                format!("PLAINTEXT://{}", address(id)),
+            ),
+            (
+                roles.controllers,
+                "controller",
+                format!("CONTROLLER://{}", controller_address(id)),
+            ),
+        ];
+        let own = own.into_iter().filter(|(ids, ..)| ids.contains(&id));
+        let (names, listeners): (Vec<_>, Vec<_>) = own.map(|(_, name, it)| (name, it)).unzip();
+        let voter = |id: &i32| format!("{id}@{}", controller_address(*id));
+        let voters = Vec::from_iter(roles.controllers.iter().map(voter));
+        let dirs = Vec::from_iter(disks.0.iter().map(|it| it.log_dir.to_string_lossy()));
+        let settings = vec![
+            format!("node.id={id}"),
+            format!("process.roles={}", names.join(",")),
+            format!("listeners={}", listeners.join(",")),
+            format!("controller.quorum.voters={}", voters.join(",")),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            format!("log.dirs={}", dirs.join(",")),
+        ];
+        Self {
+            id,
+            disks,
+            settings,
+            process: None,
+            sigterm: Arc::default(),
+            failure: Arc::default(),
+        }
+    }
+
+    /// `None` if the node does not run.
+    pub(crate) fn process(&self) -> Option<Process> {
+        self.process.filter(|it| !it.has_exited())
+    }
+
+    /// Returns at once.
+    pub(crate) fn start(&mut self) {
+        assert_eq!(self.process(), None, "node {} runs", self.id);
+        let settings = Vec::from_iter(self.settings.iter().filter_map(|it| it.split_once('=')));
+        let config = Config::single_node(&settings).expect("valid settings");
+        self.sigterm = Arc::default();
+        let (disks, sigterm, failure) = (
+            self.disks.clone(),
+            self.sigterm.clone(),
+            self.failure.clone(),
+        );
+        self.process = Some(Process::spawn(host(self.id), move || {
+            let runtime = sordini::workers::start().unwrap();
+            let outcome = runtime.block_on(run(disks, config, &sigterm));
+            *failure.lock().unwrap() = outcome.err();
+            runtime.shutdown_background();
+        }));
+    }
+
+    /// As SIGTERM. Returns at once.
+    pub(crate) fn terminate(&self) {
+        self.sigterm.notify_one();
+    }
+
+    pub(crate) fn kill(&self) {
+        self.process.inspect(|it| it.kill());
+    }
+
+    /// The caller mounts the disks again.
+    pub(crate) fn power_off(&self) {
+        self.process.inspect(|it| it.power_off());
+    }
+
+    /// Why the node has exited by itself.
+    pub(crate) fn take_failure(&self) -> Option<String> {
+        self.failure.lock().unwrap().take()
+    }
+}
+
+async fn run(disks: Disks, config: Config, sigterm: &Notify) -> Result<(), String> {
+    let running = tokio::select! {
+        started = sordini::start_on(Arc::new(disks), config) => started.map_err(|err| format!("cannot start: {err}"))?,
+        () = sigterm.notified() => return Ok(()),
+    };
+    tokio::select! {
+        () = sigterm.notified() => (),
+        why = running.failed() => {
+            running.announce(&why).await;
+            return Err(why.to_string());
+        }
+    }
+    running.stop().await;
+    Ok(())
+}

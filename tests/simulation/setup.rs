@@ -1,0 +1,130 @@
+//! What a seed draws before the start: the nodes, the few settings that are not the defaults, and the speed of the machines.
+
+use std::{fmt, time::Duration};
+
+use simulator::{
+    Scheduling,
+    random::{chance, millis, one_of},
+};
+
+use crate::node::{Node, Roles};
+
+/// Idempotent and transactional producers write here, and nothing is deleted.
+pub(crate) const PLAIN: &str = "plain";
+/// The same, with at most two replicas.
+pub(crate) const PAIR: &str = "pair";
+pub(crate) const COMPACTED: &str = "compacted";
+/// DeleteRecords follows the producers, as in Kafka Streams.
+pub(crate) const PURGED: &str = "purged";
+/// It gets DeleteRecords too, but records only between the faults.
+pub(crate) const QUIET: &str = "quiet";
+
+pub(crate) const TOPICS: [(&str, i32); 5] = [
+    (PLAIN, 3),
+    (PAIR, 2),
+    (COMPACTED, 1),
+    (PURGED, 1),
+    (QUIET, 3),
+];
+
+const THREE: Roles = Roles::combined(&[1, 2, 3]);
+
+#[rustfmt::skip]
+const ROLES: [Roles; 12] = [
+    Roles::combined(&[1]), Roles::combined(&[1]), Roles::combined(&[1, 2]), THREE, THREE, THREE, THREE, Roles::combined(&[1, 2, 3, 4, 5]),
+    Roles { brokers: &[1, 2, 3, 4], controllers: &[1, 2, 3] },
+    Roles { brokers: &[1, 2], controllers: &[3] },
+    Roles { brokers: &[1, 2, 3], controllers: &[4] },
+    Roles { brokers: &[1, 2], controllers: &[3, 4, 5] },
+];
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Partition {
+    pub(crate) topic: &'static str,
+    pub(crate) index: i32,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Setup {
+    pub(crate) roles: Roles,
+    pub(crate) disks: usize,
+    pub(crate) min_isr: usize,
+    /// `flush.messages=1` for all topics.
+    pub(crate) is_synced: bool,
+    /// Most seeds have fewer than the default, because idle partitions take most of a restart's CPU time.
+    internal_partitions: usize,
+    sync_time_max: Duration,
+    pub(crate) node_delay: Duration,
+    pub(crate) client_delay: Duration,
+    pub(crate) scheduling: Scheduling,
+}
+
+impl Setup {
+    pub(crate) fn draw() -> Self {
+        let roles = one_of(&ROLES);
+        Self {
+            roles,
+            disks: one_of(&[1, 1, 2]),
+            min_isr: one_of(&[1, 2]).min(roles.brokers.len()),
+            is_synced: chance(50),
+            internal_partitions: if chance(5) { 50 } else { 2 },
+            sync_time_max: millis(1..32),
+            node_delay: millis(1..64) / 8,
+            client_delay: millis(1..64),
+            scheduling: Scheduling {
+                preemptions: one_of(&[1, 5, 20]),
+                stall_max: millis(1..64),
+            },
+        }
+    }
+
+    pub(crate) fn replicas(&self, topic: &str) -> usize {
+        self.roles
+            .brokers
+            .len()
+            .min(if topic == PAIR { 2 } else { 3 })
+    }
+
+    pub(crate) fn node(&self, id: i32) -> Node {
+        let mut node = Node::new(id, self.roles, self.disks);
+        let mut set = |key: &str, value: usize| node.settings.push(format!("{key}={value}"));
+        set("min.insync.replicas", self.min_isr);
+        set("offsets.topic.num.partitions", self.internal_partitions);
+        set(
+            "transaction.state.log.num.partitions",
+            self.internal_partitions,
+        );
+        if self.roles.brokers.len() == 2 {
+            set("offsets.topic.replication.factor", 2);
+            set("transaction.state.log.replication.factor", 2);
+        }
+        if self.is_synced {
+            set("log.flush.interval.messages", 1);
+        }
+        for volume in &node.disks.0 {
+            volume.state().sync_time_max = self.sync_time_max;
+        }
+        node
+    }
+}
+
+impl Partition {
+    pub(crate) fn all() -> Vec<Self> {
+        let of = |(topic, count)| (0..count).map(move |index| Self { topic, index });
+        TOPICS.into_iter().flat_map(of).collect()
+    }
+
+    pub(crate) fn of(topics: &[&str]) -> Vec<Self> {
+        Vec::from_iter(
+            Self::all()
+                .into_iter()
+                .filter(|it| topics.contains(&it.topic)),
+        )
+    }
+}
+
+impl fmt::Display for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}

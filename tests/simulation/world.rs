@@ -1,0 +1,203 @@
+//! The course of a seed: rounds of faults, each followed by repairs and an [audit](crate::audit).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use simulator::{Link, now, pause, random};
+use tokio::sync::watch;
+use tracing::info;
+
+use crate::{
+    audit::Auditor,
+    clients::{self, Pace},
+    disk::Volume,
+    faults::{self, Fault},
+    judge::{Copies, Judge},
+    node::{Node, host},
+    setup::Setup,
+};
+
+const ROUNDS: usize = 3;
+
+/// How often the world looks at its nodes.
+const TICK: Duration = Duration::from_millis(20);
+
+/// Ends a fault.
+type Repair = Box<dyn FnOnce(&mut World)>;
+
+pub(crate) struct World {
+    pub(crate) setup: Setup,
+    pub(crate) judge: Arc<Judge>,
+    pub(crate) nodes: BTreeMap<i32, Node>,
+    pub(crate) copies: Copies,
+    pub(crate) round: Round,
+    /// When each node that has exited starts again.
+    pub(crate) starts: BTreeMap<i32, Duration>,
+    repairs: Vec<(Duration, Repair)>,
+    rush: watch::Sender<Duration>,
+}
+
+/// What has happened since the last audit.
+#[derive(Default)]
+pub(crate) struct Round {
+    /// Nodes with a disk that was full or has failed, so that they may exit by themselves.
+    pub(crate) may_fail: BTreeSet<i32>,
+    /// The node with an empty or restored disk.
+    pub(crate) replaced: Option<i32>,
+    /// A node that stays broken until the others have served without it.
+    pub(crate) casualty: Option<(i32, Repair)>,
+}
+
+/// Returns what the run has counted.
+pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
+    let mut world = World::start(Setup::draw());
+    let mut auditor = Auditor::new(&world);
+    auditor.create_topics(&mut world);
+    clients::start(&world.setup, &world.judge, &Pace(world.rush.subscribe()));
+    auditor.audit(&mut world);
+    // A run with few kinds of faults repeats them, and reaches states that a mix of all would not.
+    let mut kinds = random::shuffled(allowed.iter().copied().filter(|it| it.suits(&world.setup)));
+    kinds.truncate(random::one_of(&[4, 8, usize::MAX]));
+    let mut counts = Vec::new();
+    for _ in 0..ROUNDS {
+        for fault in faults::draw_round(&kinds) {
+            world.run_for(random::millis(20..10_000));
+            info!("FAULT {}", fault.name);
+            (fault.strike)(&mut world);
+            counts.push((format!("fault: {}", fault.name), 1));
+        }
+        while !world.repairs.is_empty() {
+            world.run_for(TICK);
+        }
+        if let Some((id, repair)) = world.round.casualty.take() {
+            auditor.expect_writes_without(&mut world, id);
+            repair(&mut world);
+        }
+        auditor.audit(&mut world);
+        world.round = Round::default();
+    }
+    [counts, world.judge.counts()].concat()
+}
+
+impl World {
+    fn start(setup: Setup) -> Self {
+        info!("{setup:?}");
+        simulator::set_scheduling(setup.scheduling);
+        let world = Self {
+            setup,
+            judge: Arc::default(),
+            nodes: BTreeMap::from_iter(
+                setup.roles.ids().into_iter().map(|id| (id, setup.node(id))),
+            ),
+            copies: Copies::new(setup.min_isr),
+            round: Round::default(),
+            starts: BTreeMap::new(),
+            repairs: Vec::new(),
+            rush: watch::Sender::default(),
+        };
+        for from in world.hosts() {
+            world
+                .hosts()
+                .filter(|to| *to != from)
+                .for_each(|to| world.mend_link(from, to));
+        }
+        world
+    }
+
+    /// Makes the repairs that are due, and starts nodes that have exited, as systemd does.
+    pub(crate) fn run_for(&mut self, time: Duration) {
+        let end = now() + time;
+        while now() < end {
+            pause(TICK.min(end - now()));
+            while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now()) {
+                self.repairs.remove(due).1(self);
+            }
+            for (id, node) in self
+                .nodes
+                .iter_mut()
+                .filter(|(_, it)| it.process().is_none())
+            {
+                let mut delay = random::millis(1..2000);
+                if let Some(why) = node.take_failure() {
+                    assert!(
+                        self.round.may_fail.contains(id),
+                        "exit: node {id} has good disks: {why}"
+                    );
+                    info!("node {id} has exited: {why}");
+                    delay += Duration::from_secs(2);
+                }
+                if *self.starts.entry(*id).or_insert(now() + delay) <= now() {
+                    info!("node {id} starts");
+                    self.starts.remove(id);
+                    node.start();
+                }
+            }
+        }
+    }
+
+    /// Returns whether the condition has become true in time.
+    pub(crate) fn run_until(
+        &mut self,
+        timeout: Duration,
+        condition: impl Fn(&Self) -> bool,
+    ) -> bool {
+        let deadline = now() + timeout;
+        while !condition(self) && now() < deadline {
+            self.run_for(TICK);
+        }
+        condition(self)
+    }
+
+    /// Has the clients work at full speed, and returns in the middle of that.
+    pub(crate) fn rush(&mut self) {
+        self.rush.send_replace(now() + Duration::from_millis(400));
+        self.run_for(random::millis(50..300));
+    }
+
+    pub(crate) fn repair_after(
+        &mut self,
+        time: Duration,
+        repair: impl FnOnce(&mut Self) + 'static,
+    ) {
+        self.repairs.push((now() + time, Box::new(repair)));
+    }
+
+    /// The node does not start again for this long.
+    pub(crate) fn keep_down(&mut self, id: i32, time: Duration) {
+        let start = self.starts.entry(id).or_default();
+        *start = (now() + time).max(*start);
+        self.repair_after(time, |_| ());
+    }
+
+    /// The node must not run.
+    pub(crate) fn remount(&mut self, id: i32, volumes: &[Volume]) {
+        let remount = || volumes.iter().for_each(Volume::remount);
+        match self.setup.is_synced {
+            // Whatever this destroys must not have been acknowledged.
+            true => remount(),
+            false => self.damage(id, remount),
+        }
+    }
+
+    /// For a fault that may destroy acknowledged records.
+    pub(crate) fn damage(&mut self, id: i32, fault: impl FnOnce()) {
+        self.copies
+            .destroy(&self.judge, &self.nodes[&id], &self.nodes, fault);
+    }
+
+    /// Of nodes and clients.
+    pub(crate) fn hosts(&self) -> impl Iterator<Item = i32> + use<> {
+        self.setup.roles.ids().into_iter().chain(clients::HOSTS)
+    }
+
+    pub(crate) fn mend_link(&self, from: i32, to: i32) {
+        let delay = match clients::HOSTS.contains(&from.max(to)) {
+            true => self.setup.client_delay,
+            false => self.setup.node_delay,
+        };
+        simulator::set_link(host(from), host(to), Link::Delay(delay));
+    }
+}
