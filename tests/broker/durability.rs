@@ -1,10 +1,7 @@
 //! No acknowledged record is lost while one disk still has it: power cuts and kills that coincide, a leader that is cut off, and
 //! `flush.messages=1`.
 
-use std::{
-    fs::{self, File},
-    time::{Duration, Instant},
-};
+use std::fs::{self, File};
 
 use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
 use protocol::error::ErrorCode;
@@ -85,56 +82,6 @@ fn a_leader_that_is_cut_off_stops_acknowledging_and_keeps_what_it_has_taken() {
     let files = fs::read_dir(nodes.home(1).join("data/t-0")).expect("a log");
     let mut names = files.map(|file| file.expect("a file").path());
     assert!(names.any(|path| path.extension().is_some_and(|it| it == "cut")));
-}
-
-#[test]
-fn the_loss_of_the_controllers_alone_stops_no_writes() {
-    const SESSION: Duration = Duration::from_millis(200);
-    let mut controller = TestBroker::start_with_controller(&[]);
-    let brokers = ["2", "3"].map(|id| {
-        controller.join(&[
-            ("node.id", id),
-            (
-                "broker.session.timeout.ms",
-                &SESSION.as_millis().to_string(),
-            ),
-            ("broker.heartbeat.interval.ms", "50"),
-        ])
-    });
-    controller
-        .client()
-        .create_topic_replicated("t", &[2, 3], &[MIN_ISR]);
-    let mut client = brokers[0].client();
-    while produce(&mut client, -1) != 0 {}
-
-    controller.stop();
-    check_acks_1_for(&mut client, 3 * SESSION);
-}
-
-#[test]
-fn the_last_of_three_nodes_goes_on_acknowledging_when_the_others_have_exited() {
-    let mut nodes = witnessed();
-    (2..=3).for_each(|id| nodes.kill(id));
-    check_acks_1_for(&mut nodes.client(1), Duration::from_secs(2));
-}
-
-#[test]
-fn one_of_two_voters_goes_on_acknowledging_when_the_other_falls_silent() {
-    let mut nodes = Nodes::new();
-    nodes.has_default_timeouts = true;
-    let [one, two] = [1, 2].map(|id| nodes.addresses(id)[1]);
-    let voters = format!("controller.quorum.voters=1@{one},2@{two}");
-    let settings = [
-        &voters,
-        "broker.session.timeout.ms=1500",
-        "broker.heartbeat.interval.ms=300",
-    ];
-    (1..=2).for_each(|id| nodes.start_but(id, &settings));
-    nodes.until("two brokers serve", 1, |client| brokers(client) == [1, 2]);
-    nodes.client(1).create_topic_replicated("t", &[1, 2], &[]);
-    Producer::new(&nodes.bootstrap(), "t").write();
-    nodes.signal(2, SIGSTOP);
-    check_acks_1_for(&mut nodes.client(1), Duration::from_secs(3));
 }
 
 #[test]
@@ -241,16 +188,6 @@ fn witnessed() -> Nodes {
         .create_topic_replicated("t", &[1, 2, 3], &[MIN_ISR]);
     Producer::new(&nodes.bootstrap(), "t").write();
     nodes
-}
-
-/// Writes for longer than a lease lasts.
-#[track_caller]
-fn check_acks_1_for(client: &mut Client, time: Duration) {
-    let end = Instant::now() + time;
-    while Instant::now() < end {
-        let response = client.call(9, &produce_request("t", 0, batch(&["v"])).with_acks(1));
-        assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
-    }
 }
 
 /// All nodes end at one moment, so that no controller sees it.

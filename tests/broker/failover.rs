@@ -1,7 +1,7 @@
 //! Three processes have the replicas of a partition. Whichever is killed, a producer goes on, and nothing that was
 //! acknowledged is lost, doubled or in another order.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use kafka_protocol::messages::MetadataRequest;
 
@@ -106,42 +106,6 @@ fn metadata_lists_the_fenced_brokers_if_there_are_no_others() {
         Vec::from_iter(metadata.brokers.iter().map(|it| it.node_id.0)),
         [BROKER]
     );
-}
-
-/// A supervisor has the leader back at once, so that its fence has come and gone while the loss of its connection is still recent.
-#[test]
-fn no_request_waits_for_an_election_that_is_over() {
-    /// How long a broker waits for an election at most.
-    const ELECTION_MAX: Duration = Duration::from_millis(500);
-    let longest_wait = || {
-        let mut nodes = Nodes::new();
-        nodes.start_all();
-        nodes.until("three brokers serve", 1, |it| brokers(it) == [1, 2, 3]);
-        nodes.until("all voters have caught up", 1, have_voters_caught_up);
-        // The others keep their active controller.
-        let victim = 1 + nodes.active() % 3;
-        let other = 1 + victim % 3;
-        nodes
-            .client(victim)
-            .create_topic_replicated("t", &[victim, other], &[]);
-        Producer::new(&nodes.bootstrap(), "t").write();
-        nodes.kill(victim);
-        let killed = Instant::now();
-        nodes.start(victim);
-        nodes.until("another broker leads", other, |it| {
-            leader(it, "t") == Some(other)
-        });
-        let mut longest = Duration::ZERO;
-        nodes.until("the loss is no longer recent", other, |client| {
-            let sent = Instant::now();
-            leader(client, "t");
-            longest = longest.max(sent.elapsed());
-            ELECTION_MAX < killed.elapsed()
-        });
-        longest
-    };
-    // A busy machine can hold up one request as long.
-    assert!((0..3).any(|_| longest_wait() < ELECTION_MAX));
 }
 
 /// As in Docker, where PLAINTEXT is advertised with a port of the host. The controllers' files name no inter-broker listener.

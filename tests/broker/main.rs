@@ -55,7 +55,6 @@ mod sessions;
 mod share_groups;
 mod signed_tokens;
 mod silence;
-mod stalls;
 mod strangers;
 mod streams_groups;
 mod telemetry;

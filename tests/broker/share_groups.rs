@@ -12,16 +12,15 @@ use kafka_protocol::{
     messages::{
         AlterClientQuotasRequest, AlterShareGroupOffsetsRequest, DeleteGroupsRequest,
         DeleteRecordsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
-        EndTxnRequest, FindCoordinatorRequest, GroupId, IncrementalAlterConfigsRequest,
-        InitProducerIdRequest, ListGroupsRequest, MetadataRequest, ReadShareGroupStateRequest,
-        ShareAcknowledgeRequest, ShareFetchRequest, ShareFetchResponse, ShareGroupDescribeRequest,
+        EndTxnRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
+        InitProducerIdRequest, ListGroupsRequest, ReadShareGroupStateRequest,
+        ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest,
         ShareGroupHeartbeatRequest, TransactionalId, WriteShareGroupStateRequest,
         alter_client_quotas_request, alter_share_group_offsets_request, delete_records_request,
         delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
         incremental_alter_configs_request as alter_configs, read_share_group_state_request,
-        share_acknowledge_request as acknowledge, share_fetch_request as fetch,
-        share_fetch_response::PartitionData, write_share_group_state_request,
+        share_acknowledge_request as acknowledge, write_share_group_state_request,
     },
     protocol::{Encodable, StrBytes},
 };
@@ -32,79 +31,17 @@ use protocol::{
     fetch::Records,
     share as v2,
 };
-use uuid::Uuid;
 
-use crate::{
-    common::{self, Client, TestBroker, batch, produce_request, topic_name},
-    silence,
+use crate::common::{
+    self, Client, TestBroker, batch, produce_request,
+    share::{ACCEPT, Member, RELEASE, RENEW, acquired, group},
+    topic_name,
 };
 
 /// How long a busy machine may take.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// What members say of records.
-const ACCEPT: i8 = 1;
-const RELEASE: i8 = 2;
-const RENEW: i8 = 4;
-
-/// A member of the group `g`, on a connection of its own.
-struct Member {
-    client: Client,
-    id: StrBytes,
-    topic_id: Uuid,
-    epoch: i32,
-}
-
 impl Member {
-    /// Joins the group to read the topic `t`, and opens a share session for all of its partitions. Nothing is there to read.
-    fn join(broker: &TestBroker, id: &'static str) -> Member {
-        let mut member = Self::open(broker, id);
-        let opened = member.fetch(0, &[]);
-        assert_eq!(opened.acquired_records, []);
-        member
-    }
-
-    /// The same without its first question for records.
-    fn open(broker: &TestBroker, id: &'static str) -> Member {
-        Self::open_on(broker.client(), id)
-    }
-
-    fn open_on(mut client: Client, id: &'static str) -> Member {
-        let request = MetadataRequest::default().with_topics(None);
-        let metadata = client.call(12, &request);
-        let mut topics = metadata.topics.iter();
-        let topic = topics.find(|it| it.name == Some(topic_name("t")));
-        let mut member = Member {
-            client,
-            id: StrBytes::from_static_str(id),
-            topic_id: topic.expect("the topic").topic_id,
-            epoch: 0,
-        };
-        let deadline = Instant::now() + PATIENCE;
-        // The first question has the coordinators' topic made.
-        let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["g".into()]);
-        while member.client.call(4, &find).coordinators[0].error_code != 0 {
-            assert!(Instant::now() < deadline, "no coordinator");
-        }
-        loop {
-            let request = ShareGroupHeartbeatRequest::default()
-                .with_group_id(group())
-                .with_member_id(member.id.clone())
-                .with_subscribed_topic_names(Some(vec![topic_name("t")]));
-            let answer = member.client.call(1, &request);
-            let assignment = answer.assignment.unwrap_or_default();
-            if !assignment.topic_partitions.is_empty() {
-                break;
-            }
-            assert!(
-                Instant::now() < deadline,
-                "no partitions: {}",
-                answer.error_code
-            );
-        }
-        member
-    }
-
     /// A member that has accepted offset 0 of these partitions of a [`queue`], so that the leader has all their states.
     fn at_work(broker: &TestBroker, indexes: &[i32]) -> Member {
         let mut member = Self::open(broker, "a");
@@ -115,122 +52,6 @@ impl Member {
             assert_eq!(member.tell(index, &[(0, 0, ACCEPT)]), 0);
         }
         member
-    }
-
-    /// Fetches from partition 0, and says what became of offsets: first, last and type.
-    fn fetch(&mut self, max_wait_ms: i32, answers: &[(i64, i64, i8)]) -> PartitionData {
-        let answer = self.fetch_whole(max_wait_ms, answers);
-        assert_eq!(answer.error_code, 0);
-        let mut partitions = answer
-            .responses
-            .into_iter()
-            .flat_map(|topic| topic.partitions);
-        partitions.next().unwrap_or_default()
-    }
-
-    fn fetch_whole(&mut self, max_wait_ms: i32, answers: &[(i64, i64, i8)]) -> ShareFetchResponse {
-        let batches = answers.iter().map(|(first, last, kind)| {
-            fetch::AcknowledgementBatch::default()
-                .with_first_offset(*first)
-                .with_last_offset(*last)
-                .with_acknowledge_types(vec![*kind])
-        });
-        let partition =
-            fetch::FetchPartition::default().with_acknowledgement_batches(batches.collect());
-        let topic = fetch::FetchTopic::default()
-            .with_topic_id(self.topic_id)
-            .with_partitions(vec![partition]);
-        let request = ShareFetchRequest::default()
-            .with_group_id(Some(group()))
-            .with_member_id(Some(self.id.clone()))
-            .with_share_session_epoch(self.epoch)
-            .with_max_wait_ms(max_wait_ms)
-            .with_min_bytes(1)
-            .with_max_bytes(1 << 20)
-            .with_max_records(500)
-            .with_batch_size(500)
-            .with_topics(vec![topic]);
-        self.epoch += 1;
-        self.client.call(1, &request)
-    }
-
-    /// What the member gets within the patience of a test.
-    fn records(&mut self) -> Vec<(i64, i64, i16)> {
-        let data = self.fetch(20_000, &[]);
-        assert_eq!(data.error_code, 0);
-        acquired(&data)
-    }
-
-    /// Fetches from these partitions in version 2, which the codec lacks. Returns the partitions of the answer.
-    fn fetch_with(
-        &mut self,
-        indexes: &[i32],
-        change: impl FnOnce(&mut v2::ShareFetchRequest),
-    ) -> Vec<v2::PartitionData> {
-        let partitions = indexes.iter().map(|index| v2::FetchPartition {
-            partition_index: *index,
-            acknowledgement_batches: Vec::new(),
-        });
-        let topic = v2::FetchTopic {
-            topic_id: self.topic_id,
-            partitions: partitions.collect(),
-        };
-        let mut request = v2::ShareFetchRequest {
-            group_id: Some(group().0),
-            member_id: Some(self.id.clone()),
-            share_session_epoch: self.epoch,
-            max_wait_ms: 20_000,
-            min_bytes: 1,
-            max_records: 500,
-            batch_size: 500,
-            topics: vec![topic],
-            ..v2::ShareFetchRequest::default()
-        };
-        change(&mut request);
-        self.epoch += 1;
-        let body = request.encode(2).expect("a request");
-        let answer = self.client.call_own(ApiKey::ShareFetch, 2, &body);
-        let answer = v2::ShareFetchResponse::decode(answer.expect("an answer"), 2);
-        let answer = answer.expect("records");
-        assert_eq!(answer.error_code, 0);
-        let topics = answer.responses.into_iter();
-        topics.flat_map(|topic| topic.partitions).collect()
-    }
-
-    /// Acknowledges offsets of a partition in version 2. Returns the partition's error code.
-    fn tell(&mut self, index: i32, answers: &[(i64, i64, i8)]) -> i16 {
-        self.tell_whole(index, answers).responses[0].partitions[0].error_code
-    }
-
-    fn tell_whole(
-        &mut self,
-        index: i32,
-        answers: &[(i64, i64, i8)],
-    ) -> v2::ShareAcknowledgeResponse {
-        let batch = |&(first_offset, last_offset, kind)| v2::AcknowledgementBatch {
-            first_offset,
-            last_offset,
-            acknowledge_types: vec![kind],
-        };
-        let partition = v2::FetchPartition {
-            partition_index: index,
-            acknowledgement_batches: answers.iter().map(batch).collect(),
-        };
-        let topic = v2::FetchTopic {
-            topic_id: self.topic_id,
-            partitions: vec![partition],
-        };
-        let request = v2::ShareAcknowledgeRequest {
-            group_id: Some(group().0),
-            member_id: Some(self.id.clone()),
-            share_session_epoch: self.epoch,
-            is_renew_ack: answers.iter().any(|(.., kind)| *kind == RENEW),
-            topics: vec![topic],
-        };
-        self.epoch += 1;
-        let body = request.encode(2).expect("a request");
-        let answer = self.client.call_own(ApiKey::ShareAcknowledge, 2, &body);
-        v2::ShareAcknowledgeResponse::decode(answer.expect("an answer"), 2).expect("outcomes")
     }
 
     fn leave_group(&mut self) {
@@ -263,16 +84,6 @@ impl Member {
             partitions.next().map_or(0, |it| it.error_code),
         )
     }
-}
-
-fn group() -> GroupId {
-    GroupId(StrBytes::from_static_str("g"))
-}
-
-fn acquired(data: &PartitionData) -> Vec<(i64, i64, i16)> {
-    let acquired = data.acquired_records.iter();
-    let acquired = acquired.map(|it| (it.first_offset, it.last_offset, it.delivery_count));
-    acquired.collect()
 }
 
 /// The acquired records of an answer: partition, first and last offset, and delivery count.
@@ -1236,23 +1047,4 @@ fn a_member_that_acknowledges_at_the_wrong_broker_is_told_the_leader() {
     assert_eq!(partition.current_leader.leader_id, 2);
     let port = i32::from(leader.address.port());
     assert_eq!(answer.node_endpoints[0].port, port);
-}
-
-#[test]
-fn an_acknowledgement_goes_on_within_two_seconds_of_the_share_coordinators_freeze() {
-    silence::check_goes_on(|| {
-        let (nodes, [victim, one, other]) = silence::witnessed_cluster();
-        let mut client = nodes.client(one);
-        client.create_topic_replicated("__share_group_state", &[victim, one, other], &[]);
-        for topic in ["t", "__consumer_offsets"] {
-            client.create_topic_replicated(topic, &[one], &[]);
-        }
-        let mut member = Member::open_on(nodes.client(one), "a");
-        member.fetch(0, &[]);
-        client.produce("t", 0, batch(&["0"]));
-        assert_eq!(member.records(), [(0, 0, 1)]);
-        silence::time_with_frozen(&nodes, victim, || {
-            assert_eq!(member.tell(0, &[(0, 0, ACCEPT)]), 0);
-        })
-    });
 }

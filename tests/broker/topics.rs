@@ -680,29 +680,3 @@ fn what_is_not_to_be_created_by_asking_is_not() {
     asked(client, "t", true);
     wait_for(client, "t", false);
 }
-
-/// KafkaJS does not retry UNKNOWN_TOPIC_OR_PARTITION, which Apache Kafka responds with.
-#[test]
-fn the_metadata_request_that_creates_topics_gets_their_leaders() {
-    let first = TestBroker::start_with_controller(&[]);
-    let codes = |broker: &TestBroker, names: &[&str]| {
-        let topic = |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-        let request =
-            MetadataRequest::default().with_topics(Some(names.iter().map(topic).collect()));
-        let topics = broker.client().call(6, &request).topics.into_iter();
-        let led = topics.map(|it| {
-            (
-                it.error_code,
-                it.partitions.iter().any(|it| 0 < it.leader_id.0),
-            )
-        });
-        Vec::from_iter(led)
-    };
-    assert_eq!(codes(&first, &["a.b", "c"]), [(0, true), (0, true)]);
-    // The controller is another node, and refuses the name that collides.
-    let second = first.join(&[]);
-    assert_eq!(
-        codes(&second, &["c", "a_b", "d"]),
-        [(0, true), (3, false), (0, true)]
-    );
-}

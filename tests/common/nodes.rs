@@ -430,7 +430,7 @@ impl Nodes {
 }
 
 /// All nodes have the same certificate, which says nothing of their addresses.
-fn mutual_tls() -> Vec<String> {
+pub(crate) fn mutual_tls() -> Vec<String> {
     vec![
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:SSL,CONTROLLER:SSL".to_owned(),
         "inter.broker.listener.name=INTERNAL".to_owned(),

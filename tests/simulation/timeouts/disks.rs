@@ -1,0 +1,120 @@
+//! How long a hung or full disk stops writes. `hung_disks.rs` and `full_disks.rs` in `tests/broker` check the rest on real file systems.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::{DeleteTopicsRequest, ProduceRequest};
+use protocol::error::ErrorCode;
+
+use super::{
+    check_within,
+    cluster::{Cluster, THREE, connect},
+    simulate,
+};
+use crate::{
+    common::{
+        batch, produce_request,
+        roaming::{Producer, leader},
+        topic_name,
+        wait::{until, until_equal},
+    },
+    disk::{Health, SIZE_BYTES},
+};
+
+const TAKEOVER_MAX: Duration = Duration::from_secs(10);
+const RESUMPTION_MAX: Duration = Duration::from_secs(5);
+
+/// A node's disks.
+const METADATA: usize = 0;
+const SECOND: usize = 1;
+
+#[test]
+fn other_replicas_take_over_from_a_hung_directory_in_time() {
+    simulate(|| {
+        let cluster = Cluster::start_with(THREE, 2, |_| Vec::new());
+        let mut producers = [
+            create(&cluster, "hung-leader", [1, 2, 3], SECOND),
+            create(&cluster, "hung-follower", [2, 1, 3], SECOND),
+            create(&cluster, "healthy-leader", [1, 2, 3], METADATA),
+            create(&cluster, "healthy-follower", [2, 1, 3], METADATA),
+        ];
+        cluster.nodes[&1].disks.0[SECOND].state().health = Health::Hung;
+        check_within(TAKEOVER_MAX, || {
+            let request = |topic| produce_request(topic, 0, batch(&["stuck"])).with_acks(1);
+            // More connections wait for the disk than the node has workers.
+            let mut stuck = [1; 32].map(connect);
+            stuck
+                .iter_mut()
+                .for_each(|it| it.send(9, &request("hung-leader")));
+            connect(2).call(9, &request("hung-follower"));
+            producers.iter_mut().for_each(Producer::write);
+            for mut client in stuck {
+                let response = client.try_receive::<ProduceRequest>(9);
+                assert!(
+                    !response
+                        .is_ok_and(|it| it.responses[0].partition_responses[0].error_code == 0)
+                );
+            }
+        });
+    });
+}
+
+#[test]
+fn the_active_controller_hands_over_in_time_when_its_metadata_hangs() {
+    simulate(|| {
+        let cluster = Cluster::start_with(THREE, 2, |_| Vec::new());
+        let [next, other, active] = cluster.active_last();
+        let mut producer = create(&cluster, "t", [active, next, other], METADATA);
+        cluster.nodes[&active].disks.0[METADATA].state().health = Health::Hung;
+        connect(active).send(9, &produce_request("t", 0, batch(&["stuck"])));
+        let mut client = connect(next);
+        check_within(TAKEOVER_MAX, || {
+            until_equal(|| leader(&mut client, "t"), Some(next))
+        });
+        producer.write();
+    });
+}
+
+#[test]
+fn writes_to_full_disks_resume_soon_after_a_deletion() {
+    simulate(|| {
+        const RESERVE_BYTES: u64 = SIZE_BYTES / 20;
+        let cluster = Cluster::start(THREE);
+        let mut producer = create(&cluster, "orders", [2, 3, 1], METADATA);
+        create(&cluster, "flood", [1, 2, 3], METADATA);
+        let write = |id, topic, value: &str| {
+            let response = connect(id).produce(topic, 0, batch(&[value]));
+            ErrorCode::try_from_code(response.responses[0].partition_responses[0].error_code)
+        };
+        for _ in 0..6 {
+            assert_eq!(write(1, "flood", &"x".repeat(1_000_000)), None);
+        }
+        for node in cluster.nodes.values() {
+            node.disks.0[METADATA].state().free_bytes = RESERVE_BYTES - 1_000_000;
+        }
+        for (id, topic) in [(1, "flood"), (2, "orders")] {
+            until_equal(|| write(id, topic, "v"), Some(ErrorCode::KafkaStorageError));
+        }
+
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(vec![topic_name("flood")])
+            .with_timeout_ms(30_000);
+        assert_eq!(connect(1).call(5, &request).responses[0].error_code, 0);
+        check_within(RESUMPTION_MAX, || producer.write());
+    });
+}
+
+/// Creates a topic with one record, whose replicas are on this disk of each node. The first one leads.
+fn create(cluster: &Cluster, topic: &'static str, replicas: [i32; 3], disk: usize) -> Producer {
+    connect(replicas[0]).create_topic_replicated(topic, &replicas, &[]);
+    let folder = format!("{topic}-0");
+    for id in replicas {
+        let (mut client, disk) = (connect(id), &cluster.nodes[&id].disks.0[disk]);
+        until(|| {
+            client.move_replica(topic, 0, &disk.log_dir);
+            disk.segments().iter().any(|(name, _)| *name == folder)
+        });
+    }
+    let mut producer = Producer::new(&cluster.bootstrap(), topic);
+    producer.write();
+    producer
+}
