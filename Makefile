@@ -9,6 +9,9 @@ export CARGO_TARGET_DIR
 CASES ?= 20000
 KILLS ?= 200
 
+# For `make simulate` and `make soak`: how long new seeds of the simulation run.
+MINUTES ?= 10
+
 # For `make semver` and `make upgrade`: the commit of the last release.
 RELEASED ?= c8c10e0
 
@@ -37,7 +40,7 @@ TESTS = $(PRODUCT) --workspace --exclude sordini-bench
 SHIPPED = --locked --features gssapi,tiered
 SHIPPED_BINARY = $(CARGO_TARGET_DIR)/$(if $(filter pgo,$(PROFILE)),,$(ARCH)-unknown-linux-gnu/)$(PROFILE)/sordini
 
-.PHONY: help run s3 test lint verify fmt soak semver upgrade compat bench image package release kerberos
+.PHONY: help run s3 test lint verify fmt simulate soak semver upgrade compat bench image package release kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -79,9 +82,14 @@ fmt: ## Format the code
 	cargo fmt --all
 	@if command -v gofmt >/dev/null; then gofmt -w bench/load; fi
 
-soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the broker and faults of a cluster (200)
+simulate: ## Simulate clusters under faults with new seeds for MINUTES (10), or repeat one SEED and print its logs
+	@scripts/prerequisites
+	MINUTES=$(MINUTES) cargo test --locked --profile simulation --test simulation -- --ignored --nocapture --exact $(if $(SEED),one_seed,new_seeds)
+
+soak: ## Run the tests for longer: CASES of each property (20000), KILLS of the broker and faults of a cluster (200), and `simulate`
 	@scripts/prerequisites tests
 	PROPTEST_CASES=$(CASES) KILLS=$(KILLS) $(cargo) test $(TESTS) --release
+	$(MAKE) simulate SEED=
 
 semver: tiered-prerequisites ## Check that the library crates break no Rust program that was written for the last release
 	scripts/semver $(RELEASED)

@@ -1,6 +1,6 @@
 //! The controller's decisions (pure): an image and a request go in, and records and a response come out.
 //!
-//! Each module has one subject. None of them does IO or reads a clock, so tests and the simulation call them directly.
+//! Each module has one subject. None of them does IO or reads a clock, so tests call them directly.
 
 pub mod acls;
 pub mod balancer;

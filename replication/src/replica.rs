@@ -29,7 +29,7 @@
 //! - Cost follows traffic, not partitions. A fetch session names and reads only partitions that have changed. A partition without
 //!   followers has none of this state, and its high watermark is its log end offset.
 //!
-//! `replication/tests/simulation` checks these rules together.
+//! `tests/simulation` checks these rules together.
 
 pub mod answer;
 mod cache;

@@ -53,6 +53,26 @@ impl Auditor {
         }
     }
 
+    /// No producer may be writing to the topic.
+    pub(crate) fn recreate(&mut self, world: &mut World, topic: &'static str) {
+        let (deadline, brokers) = (now() + RECOVERY_MAX, world.setup.roles.brokers);
+        self.expect(world, deadline, async |client| {
+            client.delete_topic(topic).await;
+            for &broker in brokers {
+                let has_responded = client.refresh_from(broker).await.is_some();
+                if !has_responded || client.metadata.keys().any(|it| it.starts_with(topic)) {
+                    return Err(format!("node {broker} still has {topic}"));
+                }
+            }
+            Ok(())
+        });
+        world.judge.delete_topic(topic);
+        self.create_topics(world);
+        for partition in Partition::of(&[topic]).repeat(3) {
+            self.write(world, deadline, partition, "");
+        }
+    }
+
     /// A broken node that has long been in no ISR must not hold up the partitions that have two other replicas.
     pub(crate) fn expect_writes_without(&mut self, world: &mut World, casualty: i32) {
         info!("AUDIT without node {casualty}");

@@ -105,7 +105,9 @@ impl Client {
 
     pub(crate) async fn refresh_from(&mut self, broker: i32) -> Option<()> {
         let request = MetadataRequest::default().with_topics(None);
-        for topic in self.call(broker, 12, &request).await?.topics {
+        let response = self.call(broker, 12, &request).await?;
+        self.metadata.clear();
+        for topic in response.topics {
             let name = topic.name?.0;
             for partition in topic.partitions {
                 self.metadata

@@ -49,10 +49,12 @@ pub(crate) static FAULTS: &[Fault] = &[
     fault("snapshot",         Alone, has_spare,   disks::restore_snapshot),
     fault("casualty",         First, has_three,   disks::casualty),
     fault("reassignment",     Any,   is_cluster,  operator::reassign),
+    fault("balancer",         Any,   is_cluster,  operator::balance),
     fault("directory-move",   Any,   has_disks,   operator::move_between_disks),
     fault("election",         Any,   is_cluster,  operator::elect),
     fault("setting",          Any,   always,      operator::change_setting),
     fault("delete-records",   Any,   always,      operator::delete_records),
+    fault("new-topic",        First, always,      operator::recreate_topic),
 ];
 
 const fn fault(

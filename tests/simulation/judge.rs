@@ -68,6 +68,8 @@ struct Record {
     offset: Option<i64>,
     /// When it was first acknowledged or read.
     promised_at: Option<Duration>,
+    /// Its topic was deleted.
+    is_deleted: bool,
     /// Why it may be lost.
     exception: Option<Exception>,
 }
@@ -110,6 +112,7 @@ impl Judge {
             transaction,
             offset: None,
             promised_at: None,
+            is_deleted: false,
             exception: None,
         });
         first..first + count
@@ -165,6 +168,19 @@ impl Judge {
         let deletions = &mut self.history().deletions;
         let acknowledged = &mut deletions.entry(partition).or_default().acknowledged;
         *acknowledged = offset.max(*acknowledged);
+    }
+
+    pub(crate) fn delete_topic(&self, topic: &str) {
+        let mut history = self.history();
+        history.offsets.retain(|(it, _), _| it.topic != topic);
+        history.deletions.retain(|it, _| it.topic != topic);
+        for record in history
+            .records
+            .iter_mut()
+            .filter(|it| it.partition.topic == topic)
+        {
+            (record.promised_at, record.is_deleted) = (None, true);
+        }
     }
 
     /// Replicas may have deleted the records before this offset.
@@ -246,6 +262,11 @@ impl Judge {
             ));
         }
         let found = BTreeSet::from_iter(read.records.iter().map(|(_, id)| *id));
+        let old = found.iter().find(|it| history.records[**it].is_deleted);
+        assert_eq!(
+            old, None,
+            "undeleted: {partition} has a record of the former topic"
+        );
         let last_of_keys = BTreeMap::from_iter(
             read.records
                 .iter()
@@ -307,6 +328,9 @@ impl Judge {
 
 impl History {
     fn promise(&mut self, id: RecordId, offset: Option<i64>) {
+        if self.records[id].is_deleted {
+            return;
+        }
         if let Some(offset) = offset {
             if self.records[id].offset.is_some_and(|it| it != offset) {
                 self.lose(id, &format!("doubled or moved to {offset}"));

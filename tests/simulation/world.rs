@@ -78,6 +78,7 @@ pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
         }
         auditor.audit(&mut world);
         world.round = Round::default();
+        world.copies.forget_holes();
     }
     [counts, world.judge.counts()].concat()
 }

@@ -226,11 +226,6 @@ impl FaultyDisk {
         state.fault = Some((state.calls + calls, fault));
     }
 
-    /// Chooses anew from now on. How often it was asked until now may depend on the order of a hash map.
-    pub(crate) fn reseed(&self, seed: u64) {
-        self.state().random = Random::new(seed);
-    }
-
     /// The process is dead from now on.
     pub(crate) fn kill(&self) {
         self.state().dead = true;

@@ -1,8 +1,10 @@
 //! The requests of an operator. Each is sent once, and returns `None` unless it is known to have succeeded.
 
+use balancer::status::Call;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, DeleteRecordsRequest,
-    DescribeQuorumRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
+    DeleteTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest,
+    IncrementalAlterConfigsRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
     alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic},
     delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic},
@@ -10,7 +12,7 @@ use kafka_protocol::messages::{
     elect_leaders_request::TopicPartitions,
     incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
 };
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 
 use super::Client;
 use crate::{
@@ -40,6 +42,13 @@ impl Client {
         [0, ErrorCode::TopicAlreadyExists.code()]
             .contains(&code)
             .then_some(())
+    }
+
+    pub(crate) async fn delete_topic(&mut self, name: &str) -> Option<()> {
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(vec![topic_name(name)])
+            .with_timeout_ms(self.timeout_ms());
+        succeeded(self.call_any(5, &request).await?.responses[0].error_code)
     }
 
     pub(crate) async fn set_config(
@@ -82,6 +91,13 @@ impl Client {
                 .partitions[0]
                 .error_code,
         )
+    }
+
+    pub(crate) async fn call_balancer(&mut self, call: &Call) -> Option<()> {
+        let field = serde_json::to_vec(call).unwrap().into();
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_unknown_tagged_field(tag::BALANCER, field);
+        succeeded(self.call_any(0, &request).await?.error_code)
     }
 
     pub(crate) async fn move_replica(

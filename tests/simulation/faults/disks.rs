@@ -95,6 +95,13 @@ pub(super) fn restore_snapshot(world: &mut World) {
 }
 
 fn replace(world: &mut World, id: i32, contents: Vec<Content>) {
+    // The node may be the last member of the ISRs. A controller must not be the last with a change of the metadata.
+    if !world.setup.roles.controllers.contains(&id) && random::chance(50) {
+        for &other in world.setup.roles.brokers.iter().filter(|it| **it != id) {
+            crash(world, other);
+            world.keep_down(other, length());
+        }
+    }
     world.rush();
     info!("node {id} loses power, and gets other disks");
     world.nodes[&id].power_off();

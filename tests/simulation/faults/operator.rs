@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use balancer::status::Call;
 use simulator::{FIRST_HOST, Process, random};
 use tokio::time::sleep;
 use tracing::info;
 
 use crate::{
+    audit::Auditor,
     clients::{self, Client, admin::Election, consumer::read_all},
     setup::{PURGED, Partition, QUIET, TOPICS},
     world::World,
@@ -35,6 +37,17 @@ pub(super) fn reassign(world: &mut World) {
         }
         client.elect(Election::Preferred, None).await;
     });
+}
+
+/// The balancer moves replicas to even out the load, and may be cancelled.
+pub(super) fn balance(world: &mut World) {
+    if world.round.casualty.is_none() {
+        let call = random::one_of(&[Call::Execute, Call::Execute, Call::Cancel]);
+        info!("the balancer gets {call:?}");
+        command(world, async move |client| {
+            _ = client.call_balancer(&call).await
+        });
+    }
 }
 
 pub(super) fn move_between_disks(world: &mut World) {
@@ -89,6 +102,11 @@ pub(super) fn delete_records(world: &mut World) {
             info!(?outcome, "DeleteRecords of {partition} before {offset}");
         });
     }
+}
+
+/// Deletes a topic, and writes to a new one of the same name.
+pub(super) fn recreate_topic(world: &mut World) {
+    Auditor::new(world).recreate(world, QUIET);
 }
 
 fn some_partitions(client: &Client, count: usize) -> Vec<String> {

@@ -20,6 +20,8 @@ pub(crate) struct Copies {
     /// The lowest `min.insync.replicas` so far. An acknowledged batch has had so many copies.
     pub(crate) promised: usize,
     destroyed: BTreeMap<BatchId, BTreeSet<i32>>,
+    /// By node and partition: the first offset that a fault has destroyed. While it is missing, the log ends there.
+    holes: BTreeMap<(i32, String), i64>,
 }
 
 impl Copies {
@@ -27,6 +29,7 @@ impl Copies {
         Self {
             promised,
             destroyed: BTreeMap::new(),
+            holes: BTreeMap::new(),
         }
     }
 
@@ -38,9 +41,13 @@ impl Copies {
         nodes: &BTreeMap<i32, Node>,
         fault: impl FnOnce(),
     ) {
-        let mut gone = batches(victim, is_partition);
+        let mut gone = self.usable(victim, is_partition);
         fault();
         let left = batches(victim, is_partition);
+        for (partition, offset, _) in gone.keys().rev().filter(|it| !left.contains_key(*it)) {
+            self.holes.insert((victim.id, partition.clone()), *offset);
+        }
+        let left = self.usable(victim, is_partition);
         gone.retain(|id, _| {
             !left.contains_key(id) && {
                 let nodes = self.destroyed.entry(id.clone()).or_default();
@@ -49,7 +56,7 @@ impl Copies {
             }
         });
         for other in nodes.values() {
-            let held = batches(other, |name| gone.keys().any(|(it, ..)| it == name));
+            let held = self.usable(other, |name| gone.keys().any(|(it, ..)| it == name));
             gone.retain(|id, _| !held.contains_key(id));
         }
         let (mut history, mut first_offsets) = (judge.history(), BTreeMap::new());
@@ -66,6 +73,26 @@ impl Copies {
         if !first_offsets.is_empty() {
             info!(?first_offsets, "no disk has these batches any more");
         }
+    }
+
+    /// All logs have been recovered, so any gap is one of compaction.
+    pub(crate) fn forget_holes(&mut self) {
+        self.holes.clear();
+    }
+
+    fn usable(&self, node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, Batch> {
+        let mut usable = batches(node, is_wanted);
+        for ((_, partition), hole) in self.holes.iter().filter(|((id, _), _)| *id == node.id) {
+            let fills =
+                |it: &Batch| (it.header().base_offset..it.header().next_offset()).contains(hole);
+            if !usable
+                .iter()
+                .any(|((name, ..), it)| name == partition && fills(it))
+            {
+                usable.retain(|(name, offset, _), _| name != partition || offset < hole);
+            }
+        }
+        usable
     }
 }
 
@@ -106,7 +133,7 @@ pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Ran
     }
 }
 
-/// The batches of each log, up to its first damaged or missing one.
+/// The batches of each log, up to its first damaged one.
 fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, Batch> {
     let mut batches = BTreeMap::new();
     let logs = node.disks.0.iter().flat_map(|it| it.segments());
