@@ -29,8 +29,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The first cluster in a list begins no sooner after the first read. A new ZooKeeper has not heard from all brokers yet.
-const BEGIN_DELAY: Duration = Duration::from_millis(1500);
+/// The first cluster in a list begins no sooner after the first read. A new ZooKeeper has not heard from all brokers yet: one
+/// that connected while ZooKeeper was starting tries again only after two seconds.
+const BEGIN_DELAY: Duration = Duration::from_millis(2500);
 
 /// ZooKeeper ends the session of a killed broker up to one tick after its timeout.
 const TICK: Duration = Duration::from_secs(3);
