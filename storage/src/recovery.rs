@@ -152,7 +152,7 @@ pub(crate) fn open(
         let (scanned, end) = log.segment(segment, next_base, indexes)?;
         end_offset = end;
         // A sealed segment that lost its end with the power is shorter than where the next begins.
-        // Compaction leaves such gaps too, and what it has written is on the disk. So is what was flushed.
+        // Compaction leaves such gaps too, so a compacted log syncs a segment before it begins the next.
         let gap = start.shutdown == Shutdown::PowerLost
             && !config.compact
             && start.recovery_point <= end

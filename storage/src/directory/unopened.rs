@@ -19,13 +19,20 @@ pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
         Err(err) if err.kind() == io::ErrorKind::NotFound => (),
         _ => return Ok(()),
     }
-    if let Some(parent) = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-    {
+    let parent = path.parent().filter(|it| !it.as_os_str().is_empty());
+    let parent = parent.unwrap_or(Path::new("."));
+    if parent != path {
         create(disk, parent)?;
     }
-    disk.create_dir(path).map_err(|source| Error::Io {
+    // Without the sync, a power cut can take the directory with all that was synced in it.
+    let created = disk
+        .create_dir(path)
+        .and_then(|()| match disk.sync_dir(parent) {
+            // Only a readable directory can be opened for a sync.
+            Err(err) if err.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+            synced => synced,
+        });
+    created.map_err(|source| Error::Io {
         op: "create",
         path: path.to_owned(),
         source,

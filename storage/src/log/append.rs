@@ -361,6 +361,10 @@ impl Log {
         }
         self.journaling.bar(writer);
         writer.active.seal()?;
+        if config.compact {
+            // If a power cut took its end, recovery could not tell the gap from one of compaction. Write-back has left little to do.
+            writer.active.segment.sync(false)?;
+        }
         // Each segment has a snapshot at its base offset, from which truncation and recovery rebuild the producer state.
         self.producers_of(writer, now)?;
         self.write_snapshot_at(writer, base_offset)?;

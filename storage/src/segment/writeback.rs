@@ -34,6 +34,8 @@ impl Segment {
         let step = match (config.flushes(), end - start) {
             (true, ..=ENTRY_MAX) => JOURNALED_STEP,
             (false, ..=WRITE_MAX) => STEP,
+            // It is synced when the log rolls, and appends wait for that.
+            _ if config.compact => STEP,
             _ => return,
         };
         let shift = self.spread % SHIFTS * (step / SHIFTS);

@@ -81,6 +81,46 @@ fn a_directory_is_synced_without_syncfs() {
     }
 }
 
+/// The end of a sealed segment was lost, and recovery took the gap for one of compaction. The log then won elections by its length.
+#[test]
+fn a_power_cut_leaves_no_gap_in_a_compacted_log() {
+    let root = Path::new(ROOT);
+    let compacted = || Config {
+        compact: true,
+        ..config()
+    };
+    for seed in 0..200 {
+        let disk = FaultyDisk::new(seed, root);
+        let open = || Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();
+        {
+            let directory = open();
+            let log = directory.open_log(LOGS[0], compacted(), NOW).unwrap();
+            for segment in 0..3 {
+                let now = NOW + segment * (config().segment_ms + 1);
+                log.append(&common::batch(1, now), 0, now).unwrap();
+            }
+        }
+        disk.lose_power();
+        let directory = open();
+        let log = directory.open_log(LOGS[0], compacted(), NOW).unwrap();
+        assert_eq!(
+            common::offsets(&log, 0),
+            Vec::from_iter(0..log.end_offset())
+        );
+    }
+}
+
+#[test]
+fn a_new_log_directory_survives_a_power_cut() {
+    let path = Path::new(ROOT).join("kafka/logs");
+    for seed in 0..20 {
+        let disk = FaultyDisk::new(seed, Path::new(ROOT));
+        storage::directory::create(&*disk.disk(), &path).unwrap();
+        disk.lose_power();
+        assert_eq!(disk.disk().list(&path).unwrap(), []);
+    }
+}
+
 fn for_seeds(life: fn(u64) -> Life) {
     let seeds: Vec<u64> = match std::env::var("CRASH_SEED") {
         Ok(seed) => vec![seed.parse().expect("a number")],
