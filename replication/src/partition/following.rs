@@ -156,6 +156,7 @@ impl Partition {
                 // The leader's log may begin inside a batch. The leader sends the whole batch.
                 if is_empty && base_offset < end && end < first.header().next_offset() {
                     self.high_watermark.reset(base_offset);
+                    self.durable_start.fetch_min(base_offset, Ordering::Relaxed);
                     log.begin_copy(base_offset, log.producer_state(now)?, now)?;
                 }
                 log.append_assigned(batches, now)?;
@@ -449,6 +450,36 @@ mod tests {
         let appended = follower.append_fetched(&wanted, &overlapping, state, 0);
         assert!(appended.is_err());
         assert_eq!(fetch(&follower, &leader, 4).offset, 3);
+    }
+
+    /// The fetcher writes the checkpoint if the position lags. It did not, and a kill brought the deleted records back.
+    #[test]
+    fn a_start_offset_inside_the_first_batch_is_checkpointed_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let follower = partition(dir.path());
+        let mut batch = Builder::new();
+        (0..3).for_each(|_| batch.push(0, None, Some(b"value"), &[]));
+        let batch = batch.build().unwrap();
+        follower.lead(leadership(2, 4), 0);
+        follower.log().truncate_fully(1, 0).unwrap();
+        follower.high_watermark.reset(1);
+        follower.durable_start.store(1, Ordering::Relaxed);
+
+        let wanted = Wanted {
+            leader_epoch: 4,
+            position: follower.position(),
+        };
+        let state = LeaderState {
+            high_watermark: 3,
+            log_start_offset: 1,
+        };
+        let position = follower
+            .append_fetched(&wanted, &[batch], state, 0)
+            .unwrap();
+        assert_eq!(
+            (position.log_start_offset, follower.log().start_offset()),
+            (0, 1)
+        );
     }
 
     /// Nobody asks a follower how far consumers may read, which is when a leader forgets them.
