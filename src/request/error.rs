@@ -52,6 +52,9 @@ pub(crate) enum Error {
         "an earlier batch of the producer may still be missing, so this one must be sent again"
     )]
     Overtaking,
+    /// A batch is out of order here, and the broker has no lease.
+    #[error("another broker may lead by now, and have the producer's earlier batches")]
+    MayBeReplaced,
     /// A transaction begins with sequences that the log already has.
     #[error(
         "the batch reuses sequences of an earlier transaction, so the producer must abort and take a new epoch"
@@ -220,7 +223,7 @@ impl Error {
                 ErrorCode::InvalidRequest
             }
             Self::UnsupportedTimestamp => ErrorCode::UnsupportedVersion,
-            Self::ShuttingDown => ErrorCode::NotLeaderOrFollower,
+            Self::ShuttingDown | Self::MayBeReplaced => ErrorCode::NotLeaderOrFollower,
             Self::NotReadYet | Self::Nonsense(_) => ErrorCode::UnknownServerError,
             Self::Offline => ErrorCode::KafkaStorageError,
             Self::InvalidTransactionTimeout => ErrorCode::InvalidTransactionTimeout,

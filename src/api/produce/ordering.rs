@@ -5,7 +5,8 @@
 //! partition recognises its retries. So a batch gets a retriable error instead:
 //!
 //! - if it directly follows a batch that this broker has refused with a retriable error;
-//! - or if it would be its producer's first batch here, and earlier ones may have gone to the previous leader.
+//! - if it would be its producer's first batch here, and earlier ones may have gone to the previous leader;
+//! - or if this broker has no lease, so that earlier ones may have gone to the next leader.
 //!
 //! Clients retry in order, so the first batch that comes again has no other before it, and the log decides on it as Apache Kafka does. A
 //! producer that has expired or has given up a batch therefore loses one retry, and does not stall.
@@ -65,6 +66,7 @@ impl Order<'_> {
             _ if may_follow_abort && is_repeated(header, last) => Err(Error::SequenceReused),
             // The producer must resolve a permanent error first, as if the log knew it.
             Some(refused) if follows(header, refused) => Ok(outcome?),
+            _ if 0 <= last && self.broker.may_be_replaced() => Err(Error::MayBeReplaced),
             _ if 0 <= last => Ok(outcome?),
             Some(refused) if is_repeated(header, refused.last_sequence) => {
                 Ok(append(origin.into())?)

@@ -1,16 +1,17 @@
-//! A leader that no other broker can have replaced goes on acknowledging `acks=1`.
+//! What a leader does with its lease, and without it.
 
 use std::time::Duration;
 
-use simulator::{now, pause};
+use protocol::{batch::Builder, error::ErrorCode};
+use simulator::{Link, now, pause, set_link};
 
 use super::{
     cluster::{Cluster, THREE, connect, until_witnessed},
     simulate,
 };
 use crate::{
-    common::{batch, produce_request, roaming::Producer},
-    node::Roles,
+    common::{batch, produce_request, roaming::Producer, wait::until_equal},
+    node::{Roles, host},
 };
 
 /// The default of `broker.session.timeout.ms`. No lease lasts longer.
@@ -52,6 +53,28 @@ fn one_of_two_voters_goes_on_acknowledging_when_the_other_falls_silent() {
         create_topic(&cluster, &[1, 2], &[]);
         cluster.process(2).freeze();
         check_acks_1();
+    });
+}
+
+/// A client that ignores leader epochs can return to the old leader. OUT_OF_ORDER_SEQUENCE_NUMBER would be fatal to it.
+#[test]
+fn a_leader_that_is_cut_off_does_not_judge_sequences() {
+    simulate(|| {
+        let cluster = Cluster::start(THREE);
+        create_topic(&cluster, &[1, 2, 3], &[MIN_ISR]);
+        let write = |id, sequence| {
+            let mut batch = Builder::new().producer(7, 0, sequence);
+            batch.push(0, None, None, &[]);
+            let response = connect(id).produce("t", 0, batch.build().unwrap().bytes().clone());
+            ErrorCode::try_from_code(response.responses[0].partition_responses[0].error_code)
+        };
+        assert_eq!(write(1, 0), None);
+        for (from, to) in [(1, 2), (1, 3), (2, 1), (3, 1)] {
+            set_link(host(from), host(to), Link::Cut);
+        }
+        until_equal(|| write(2, 1), None);
+        assert_eq!(write(1, 2), Some(ErrorCode::NotLeaderOrFollower));
+        assert_eq!(write(2, 9), Some(ErrorCode::OutOfOrderSequenceNumber));
     });
 }
 
