@@ -510,7 +510,7 @@ fn no_test_sleeps_and_no_code_is_left_for_later() {
         "unimple".to_owned() + "mented!(",
         "FIX".to_owned() + "ME",
     ];
-    for dir in CRATES.iter().chain(&["src", "tests", "bench"]) {
+    for dir in CRATES.iter().chain(&["src", "tests", "bench", "simulator"]) {
         for path in files_under(dir) {
             let text = read(&path);
             for word in &words {

@@ -77,6 +77,8 @@ pub fn test_name() -> String {
 pub fn command(test: &str, cpu: Option<usize>) -> Command {
     let mut command = Command::new(env::current_exe().expect("this program"));
     command.args(["--exact", test, "--nocapture", "--include-ignored"]);
+    // With more threads, the harness would print a line into the trace after a minute of real time.
+    command.arg("--test-threads=1");
     command.env(CHILD, cpu.map(|it| it.to_string()).unwrap_or_default());
     command
 }

@@ -1,6 +1,6 @@
 //! The checks after the faults of a round have ended. The other clients go on meanwhile.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, ops::Range, time::Duration};
 
 use kafka_protocol::messages::BrokerId;
 use simulator::{now, random};
@@ -114,9 +114,17 @@ impl Auditor {
                 read.offsets.start.max(deleted)..end_offset,
             );
         }
+        for internal in self
+            .client
+            .metadata
+            .keys()
+            .filter(|it| it.starts_with("__"))
+        {
+            self.compare(world, internal, 0..i64::MAX);
+        }
     }
 
-    fn compare(&mut self, world: &mut World, partition: &str, offsets: std::ops::Range<i64>) {
+    fn compare(&self, world: &World, partition: &str, offsets: Range<i64>) {
         let isr = &self.client.metadata[partition].isr_nodes;
         compare_replicas(
             partition,

@@ -22,6 +22,7 @@ use tokio::{
     sync::watch,
     time::sleep,
 };
+use uuid::Uuid;
 
 use self::transactions::Version;
 use crate::{
@@ -40,6 +41,7 @@ pub(crate) struct Client {
     pub(crate) judge: Arc<Judge>,
     /// By the name of the partition. It is refreshed only after an error.
     pub(crate) metadata: BTreeMap<String, MetadataResponsePartition>,
+    topic_ids: BTreeMap<String, Uuid>,
     brokers: &'static [i32],
     /// `request.timeout.ms`.
     timeout: Duration,
@@ -91,6 +93,7 @@ impl Client {
         Self {
             judge: Arc::clone(judge),
             metadata: BTreeMap::new(),
+            topic_ids: BTreeMap::new(),
             brokers: setup.roles.brokers,
             timeout,
             peers: BTreeMap::new(),
@@ -99,8 +102,19 @@ impl Client {
         }
     }
 
+    /// A broker's metadata can be stale. The client does not go back to an earlier leader epoch (KIP-320).
     pub(crate) async fn refresh(&mut self) -> Option<()> {
-        self.refresh_from(random::one_of(self.brokers)).await
+        let (known, topic_ids) = (self.metadata.clone(), self.topic_ids.clone());
+        self.refresh_from(random::one_of(self.brokers)).await?;
+        for (name, known) in known {
+            let is_older = |it: &MetadataResponsePartition| it.leader_epoch < known.leader_epoch;
+            if self.metadata.get(&name).is_some_and(is_older)
+                && self.topic_ids[&name] == topic_ids[&name]
+            {
+                self.metadata.insert(name, known);
+            }
+        }
+        Some(())
     }
 
     pub(crate) async fn refresh_from(&mut self, broker: i32) -> Option<()> {
@@ -110,8 +124,9 @@ impl Client {
         for topic in response.topics {
             let name = topic.name?.0;
             for partition in topic.partitions {
-                self.metadata
-                    .insert(format!("{name}-{}", partition.partition_index), partition);
+                let name = format!("{name}-{}", partition.partition_index);
+                self.topic_ids.insert(name.clone(), topic.topic_id);
+                self.metadata.insert(name, partition);
             }
         }
         Some(())

@@ -2,6 +2,7 @@
 
 mod copies;
 mod exceptions;
+mod tests;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -37,9 +37,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// Any change to the product can give a seed another course. A fault that a seed has found therefore gets a test of its own.
 #[test]
 fn fixed_seeds_keep_all_promises() {
-    let counts = seeds::run_all(0..10, "");
+    let counts = seeds::run_all(0..12, "");
     assert!(1000 < counts["acknowledged records"] && 100 < counts["commits"]);
 }
 

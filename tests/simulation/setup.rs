@@ -14,16 +14,19 @@ pub(crate) const PLAIN: &str = "plain";
 /// The same, with at most two replicas.
 pub(crate) const PAIR: &str = "pair";
 pub(crate) const COMPACTED: &str = "compacted";
-/// DeleteRecords follows the producers, as in Kafka Streams.
+/// DeleteRecords follows the producers.
 pub(crate) const PURGED: &str = "purged";
+/// The same with transactions only, as in Kafka Streams.
+pub(crate) const REPARTITION: &str = "repartition";
 /// It gets DeleteRecords too, but records only between the faults.
 pub(crate) const QUIET: &str = "quiet";
 
-pub(crate) const TOPICS: [(&str, i32); 5] = [
+pub(crate) const TOPICS: [(&str, i32); 6] = [
     (PLAIN, 3),
     (PAIR, 2),
     (COMPACTED, 1),
     (PURGED, 1),
+    (REPARTITION, 3),
     (QUIET, 3),
 ];
 
@@ -88,6 +91,7 @@ impl Setup {
     pub(crate) fn node(&self, id: i32) -> Node {
         let mut node = Node::new(id, self.roles, self.disks);
         let mut set = |key: &str, value: usize| node.settings.push(format!("{key}={value}"));
+        set("default.replication.factor", self.replicas(PLAIN));
         set("min.insync.replicas", self.min_isr);
         set("offsets.topic.num.partitions", self.internal_partitions);
         set(

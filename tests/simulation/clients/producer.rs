@@ -38,6 +38,9 @@ const IN_FLIGHT_MAX: usize = 5;
 /// For each partition. The application's further records are dropped.
 const QUEUED_MAX: usize = 8;
 
+/// Clients turn to a new leader almost at once (KIP-951). The backoff doubles up to a second.
+const FIRST_BACKOFF: Duration = Duration::from_millis(4);
+
 const TWO_DAYS_MS: i64 = 2 * 24 * 3600 * 1000;
 
 pub(super) struct Producer {
@@ -115,7 +118,7 @@ impl Producer {
             connections: BTreeMap::new(),
             events: unbounded_channel(),
             retry_at: None,
-            backoff: BACKOFF,
+            backoff: FIRST_BACKOFF,
         }
     }
 
@@ -284,7 +287,7 @@ impl Producer {
                 .expect("each partition");
             debug!(%partition, broker, response.error_code, response.base_offset, "a response");
             if response.error_code == 0 {
-                self.backoff = BACKOFF;
+                self.backoff = FIRST_BACKOFF;
             }
             if let Err(error) = self
                 .queues

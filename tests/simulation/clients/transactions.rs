@@ -7,14 +7,14 @@ use kafka_protocol::messages::{
     txn_offset_commit_request::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic},
 };
 use protocol::error::ErrorCode;
-use simulator::{now, random};
+use simulator::random;
 use tracing::{debug, info};
 
 use super::{Client, Coordinator, Pace, offsets, producer::Producer};
 use crate::{
     common::topic_name,
     judge::{Outcome, TransactionId},
-    setup::{COMPACTED, PAIR, PLAIN, PURGED, Partition},
+    setup::{COMPACTED, PAIR, PLAIN, PURGED, Partition, REPARTITION},
 };
 
 /// Transaction version 2 is KIP-890.
@@ -77,13 +77,13 @@ async fn live(client: &mut Client, pace: &mut Pace, version: Version) -> Result<
     // In version 1, only a new epoch keeps a late request out of the next transaction (KAFKA-17754).
     while version == Version::Two || session.client.unanswered == 0 {
         pace.next().await;
-        let (transaction, began) = (session.client.judge.begin(version.name()), now());
+        let transaction = session.client.judge.begin(version.name());
         session.write(transaction, pace).await?;
         if random::chance(3) {
             break;
         }
         session.end(transaction, random::chance(80)).await?;
-        debug!(transaction, ?began, "a transaction has ended");
+        debug!(transaction, "a transaction has ended");
     }
     Ok(())
 }
@@ -95,9 +95,13 @@ impl Session<'_> {
         pace: &mut Pace,
     ) -> Result<(), ErrorCode> {
         for _ in 0..random::within(1..5) {
-            let partition = random::one_of(&Partition::of(&[random::one_of(&[
-                PLAIN, PAIR, COMPACTED, PURGED,
-            ])]));
+            let partition = random::one_of(&Partition::of(&[
+                PLAIN,
+                PAIR,
+                COMPACTED,
+                PURGED,
+                REPARTITION,
+            ]));
             if self.version == Version::One {
                 self.add_partition(partition).await?;
             }

@@ -3,7 +3,7 @@
 use simulator::{Link, random};
 use tracing::info;
 
-use super::{any_node, length};
+use super::length;
 use crate::{clients, node::host, world::World};
 
 /// One or two nodes are cut off from the others. Clients reach both sides.
@@ -31,20 +31,21 @@ pub(super) fn delay(world: &mut World) {
 
 /// To or from a node: the links of one other node, of all nodes, or of all clients.
 fn one_direction(world: &World) -> Vec<(i32, i32)> {
-    let node = [any_node(world)];
-    let others = random::one_of(&[
-        vec![any_node(world)],
-        world.setup.roles.ids(),
-        clients::HOSTS.collect(),
-    ]);
-    random::one_of(&[links(&node, &others), links(&others, &node)])
+    let ids = random::shuffled(world.setup.roles.ids());
+    let (node, rest) = ids.split_at(1);
+    let clients = Vec::from_iter(clients::HOSTS);
+    let others = match rest {
+        [] => &clients[..],
+        _ => random::one_of(&[&rest[..1], rest, &clients]),
+    };
+    random::one_of(&[links(node, others), links(others, node)])
 }
 
 fn links(from: &[i32], to: &[i32]) -> Vec<(i32, i32)> {
     let all = from
         .iter()
         .flat_map(|from| to.iter().map(|to| (*from, *to)));
-    all.filter(|(from, to)| from != to).collect()
+    all.collect()
 }
 
 fn set(world: &mut World, links: Vec<(i32, i32)>, link: Link) {

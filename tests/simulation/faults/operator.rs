@@ -10,9 +10,12 @@ use tracing::info;
 use crate::{
     audit::Auditor,
     clients::{self, Client, admin::Election, consumer::read_all},
-    setup::{PURGED, Partition, QUIET, TOPICS},
+    setup::{PURGED, Partition, QUIET, REPARTITION, TOPICS},
     world::World,
 };
+
+/// Of a request. The operator gives a command up after twice this time.
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Some reassignments are cancelled.
 pub(super) fn reassign(world: &mut World) {
@@ -87,9 +90,13 @@ pub(super) fn change_setting(world: &mut World) {
     });
 }
 
-/// Up to a record that a consumer has read, or beyond the last one, as Kafka Streams does.
 pub(super) fn delete_records(world: &mut World) {
-    for partition in Partition::of(&[PURGED, QUIET]) {
+    purge(world, &[PURGED, REPARTITION, QUIET]);
+}
+
+/// Deletes up to a record that a consumer has read, or beyond the last one, as Kafka Streams does.
+fn purge(world: &mut World, topics: &[&str]) {
+    for partition in Partition::of(topics) {
         start(world, async move |client| {
             let Some(read) = read_all(client, partition).await else {
                 return;
@@ -104,8 +111,10 @@ pub(super) fn delete_records(world: &mut World) {
     }
 }
 
-/// Deletes a topic, and writes to a new one of the same name.
+/// Deletes a topic, and writes to a new one of the same name, which must not inherit the start offsets.
 pub(super) fn recreate_topic(world: &mut World) {
+    purge(world, &[QUIET]);
+    world.run_for(2 * TIMEOUT);
     Auditor::new(world).recreate(world, QUIET);
 }
 
@@ -121,7 +130,6 @@ fn command(world: &mut World, work: impl AsyncFnOnce(&mut Client) + Send + 'stat
 }
 
 fn start(world: &mut World, work: impl AsyncFnOnce(&mut Client) + Send + 'static) {
-    const TIMEOUT: Duration = Duration::from_secs(2);
     let mut client = Client::new(&world.setup, &world.judge, TIMEOUT);
     let process = Process::spawn(FIRST_HOST, move || {
         clients::runtime().block_on(async {

@@ -1,0 +1,81 @@
+//! The judge finds each kind of broken promise.
+
+use super::*;
+use crate::setup::PLAIN;
+
+const PARTITION: Partition = Partition {
+    topic: PLAIN,
+    index: 0,
+};
+
+#[test]
+fn a_whole_log_passes() {
+    audit(&two_records(None), &[0, 1]);
+}
+
+#[test]
+#[should_panic = "lost: record 1"]
+fn a_lost_record_is_found() {
+    audit(&two_records(None), &[0]);
+}
+
+#[test]
+#[should_panic = "doubled"]
+fn a_doubled_record_is_found() {
+    audit(&two_records(None), &[0, 1, 1]);
+}
+
+#[test]
+#[should_panic = "reordered"]
+fn reordered_records_are_found() {
+    audit(&two_records(None), &[1, 0]);
+}
+
+#[test]
+#[should_panic = "dirty read"]
+fn an_aborted_record_is_found() {
+    audit(&two_records(Some(Outcome::NotCommitted)), &[0]);
+}
+
+#[test]
+#[should_panic = "lost: record 1"]
+fn a_transaction_in_doubt_must_be_whole() {
+    audit(&two_records(Some(Outcome::InDoubt)), &[0]);
+}
+
+#[test]
+#[should_panic = "offset lost"]
+fn a_lost_offset_is_found() {
+    two_records(Some(Outcome::Committed)).read_offset("group", None);
+}
+
+#[test]
+#[should_panic = "undeleted"]
+fn a_deleted_record_that_returns_is_found() {
+    let judge = two_records(None);
+    judge.acknowledge_deletion(PARTITION, 1);
+    audit(&judge, &[0, 1]);
+}
+
+/// Both are acknowledged. With an outcome they are in a transaction.
+fn two_records(outcome: Option<Outcome>) -> Judge {
+    let judge = Judge::default();
+    let transaction = outcome.map(|outcome| {
+        let transaction = judge.begin("group");
+        judge.end(transaction, outcome);
+        transaction
+    });
+    judge.acknowledge(judge.send(PARTITION, Some(7), transaction, 2), None);
+    judge
+}
+
+/// A consumer reads these records, and then the auditor does.
+fn audit(judge: &Judge, log: &[RecordId]) {
+    let read = Read {
+        offsets: 0..10,
+        stable_offset: 10,
+        records: (0..).zip(log.iter().copied()).collect(),
+    };
+    judge.read(PARTITION, &read.records);
+    judge.audit(PARTITION, judge.promises(PARTITION), &read, 9);
+}
