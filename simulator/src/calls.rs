@@ -43,9 +43,12 @@ mod sockets;
 mod threads;
 mod time;
 
-use std::slice;
+use std::{ffi::CStr, slice};
 
-use nix::libc::{self, c_int, c_long, c_uint, c_void};
+use nix::{
+    errno::Errno,
+    libc::{self, c_char, c_int, c_long, c_uint, c_void},
+};
 use rand::RngExt;
 
 use crate::{descriptors, kernel};
@@ -57,6 +60,8 @@ replace! {
         Ok(size.cast_signed())
     };
 
+    fn open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int where describes_machine(CStr::from_ptr(path)) => Err(Errno::ENOENT);
+
     fn syscall(number: c_long, a: usize, b: usize, c: usize, d: usize, e: usize, f: usize) -> isize
     where matches!(number, libc::SYS_futex | libc::SYS_getrandom) => match number {
         libc::SYS_futex => threads::futex(a as *mut u32, int(b), int(c).cast_unsigned(), d as *const _),
@@ -67,6 +72,12 @@ replace! {
 pub(crate) unsafe fn real_syscall(number: c_long, [a, b, c, d, e, f]: [c_long; 6]) -> c_long {
     let syscall = real!(syscall(c_long, c_long, c_long, c_long, c_long, c_long, c_long) -> c_long);
     syscall(number, a, b, c, d, e, f)
+}
+
+/// The limits of CPUs and memory would give a seed another course on another machine.
+fn describes_machine(path: &CStr) -> bool {
+    let starts: [&[u8]; 3] = [b"/sys/", b"/proc/meminfo", b"/proc/self/cgroup"];
+    starts.iter().any(|it| path.to_bytes().starts_with(it))
 }
 
 fn is_simulated(fd: c_int) -> bool {

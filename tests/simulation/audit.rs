@@ -8,8 +8,8 @@ use tokio::runtime::Runtime;
 use tracing::info;
 
 use crate::{
-    clients::{self, Client, admin::Election, consumer::read_all, producer::write_once},
-    judge::{Exception, compare_replicas},
+    clients::{self, Client, GROUPS, admin::Election, consumer::read_all, producer::write_once},
+    judge::{Exception, compare_replicas, is_internal},
     setup::{COMPACTED, PLAIN, Partition, TOPICS},
     world::World,
 };
@@ -89,7 +89,7 @@ impl Auditor {
 
     pub(crate) fn audit(&mut self, world: &mut World) {
         info!("AUDIT");
-        let deadline = now() + RECOVERY_MAX;
+        let (began, deadline) = (now(), now() + RECOVERY_MAX);
         self.expect_full_isrs(world, deadline);
         let audits = Vec::from_iter(Partition::all().into_iter().map(|partition| {
             let promises = world.judge.promises(partition);
@@ -100,37 +100,34 @@ impl Auditor {
             )
         }));
         let hangs_at = now() + TRANSACTION_MAX;
-        for (partition, promises, end_offset) in audits {
-            let read = self.expect(world, hangs_at + RECOVERY_MAX, async |client| {
+        // A transaction that one read shows as committed must be in all others.
+        let reads = Vec::from_iter(audits.iter().map(|&(partition, _, end_offset)| {
+            self.expect(world, hangs_at + RECOVERY_MAX, async |client| {
                 let read = read_all(client, partition).await;
                 let read = read.filter(|it| end_offset < it.offsets.end || hangs_at < now());
-                read.ok_or(format!("{partition} cannot be read"))
-            });
+                read.inspect(|it| client.judge.read(partition, it))
+                    .ok_or(format!("{partition} cannot be read"))
+            })
+        }));
+        for ((partition, promises, end_offset), read) in audits.into_iter().zip(reads) {
             world.judge.audit(partition, promises, &read, end_offset);
-            let deleted = world.judge.deleted_below(partition);
-            self.compare(
-                world,
-                &partition.to_string(),
-                read.offsets.start.max(deleted)..end_offset,
-            );
+            let start = read.offsets.start.max(world.judge.deleted_below(partition));
+            self.compare(world, &partition.to_string(), Some(start..end_offset));
         }
-        for internal in self
-            .client
-            .metadata
-            .keys()
-            .filter(|it| it.starts_with("__"))
-        {
-            self.compare(world, internal, 0..i64::MAX);
+        for internal in self.client.metadata.keys().filter(|it| is_internal(it)) {
+            self.compare(world, internal, None);
+        }
+        for group in GROUPS {
+            let has_gone_on =
+                world.run_until(RECOVERY_MAX, |it| it.judge.has_gone_on(group, began));
+            assert!(has_gone_on, "unavailable: group {group} commits nothing");
         }
     }
 
-    fn compare(&self, world: &World, partition: &str, offsets: Range<i64>) {
-        let isr = &self.client.metadata[partition].isr_nodes;
-        compare_replicas(
-            partition,
-            &Vec::from_iter(isr.iter().map(|it| &world.nodes[&it.0])),
-            offsets,
-        );
+    fn compare(&self, world: &World, partition: &str, offsets: Option<Range<i64>>) {
+        let isr = self.client.metadata[partition].isr_nodes.iter();
+        let replicas = Vec::from_iter(isr.map(|it| &world.nodes[&it.0]));
+        compare_replicas(partition, &replicas, offsets);
     }
 
     fn write(

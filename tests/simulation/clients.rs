@@ -34,6 +34,9 @@ use crate::{
 /// The numbers of the clients' hosts.
 pub(crate) const HOSTS: Range<i32> = 11..17;
 
+/// The groups that commit offsets: without transactions, and in those of version 1 and 2. The latter are transactional ids too.
+pub(crate) const GROUPS: [&str; 3] = ["consumer", "version-1", "version-2"];
+
 /// `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
 

@@ -10,7 +10,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use nix::errno::Errno;
 use simulator::{Process, now, pause, random};
 
@@ -18,6 +17,9 @@ pub(crate) use self::content::Content;
 use self::content::Inode;
 
 pub(crate) const SIZE_BYTES: u64 = 256 << 20;
+
+/// Its base offset and its bytes.
+type Segment = (i64, Vec<u8>);
 
 /// All disks of a node. The first one is mounted at `/disk0`.
 #[derive(Debug, Clone)]
@@ -87,17 +89,18 @@ impl Volume {
         state.mounts += 1;
     }
 
-    /// The folders of the log directory, each with its segments in order.
-    pub(crate) fn segments(&self) -> Vec<(String, Vec<Bytes>)> {
+    /// Folders of the log directory, each with its segments in order.
+    pub(crate) fn segments(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<(String, Vec<Segment>)> {
         let content = &self.state().content;
         let entries = |dir| content.data(dir).entries.iter();
-        let segments = |dir| {
-            let files = entries(dir).filter(|(name, _)| name.ends_with(".log"));
-            Vec::from_iter(files.map(|(_, it)| Bytes::copy_from_slice(&content.data(*it).bytes)))
+        let segment = |(name, file): (&String, &Inode)| {
+            let base_offset = name.strip_suffix(".log")?.parse().ok()?;
+            Some((base_offset, content.data(*file).bytes.clone()))
         };
         let folders = content.find(&self.log_dir).into_iter().flat_map(entries);
-        folders
-            .map(|(name, dir)| (name.clone(), segments(*dir)))
+        let wanted = folders.filter(|(name, _)| is_wanted(name));
+        wanted
+            .map(|(name, dir)| (name.clone(), entries(*dir).filter_map(segment).collect()))
             .collect()
     }
 

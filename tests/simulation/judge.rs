@@ -15,10 +15,13 @@ use protocol::error::ErrorCode;
 use simulator::now;
 
 pub(crate) use self::{
-    copies::{Copies, compare_replicas},
+    copies::{Copies, compare_replicas, is_internal},
     exceptions::Exception,
 };
-use crate::setup::{COMPACTED, Partition};
+use crate::{
+    clients::GROUPS,
+    setup::{COMPACTED, Partition},
+};
 
 /// Ids rise in the order of sending.
 pub(crate) type RecordId = usize;
@@ -39,6 +42,7 @@ pub(crate) enum Outcome {
 
 /// What a `read_committed` consumer finds in a range of offsets.
 pub(crate) struct Read {
+    pub(crate) began: Duration,
     pub(crate) offsets: Range<i64>,
     pub(crate) stable_offset: i64,
     pub(crate) records: Vec<(i64, RecordId)>,
@@ -56,8 +60,12 @@ struct History {
     transactions: Vec<Transaction>,
     offsets: BTreeMap<(Partition, i64), RecordId>,
     deletions: BTreeMap<Partition, Deletion>,
-    /// A marker or a coordinator's record may be lost, by one of the exceptions.
-    may_lack_state: bool,
+    /// By the id of a transactional producer.
+    groups: BTreeMap<i64, &'static str>,
+    /// No disk has one of their markers, offsets or states any more.
+    groups_with_loss: BTreeSet<&'static str>,
+    /// The same for one of their batches.
+    producers_with_loss: BTreeSet<(Partition, Option<i64>)>,
     exceptions: BTreeMap<Exception, usize>,
 }
 
@@ -67,6 +75,8 @@ struct Record {
     producer: Option<i64>,
     transaction: Option<TransactionId>,
     offset: Option<i64>,
+    /// Where the partition ended when it was sent, for a record that is acknowledged without its offset.
+    offset_min: i64,
     /// When it was first acknowledged or read.
     promised_at: Option<Duration>,
     /// Its topic was deleted.
@@ -76,6 +86,7 @@ struct Record {
 }
 
 struct Transaction {
+    began: Duration,
     group: &'static str,
     outcome: Outcome,
     may_arrive_again: bool,
@@ -88,13 +99,17 @@ struct Deletion {
     acknowledged: i64,
 }
 
-/// Half of the keys are never written again, so that a compaction must keep old records too.
 pub(crate) fn key_of(record: RecordId) -> usize {
-    if record.is_multiple_of(2) {
+    if has_own_key(record) {
         record
     } else {
         record % 16
     }
+}
+
+/// Half of the keys are never written again, so that a compaction must keep old records too.
+fn has_own_key(record: RecordId) -> bool {
+    record.is_multiple_of(2)
 }
 
 impl Judge {
@@ -105,13 +120,19 @@ impl Judge {
         transaction: Option<TransactionId>,
         count: usize,
     ) -> Range<RecordId> {
-        let records = &mut self.history().records;
+        let mut history = self.history();
+        let group = transaction.map(|it| history.transactions[it].group);
+        history.groups.extend(producer.zip(group));
+        let last = history.placed(partition, 0..i64::MAX).next_back();
+        let offset_min = last.and_then(|id| history.records[id].offset).unwrap_or(0);
+        let records = &mut history.records;
         let first = records.len();
         records.resize_with(first + count, || Record {
             partition,
             producer,
             transaction,
             offset: None,
+            offset_min,
             promised_at: None,
             is_deleted: false,
             exception: None,
@@ -126,23 +147,25 @@ impl Judge {
     }
 
     /// A real producer would exit, or write its batches a second time in a new epoch.
-    pub(crate) fn fatal_error(&self, partition: Partition, error: ErrorCode) {
+    pub(crate) fn fatal_error(&self, partition: Partition, producer: i64, error: ErrorCode) {
         let mut history = self.history();
-        let own = history
-            .records
-            .iter()
-            .filter(|it| it.partition == partition);
-        match own.filter_map(|it| it.exception).next() {
-            Some(exception) => history.count(exception),
-            None => history.break_transaction(format!(
-                "fatal error: a producer of {partition} gets {error:?}"
-            )),
+        if history
+            .producers_with_loss
+            .contains(&(partition, Some(producer)))
+        {
+            return history.count(Exception::EveryDisk);
         }
+        let group = history.groups.get(&producer).copied().unwrap_or_default();
+        history.break_transaction(
+            group,
+            format!("fatal error: producer {producer} gets {error:?} from {partition}"),
+        );
     }
 
     pub(crate) fn begin(&self, group: &'static str) -> TransactionId {
         let transactions = &mut self.history().transactions;
         transactions.push(Transaction {
+            began: now(),
             group,
             outcome: Outcome::NotCommitted,
             may_arrive_again: false,
@@ -189,9 +212,9 @@ impl Judge {
         self.history().deletion(partition).requested
     }
 
-    pub(crate) fn read(&self, partition: Partition, records: &[(i64, RecordId)]) {
+    pub(crate) fn read(&self, partition: Partition, read: &Read) {
         let (mut history, mut last_of_producers) = (self.history(), BTreeMap::new());
-        for &(offset, id) in records {
+        for &(offset, id) in &read.records {
             history.promise(id, Some(offset));
             let record = &history.records[id];
             assert_eq!(record.partition, partition, "misplaced: record {id}");
@@ -206,6 +229,25 @@ impl Judge {
                 history.see(transaction, &format!("{partition} at {offset}"));
             }
         }
+        let is_skipped = |id: &RecordId| {
+            let record = &history.records[*id];
+            let may_be_compacted = partition.topic == COMPACTED && !has_own_key(*id);
+            let is_read = read
+                .records
+                .binary_search_by_key(&record.offset, |(at, _)| Some(*at))
+                .is_ok();
+            history.is_due(record)
+                && record.promised_at < Some(read.began)
+                && !may_be_compacted
+                && !is_read
+        };
+        for id in Vec::from_iter(
+            history
+                .placed(partition, read.offsets.clone())
+                .filter(is_skipped),
+        ) {
+            history.miss(id);
+        }
     }
 
     pub(crate) fn read_offset(&self, group: &str, read: Option<TransactionId>) {
@@ -216,21 +258,35 @@ impl Judge {
         let is_committed = |it: &Transaction| it.group == group && it.outcome == Outcome::Committed;
         let committed = history.transactions.iter().rposition(is_committed);
         if read < committed && !read.is_some_and(|it| history.transactions[it].may_arrive_again) {
-            history.break_transaction(format!(
-                "offset lost: group {group} has {read:?}, not {committed:?}"
-            ));
+            history.break_transaction(
+                group,
+                format!("offset lost: group {group} has {read:?}, not {committed:?}"),
+            );
         }
+    }
+
+    /// Whether the group has committed since that time. One that has lost its state may be stuck behind a hanging transaction.
+    pub(crate) fn has_gone_on(&self, group: &str, since: Duration) -> bool {
+        let mut history = self.history();
+        let mut recent = history
+            .transactions
+            .iter()
+            .rev()
+            .take_while(|it| since <= it.began);
+        let has_committed = recent.any(|it| it.group == group && it.outcome == Outcome::Committed);
+        if group == GROUPS[0] {
+            // A plain commit replaces all that was lost.
+            history
+                .groups_with_loss
+                .retain(|it| *it != group || !has_committed);
+            return has_committed;
+        }
+        has_committed || history.groups_with_loss.contains(group)
     }
 
     pub(crate) fn promises(&self, partition: Partition) -> Promises {
         let history = self.history();
-        let is_committed =
-            |id: TransactionId| history.transactions[id].outcome == Outcome::Committed;
-        let is_due = |it: &Record| {
-            it.partition == partition
-                && it.promised_at.is_some()
-                && it.transaction.is_none_or(is_committed)
-        };
+        let is_due = |it: &Record| it.partition == partition && history.is_due(it);
         Promises {
             records: Vec::from_iter(
                 (0..history.records.len()).filter(|id| is_due(&history.records[*id])),
@@ -247,7 +303,7 @@ impl Judge {
         read: &Read,
         end_offset: i64,
     ) {
-        self.read(partition, &read.records);
+        self.read(partition, read);
         let mut history = self.history();
         let (start, deleted) = (read.offsets.start, history.deletion(partition).requested);
         assert!(
@@ -257,10 +313,22 @@ impl Judge {
         );
         let hangs = read.offsets.end <= end_offset;
         if hangs {
-            history.break_transaction(format!(
-                "hanging: a transaction stops {partition} at {}",
-                read.stable_offset
-            ));
+            let first = history
+                .placed(partition, read.stable_offset..read.stable_offset + 1)
+                .next();
+            let producer = first.and_then(|id| history.records[id].producer);
+            // A batch that was never acknowledged may be of any group.
+            let group = producer.map_or(history.groups_with_loss.last(), |it| {
+                history.groups.get(&it)
+            });
+            let group = group.copied().unwrap_or_default();
+            history.break_transaction(
+                group,
+                format!(
+                    "hanging: a transaction stops {partition} at {}",
+                    read.stable_offset
+                ),
+            );
         }
         let found = BTreeSet::from_iter(read.records.iter().map(|(_, id)| *id));
         let old = found.iter().find(|it| history.records[**it].is_deleted);
@@ -273,27 +341,28 @@ impl Judge {
                 .iter()
                 .map(|(offset, id)| (key_of(*id), *offset)),
         );
-        for id in promises
-            .records
-            .into_iter()
-            .filter(|it| !found.contains(it))
-        {
-            let Record {
-                offset,
-                transaction,
-                exception,
-                ..
-            } = history.records[id];
+        let has_shrunk = history
+            .producers_with_loss
+            .iter()
+            .any(|(it, _)| *it == partition);
+        for id in promises.records {
+            let record = &mut history.records[id];
+            let offset = record
+                .offset
+                .unwrap_or(if has_shrunk { 0 } else { record.offset_min });
             let is_compacted =
-                partition.topic == COMPACTED && offset < last_of_keys.get(&key_of(id)).copied();
-            let is_out_of_reach = hangs && offset.is_none_or(|it| read.offsets.end <= it);
-            if is_compacted || is_out_of_reach || offset.unwrap_or(0) < deleted {
-                continue;
+                partition.topic == COMPACTED && Some(&offset) < last_of_keys.get(&key_of(id));
+            let is_out_of_reach = hangs && record.offset.is_none_or(|it| read.offsets.end <= it);
+            if found.contains(&id) {
+                // If a fault had destroyed it, its producer has written it again.
+                record.exception = None;
+            } else if record.promised_at.is_some()
+                && !is_compacted
+                && !is_out_of_reach
+                && deleted.min(start) <= offset
+            {
+                history.miss(id);
             }
-            if transaction.is_some() && exception.is_none() && history.may_lack_state {
-                history.records[id].exception = Some(Exception::CoordinatorState);
-            }
-            history.lose(id, "lost");
         }
     }
 
@@ -350,6 +419,34 @@ impl History {
         self.records[id].promised_at.get_or_insert(now());
     }
 
+    /// The records that were acknowledged or read at these offsets.
+    fn placed(
+        &self,
+        partition: Partition,
+        offsets: Range<i64>,
+    ) -> impl DoubleEndedIterator<Item = RecordId> {
+        self.offsets
+            .range((partition, offsets.start)..(partition, offsets.end))
+            .map(|(_, id)| *id)
+    }
+
+    fn is_due(&self, record: &Record) -> bool {
+        let is_committed = |id: TransactionId| self.transactions[id].outcome == Outcome::Committed;
+        record.promised_at.is_some() && record.transaction.is_none_or(is_committed)
+    }
+
+    /// A consumer does not see the record. It may be in the log, and aborted.
+    fn miss(&mut self, id: RecordId) {
+        let record = &mut self.records[id];
+        if record
+            .transaction
+            .is_some_and(|it| self.groups_with_loss.contains(self.transactions[it].group))
+        {
+            record.exception.get_or_insert(Exception::CoordinatorState);
+        }
+        self.lose(id, "lost");
+    }
+
     fn lose(&mut self, id: RecordId, how: &str) {
         let record = &mut self.records[id];
         let Some(exception) = record.exception else {
@@ -368,14 +465,17 @@ impl History {
             Outcome::Committed,
         );
         if before == Outcome::NotCommitted {
-            self.break_transaction(format!(
-                "dirty read: transaction {transaction} is not committed, and shows in {place}"
-            ));
+            self.break_transaction(
+                self.transactions[transaction].group,
+                format!(
+                    "dirty read: transaction {transaction} is not committed, and shows in {place}"
+                ),
+            );
         }
     }
 
-    fn break_transaction(&mut self, how: String) {
-        assert!(self.may_lack_state, "{how}");
+    fn break_transaction(&mut self, group: &str, how: String) {
+        assert!(self.groups_with_loss.contains(group), "{how}");
         self.count(Exception::CoordinatorState);
     }
 

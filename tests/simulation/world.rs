@@ -78,7 +78,6 @@ pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
         }
         auditor.audit(&mut world);
         world.round = Round::default();
-        world.copies.forget_holes();
     }
     [counts, world.judge.counts()].concat()
 }

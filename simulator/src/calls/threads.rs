@@ -14,7 +14,7 @@ use nix::{
 use super::time;
 use crate::{kernel, scheduler::Event, turn::Turn};
 
-/// The CPUs that a simulated host has. A quota of less than that on the real machine changes the course of a seed.
+/// The CPUs that a simulated host has.
 const CPUS: usize = 2;
 
 type Main = unsafe extern "C" fn(*mut c_void) -> *mut c_void;

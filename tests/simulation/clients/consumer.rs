@@ -7,7 +7,7 @@ use kafka_protocol::messages::{
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
 };
 use protocol::error::ErrorCode;
-use simulator::random;
+use simulator::{now, random};
 use tokio::time::sleep;
 
 use super::{BACKOFF, Client};
@@ -25,7 +25,7 @@ pub(super) async fn run(mut client: Client) {
         match fetch(&mut client, partition, *position).await {
             Some(read) => {
                 *position = read.offsets.end;
-                client.judge.read(partition, &read.records);
+                client.judge.read(partition, &read);
             }
             None => _ = client.refresh().await,
         }
@@ -48,6 +48,7 @@ pub(crate) async fn read_all(client: &mut Client, partition: Partition) -> Optio
 
 /// As with `auto.offset.reset=earliest`.
 async fn fetch(client: &mut Client, partition: Partition, mut offset: i64) -> Option<Read> {
+    let began = now();
     for _ in 0..2 {
         let request = fetch_request(partition.topic, partition.index, offset)
             .with_isolation_level(1)
@@ -61,6 +62,7 @@ async fn fetch(client: &mut Client, partition: Partition, mut offset: i64) -> Op
                 let (records, next_offset) = read_committed(data);
                 let records = records.into_iter().filter(|(at, _)| offset <= *at);
                 return Some(Read {
+                    began,
                     offsets: offset..next_offset.unwrap_or(offset),
                     stable_offset: data.last_stable_offset,
                     records: records.map(|(at, value)| (at, id_of(&value))).collect(),

@@ -7,10 +7,10 @@ use kafka_protocol::messages::{
 };
 use protocol::error::ErrorCode;
 
-use super::{Client, Coordinator, Pace};
+use super::{Client, Coordinator, GROUPS, Pace};
 use crate::{common::topic_name, judge::Outcome, setup::PLAIN};
 
-const GROUP: &str = "consumer";
+const GROUP: &str = GROUPS[0];
 
 pub(super) async fn run(mut client: Client, mut pace: Pace) {
     loop {

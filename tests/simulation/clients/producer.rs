@@ -90,7 +90,7 @@ pub(super) async fn run(mut client: Client, mut pace: Pace) {
         };
         let mut producer = Producer::new(response.producer_id.0, response.producer_epoch);
         if let Err((partition, error)) = producer.live(&mut client, &mut pace).await {
-            client.judge.fatal_error(partition, error);
+            client.judge.fatal_error(partition, producer.id, error);
         }
     }
 }

@@ -10,7 +10,7 @@ use protocol::error::ErrorCode;
 use simulator::random;
 use tracing::{debug, info};
 
-use super::{Client, Coordinator, Pace, offsets, producer::Producer};
+use super::{Client, Coordinator, GROUPS, Pace, offsets, producer::Producer};
 use crate::{
     common::topic_name,
     judge::{Outcome, TransactionId},
@@ -33,7 +33,7 @@ struct Session<'a> {
 impl Version {
     /// The transactional id, and the id of the group.
     fn name(self) -> &'static str {
-        self.either("one", "two")
+        self.either(GROUPS[1], GROUPS[2])
     }
 
     fn either<T>(self, one: T, two: T) -> T {
@@ -84,6 +84,9 @@ async fn live(client: &mut Client, pace: &mut Pace, version: Version) -> Result<
         }
         session.end(transaction, random::chance(80)).await?;
         debug!(transaction, "a transaction has ended");
+        if random::chance(30) {
+            offsets::fetch(session.client, version.name()).await?;
+        }
     }
     Ok(())
 }
@@ -113,7 +116,9 @@ impl Session<'_> {
                 error,
                 ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId
             ) {
-                self.client.judge.fatal_error(partition, error);
+                self.client
+                    .judge
+                    .fatal_error(partition, self.producer.id, error);
             }
             return Err(error);
         }

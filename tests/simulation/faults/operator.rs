@@ -101,7 +101,7 @@ fn purge(world: &mut World, topics: &[&str]) {
             let Some(read) = read_all(client, partition).await else {
                 return;
             };
-            client.judge.read(partition, &read.records);
+            client.judge.read(partition, &read);
             let (start, end) = (read.offsets.start, read.offsets.end);
             let after_last = read.records.last().map_or(end, |(offset, _)| offset + 1);
             let offset = random::one_of(&[end, after_last, random::within(start..end + 1)]);

@@ -9,8 +9,13 @@ use bytes::Bytes;
 use protocol::batch::{Batch, Header};
 use tracing::info;
 
-use super::{Exception, Judge};
-use crate::{clients::consumer::id_of, common::values, node::Node, setup::COMPACTED};
+use super::{Exception, History, Judge, RecordId, has_own_key};
+use crate::{
+    clients::{GROUPS, consumer::id_of},
+    common::values,
+    node::Node,
+    setup::COMPACTED,
+};
 
 /// A partition's name, a base offset and a leader epoch.
 type BatchId = (String, i64, i32);
@@ -20,8 +25,6 @@ pub(crate) struct Copies {
     /// The lowest `min.insync.replicas` so far. An acknowledged batch has had so many copies.
     pub(crate) promised: usize,
     destroyed: BTreeMap<BatchId, BTreeSet<i32>>,
-    /// By node and partition: the first offset that a fault has destroyed. While it is missing, the log ends there.
-    holes: BTreeMap<(i32, String), i64>,
 }
 
 impl Copies {
@@ -29,7 +32,6 @@ impl Copies {
         Self {
             promised,
             destroyed: BTreeMap::new(),
-            holes: BTreeMap::new(),
         }
     }
 
@@ -41,13 +43,9 @@ impl Copies {
         nodes: &BTreeMap<i32, Node>,
         fault: impl FnOnce(),
     ) {
-        let mut gone = self.usable(victim, is_partition);
+        let mut gone = batches(victim, is_partition);
         fault();
         let left = batches(victim, is_partition);
-        for (partition, offset, _) in gone.keys().rev().filter(|it| !left.contains_key(*it)) {
-            self.holes.insert((victim.id, partition.clone()), *offset);
-        }
-        let left = self.usable(victim, is_partition);
         gone.retain(|id, _| {
             !left.contains_key(id) && {
                 let nodes = self.destroyed.entry(id.clone()).or_default();
@@ -56,93 +54,90 @@ impl Copies {
             }
         });
         for other in nodes.values() {
-            let held = self.usable(other, |name| gone.keys().any(|(it, ..)| it == name));
+            let held = batches(other, |name| gone.keys().any(|(it, ..)| it == name));
             gone.retain(|id, _| !held.contains_key(id));
         }
         let (mut history, mut first_offsets) = (judge.history(), BTreeMap::new());
         for ((partition, offset, _), batch) in gone {
-            if partition.starts_with("__") || batch.header().is_control() {
-                history.may_lack_state = true;
-            } else {
-                for (_, value) in values(batch.bytes().clone()) {
-                    history.records[id_of(&value)].exception = Some(Exception::EveryDisk);
-                }
-            }
+            history.destroy(&partition, &batch);
             first_offsets.entry(partition).or_insert(offset);
         }
         if !first_offsets.is_empty() {
             info!(?first_offsets, "no disk has these batches any more");
         }
     }
+}
 
-    /// All logs have been recovered, so any gap is one of compaction.
-    pub(crate) fn forget_holes(&mut self) {
-        self.holes.clear();
-    }
-
-    fn usable(&self, node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, Batch> {
-        let mut usable = batches(node, is_wanted);
-        for ((_, partition), hole) in self.holes.iter().filter(|((id, _), _)| *id == node.id) {
-            let fills =
-                |it: &Batch| (it.header().base_offset..it.header().next_offset()).contains(hole);
-            if !usable
-                .iter()
-                .any(|((name, ..), it)| name == partition && fills(it))
-            {
-                usable.retain(|(name, offset, _), _| name != partition || offset < hole);
+impl History {
+    fn destroy(&mut self, partition: &str, batch: &Batch) {
+        if batch.header().is_control() {
+            self.groups_with_loss
+                .extend(self.groups.get(&batch.header().producer_id));
+        } else if is_internal(partition) {
+            let text = String::from_utf8_lossy(batch.bytes());
+            self.groups_with_loss
+                .extend(GROUPS.into_iter().filter(|it| text.contains(it)));
+        } else {
+            for id in records(batch) {
+                let record = &mut self.records[id];
+                record.exception = Some(Exception::EveryDisk);
+                self.producers_with_loss
+                    .insert((record.partition, record.producer));
             }
         }
-        usable
     }
 }
 
-/// In-sync replicas must have the same batches at committed offsets. Each compacts by itself, and so may lack some.
-pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Range<i64>) {
-    let is_compacted = partition.starts_with(COMPACTED) || partition.starts_with("__");
-    let headers = |node: &Node| -> BTreeMap<i64, _> {
-        let all = batches(node, |it| it == partition)
-            .into_values()
-            .map(|it| *it.header());
-        let identity = |it: Header| {
+/// In-sync replicas must have the same batches at these offsets, or else as far as all of them reach.
+pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Option<Range<i64>>) {
+    let logs = Vec::from_iter(
+        replicas
+            .iter()
+            .map(|node| batches(node, |it| it == partition)),
+    );
+    let ends = logs
+        .iter()
+        .map(|it| it.values().last().map_or(0, |it| it.header().next_offset()));
+    let offsets = offsets.unwrap_or(0..ends.min().unwrap_or(0));
+    // Each replica compacts at its own time. No internal topic fills a segment in a run.
+    let is_compacted = partition.starts_with(COMPACTED);
+    let must_stay = |it: &Batch| {
+        !is_compacted || !it.header().is_transactional() && records(it).any(has_own_key)
+    };
+    let identities = |log: &BTreeMap<BatchId, Batch>| {
+        let headers = log.values().filter(|it| must_stay(it)).map(Batch::header);
+        let headers = headers.filter(|it| offsets.contains(&it.last_offset()));
+        BTreeSet::from_iter(headers.map(|it| {
             (
+                it.base_offset,
                 it.leader_epoch,
-                it.producer_id,
-                it.base_sequence,
                 (!is_compacted).then_some(it.crc),
             )
-        };
-        all.filter(|it| offsets.contains(&it.last_offset()))
-            .map(|it| (it.base_offset, identity(it)))
-            .collect()
+        }))
     };
-    let first = headers(replicas[0]);
-    for node in &replicas[1..] {
-        let other = headers(node);
-        for offset in first.keys().chain(other.keys()) {
-            let (a, b, ids) = (
-                first.get(offset),
-                other.get(offset),
-                [replicas[0].id, node.id],
-            );
-            let agree = a == b || is_compacted && a.and(b).is_none();
-            assert!(
-                agree,
-                "diverged: the nodes {ids:?} have {a:?} and {b:?} in {partition} at {offset}"
+    for (node, log) in replicas.iter().zip(&logs).skip(1) {
+        if let Some((offset, ..)) = (&identities(&logs[0]) ^ &identities(log)).first() {
+            panic!(
+                "diverged: the nodes {} and {} differ in {partition} at {offset}",
+                replicas[0].id, node.id
             );
         }
     }
 }
 
-/// The batches of each log, up to its first damaged one.
+/// The batches of each log, up to its first damaged or missing one.
 fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, Batch> {
     let mut batches = BTreeMap::new();
-    let logs = node.disks.0.iter().flat_map(|it| it.segments());
-    for (name, segments) in logs.filter(|(name, _)| is_wanted(name)) {
-        let mut rest = Bytes::from(segments.concat());
+    let logs = node.disks.0.iter().flat_map(|it| it.segments(&is_wanted));
+    for (name, segments) in logs {
+        let mut next_offset = segments.first().map_or(0, |(base_offset, _)| *base_offset);
+        let mut rest = Bytes::from(Vec::from_iter(segments.into_iter().map(|(_, it)| it)).concat());
         while let Ok(header) = Header::parse(&rest)
             && header.size <= rest.len()
+            && (header.base_offset <= next_offset || name.starts_with(COMPACTED))
             && let Ok(batch) = Batch::parse(rest.split_to(header.size))
         {
+            next_offset = header.next_offset();
             batches.insert(
                 (name.clone(), header.base_offset, header.leader_epoch),
                 batch,
@@ -150,6 +145,16 @@ fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, B
         }
     }
     batches
+}
+
+fn records(batch: &Batch) -> impl Iterator<Item = RecordId> {
+    values(batch.bytes().clone())
+        .into_iter()
+        .map(|(_, value)| id_of(&value))
+}
+
+pub(crate) fn is_internal(partition: &str) -> bool {
+    partition.starts_with("__")
 }
 
 /// Not the metadata log, and no folder that is deleted, stray or still being copied.

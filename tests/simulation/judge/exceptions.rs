@@ -4,7 +4,7 @@
 pub(crate) enum Exception {
     /// Faults have destroyed at least `min.insync.replicas` copies of the record, and no disk has another.
     EveryDisk,
-    /// The same has happened to a marker or to a record of an internal topic.
+    /// The same has happened to a marker, an offset or the state of a transactional id. This excuses only that id or group.
     CoordinatorState,
     /// A partition has waited for the operator, after the disk of one of its replicas was replaced. This excuses no loss.
     ForcedElection,

@@ -72,10 +72,11 @@ fn two_records(outcome: Option<Outcome>) -> Judge {
 /// A consumer reads these records, and then the auditor does.
 fn audit(judge: &Judge, log: &[RecordId]) {
     let read = Read {
+        began: Duration::MAX,
         offsets: 0..10,
         stable_offset: 10,
         records: (0..).zip(log.iter().copied()).collect(),
     };
-    judge.read(PARTITION, &read.records);
+    judge.read(PARTITION, &read);
     judge.audit(PARTITION, judge.promises(PARTITION), &read, 9);
 }
