@@ -407,6 +407,7 @@ impl History {
             }
             let place = (self.records[id].partition, offset);
             if let Some(other) = self.offsets.get(&place).copied().filter(|it| *it != id) {
+                self.excuse_false_duplicate(other.min(id), other.max(id));
                 // The acknowledgement of a record that is lost can arrive after that of its successor.
                 if self.records[other].exception.is_none() && self.records[id].exception.is_some() {
                     return self.lose(id, "lost");
@@ -417,6 +418,16 @@ impl History {
             self.records[id].offset = Some(offset);
         }
         self.records[id].promised_at.get_or_insert(now());
+    }
+
+    /// In transaction version 1, a producer whose state is lost can get an epoch again. Its new batch then passes for a retry.
+    fn excuse_false_duplicate(&mut self, earlier: RecordId, later: RecordId) {
+        let producer = self.records[earlier].producer;
+        let is_version_1 = producer.and_then(|it| self.groups.get(&it)) == Some(&GROUPS[1]);
+        let later = &mut self.records[later];
+        if is_version_1 && later.producer == producer && self.groups_with_loss.contains(GROUPS[1]) {
+            later.exception.get_or_insert(Exception::CoordinatorState);
+        }
     }
 
     /// The records that were acknowledged or read at these offsets.
