@@ -9,7 +9,7 @@
 //! - or if this broker has no lease, so that earlier ones may have gone to the next leader.
 //!
 //! Clients retry in order, so the first batch that comes again has no other before it, and the log decides on it as Apache Kafka does. A
-//! producer that has expired or has given up a batch therefore loses one retry, and does not stall.
+//! producer that has expired or has given up a batch therefore loses one retry. Without a lease, one that has given up a batch waits.
 //!
 //! A batch in sequence costs nothing here, unless it begins a transaction.
 
@@ -66,7 +66,7 @@ impl Order<'_> {
             _ if may_follow_abort && is_repeated(header, last) => Err(Error::SequenceReused),
             // The producer must resolve a permanent error first, as if the log knew it.
             Some(refused) if follows(header, refused) => Ok(outcome?),
-            _ if 0 <= last && self.broker.may_be_replaced() => Err(Error::MayBeReplaced),
+            _ if 0 <= last && self.may_have_a_successor(partition) => Err(Error::MayBeReplaced),
             _ if 0 <= last => Ok(outcome?),
             Some(refused) if is_repeated(header, refused.last_sequence) => {
                 Ok(append(origin.into())?)
@@ -105,6 +105,10 @@ impl Order<'_> {
 
     fn may_have_had_another_leader(&self, partition: &Partition) -> bool {
         0 < partition.leadership().leader_epoch && 1 < self.broker.image().brokers.len()
+    }
+
+    fn may_have_a_successor(&self, partition: &Partition) -> bool {
+        1 < partition.leadership().replicas.len() && self.broker.may_be_replaced()
     }
 
     fn key(&self, header: &Header) -> impl Hash {
