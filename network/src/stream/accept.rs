@@ -1,6 +1,6 @@
 //! The server side of a client's TLS handshake.
 
-use std::{future::poll_fn, io, pin::pin, sync::LazyLock, time::Duration};
+use std::{cell::Cell, future::poll_fn, io, pin::pin, sync::LazyLock, time::Duration};
 
 use security::tls;
 use tokio::{
@@ -106,8 +106,24 @@ async fn aside<T: Send + 'static>(work: impl Future<Output = T> + Send + 'static
 async fn giving_way<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     poll_fn(|cx| {
-        std::thread::yield_now();
+        give_way();
         work.as_mut().poll(cx)
     })
     .await
+}
+
+/// On a machine without an idle CPU, Linux lets the thread wait for a whole long slice of each other thread. A handshake would then take
+/// seconds, and nodes would give up on each other. So a long wait is followed by a much longer time without one.
+fn give_way() {
+    const LONG: Duration = Duration::from_millis(10);
+    const PAUSE_FACTOR: u32 = 20;
+    thread_local! {
+        static PAUSED_UNTIL: Cell<Option<Instant>> = const { Cell::new(None) };
+    }
+    let began = Instant::now();
+    if PAUSED_UNTIL.get().is_none_or(|until| until <= began) {
+        std::thread::yield_now();
+        let waited = began.elapsed();
+        PAUSED_UNTIL.set((LONG < waited).then(|| began + PAUSE_FACTOR * waited));
+    }
 }
