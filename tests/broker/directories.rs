@@ -403,8 +403,16 @@ fn without_the_metadata_the_broker_cannot_go_on() {
     let failed = async { tokio::time::timeout(PATIENCE, running.failed()).await };
     let why = broker.runtime.block_on(failed).expect("it has failed");
     let first = broker.dir.path().join("data");
-    let said = format!("the metadata log dir {} has failed", first.display());
-    assert_eq!(why, Failure::Directory(said));
+    // The broker and the controller both notice it, and the first gives the reason.
+    let reasons = [
+        format!("the metadata log dir {} has failed", first.display()),
+        format!("metadata: log directory {} is offline", first.display()),
+    ];
+    let is_reason = |text: &str| reasons.iter().any(|it| text.contains(it));
+    assert!(
+        matches!(&why, Failure::Directory(text) if is_reason(text)),
+        "{why:?}"
+    );
     drop(client);
 
     // And with none at all.

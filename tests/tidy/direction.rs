@@ -95,7 +95,14 @@ fn crates_use_only_the_crates_below_them() {
     }
     let workspace = read(&root().join("Cargo.toml"));
     let listed = workspace.matches("package = \"sordini-").count();
-    assert_eq!(listed, CRATES.len(), "CRATES lacks a crate");
+    assert_eq!(listed, CRATES.len() + 1, "CRATES lacks a crate");
+    // The last one is the simulator, which would replace the product's system calls.
+    for user in CRATES.into_iter().chain(["."]) {
+        let manifest = read(&root().join(user).join("Cargo.toml"));
+        let (_, product) = manifest.split_once("\n[dependencies]").unwrap_or_default();
+        let product = product.split("[dev-dependencies]").next();
+        assert!(!depends_on(product.unwrap_or_default(), "simulator"));
+    }
 }
 
 #[test]
