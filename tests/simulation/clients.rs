@@ -73,7 +73,8 @@ pub(crate) fn start(setup: &Setup, judge: &Arc<Judge>, pace: &Pace) {
             1 => runtime().block_on(offsets::run(client, pace)),
             2 => runtime().block_on(transactions::run(client, pace, Version::One)),
             3 => runtime().block_on(transactions::run(client, pace, Version::Two)),
-            _ => runtime().block_on(producer::run(client, pace)),
+            4 => runtime().block_on(producer::run(client, pace, 1..4)),
+            _ => runtime().block_on(producer::run(client, pace, 20..200)),
         });
     }
 }

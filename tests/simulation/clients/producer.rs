@@ -38,7 +38,7 @@ const IN_FLIGHT_MAX: usize = 5;
 /// For each partition. The application's further records are dropped.
 const QUEUED_MAX: usize = 8;
 
-/// Clients turn to a new leader almost at once (KIP-951). The backoff doubles up to a second.
+/// Clients turn to a new leader almost at once (KIP-951). The backoff then doubles.
 const FIRST_BACKOFF: Duration = Duration::from_millis(4);
 
 const TWO_DAYS_MS: i64 = 2 * 24 * 3600 * 1000;
@@ -56,6 +56,7 @@ pub(super) struct Producer {
     /// When the partitions that have failed go on, with new metadata.
     retry_at: Option<Instant>,
     backoff: Duration,
+    backoff_max: Duration,
 }
 
 /// A broker with its next response, or with `None` when the connection has ended.
@@ -79,8 +80,8 @@ struct Connection {
     in_flight: VecDeque<Vec<Partition>>,
 }
 
-/// Applications come and go, so that partitions also meet new producers.
-pub(super) async fn run(mut client: Client, mut pace: Pace) {
+/// The application starts again after this many bursts of records, so that partitions also meet new producers.
+pub(super) async fn run(mut client: Client, mut pace: Pace, bursts: Range<u32>) {
     loop {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let response = client.call_any(4, &request).await;
@@ -89,7 +90,8 @@ pub(super) async fn run(mut client: Client, mut pace: Pace) {
             continue;
         };
         let mut producer = Producer::new(response.producer_id.0, response.producer_epoch);
-        if let Err((partition, error)) = producer.live(&mut client, &mut pace).await {
+        let bursts = random::within(bursts.clone());
+        if let Err((partition, error)) = producer.live(&mut client, &mut pace, bursts).await {
             client.judge.fatal_error(partition, producer.id, error);
         }
     }
@@ -119,6 +121,7 @@ impl Producer {
             events: unbounded_channel(),
             retry_at: None,
             backoff: FIRST_BACKOFF,
+            backoff_max: random::one_of(&[BACKOFF, 10 * BACKOFF]),
         }
     }
 
@@ -170,14 +173,15 @@ impl Producer {
         &mut self,
         client: &mut Client,
         pace: &mut Pace,
+        bursts: u32,
     ) -> Result<(), (Partition, ErrorCode)> {
         let all = random::shuffled(Partition::of(&[PLAIN, PAIR, COMPACTED, PURGED]));
         let partitions = &all[..random::within(1..all.len() + 1)];
-        for _ in 0..random::one_of(&[2, 5, 20, 100]) {
+        for _ in 0..bursts {
             let mut next = std::pin::pin!(pace.next());
             while !self.step(client, next.as_mut()).await? {}
             let partition = random::one_of(partitions);
-            for _ in 0..random::one_of(&[1, 1, 2, 5]) {
+            for _ in 0..random::one_of(&[1, 2, 5]) {
                 self.append(client, partition, None);
             }
         }
@@ -206,7 +210,7 @@ impl Producer {
             () = sleep_until(self.retry_at.unwrap_or_else(Instant::now)), if self.retry_at.is_some() => {
                 // A real producer does not stop for a broker that is silent.
                 let _ = tokio::time::timeout(5 * BACKOFF, client.refresh()).await;
-                (self.retry_at, self.backoff) = (None, (2 * self.backoff).min(10 * BACKOFF));
+                (self.retry_at, self.backoff) = (None, (2 * self.backoff).min(self.backoff_max));
                 for queue in self.queues.values_mut().filter(|it| it.in_flight == 0) {
                     (queue.sent, queue.has_failed) = (0, false);
                 }
