@@ -1,7 +1,7 @@
-//! The functions of the C library that the simulation replaces. The linker prefers a program's own definitions to those of a shared library.
+//! The functions of the C library that the simulation replaces. The linker prefers a program's own definitions to a shared library's.
 //!
 //! Each has the contract of the original, and relies on it for the pointers that it gets. A variadic function is declared with its longest
-//! list of integers, which x86-64 and arm64 pass in the same registers. A call that is missing here fails on a simulated descriptor with EBADF.
+//! list of integers, which x86-64 and arm64 pass in the same registers. A call that is missing here gets EBADF for a simulated descriptor.
 
 #![allow(
     unsafe_op_in_unsafe_fn,

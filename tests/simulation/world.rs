@@ -132,6 +132,7 @@ impl World {
                 if *self.starts.entry(*id).or_insert(now() + delay) <= now() {
                     info!("node {id} starts");
                     self.starts.remove(id);
+                    self.copies.note_start(*id);
                     node.start();
                 }
             }

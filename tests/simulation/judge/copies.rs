@@ -25,6 +25,8 @@ pub(crate) struct Copies {
     /// The lowest `min.insync.replicas` so far. An acknowledged batch has had so many copies.
     pub(crate) promised: usize,
     destroyed: BTreeMap<BatchId, BTreeSet<i32>>,
+    /// What each node had at its SIGTERM, until its next start. It is fenced a moment later, and goes on fetching until it exits.
+    before_fencing: BTreeMap<i32, BTreeSet<BatchId>>,
 }
 
 impl Copies {
@@ -32,7 +34,18 @@ impl Copies {
         Self {
             promised,
             destroyed: BTreeMap::new(),
+            before_fencing: BTreeMap::new(),
         }
+    }
+
+    pub(crate) fn note_sigterm(&mut self, node: &Node) {
+        self.before_fencing
+            .entry(node.id)
+            .or_insert_with(|| batches(node, is_partition).into_keys().collect());
+    }
+
+    pub(crate) fn note_start(&mut self, id: i32) {
+        self.before_fencing.remove(&id);
     }
 
     /// Lets `fault` change the disks of `victim`, and tells the judge which batches may be lost by that.
@@ -53,13 +66,22 @@ impl Copies {
                 self.promised <= nodes.len()
             }
         });
+        let mut on_a_disk = BTreeSet::new();
         for other in nodes.values() {
             let held = batches(other, |name| gone.keys().any(|(it, ..)| it == name));
-            gone.retain(|id, _| !held.contains_key(id));
+            let counting = self.before_fencing.get(&other.id);
+            gone.retain(|id, _| {
+                !held.contains_key(id) || counting.is_some_and(|it| !it.contains(id))
+            });
+            on_a_disk.extend(held.into_keys());
         }
         let (mut history, mut first_offsets) = (judge.history(), BTreeMap::new());
-        for ((partition, offset, _), batch) in gone {
-            history.destroy(&partition, &batch);
+        for (id @ (partition, offset, _), batch) in &gone {
+            let exception = match on_a_disk.contains(id) {
+                true => Exception::FencedDisk,
+                false => Exception::EveryDisk,
+            };
+            history.destroy(partition, batch, exception);
             first_offsets.entry(partition).or_insert(offset);
         }
         if !first_offsets.is_empty() {
@@ -69,7 +91,7 @@ impl Copies {
 }
 
 impl History {
-    fn destroy(&mut self, partition: &str, batch: &Batch) {
+    fn destroy(&mut self, partition: &str, batch: &Batch, exception: Exception) {
         if batch.header().is_control() {
             self.groups_with_loss
                 .extend(self.groups.get(&batch.header().producer_id));
@@ -80,7 +102,7 @@ impl History {
         } else {
             for id in records(batch) {
                 let record = &mut self.records[id];
-                record.exception = Some(Exception::EveryDisk);
+                record.exception = Some(exception);
                 self.producers_with_loss
                     .insert((record.partition, record.producer));
             }

@@ -111,7 +111,7 @@ fn create(cluster: &Cluster, topic: &'static str, replicas: [i32; 3], disk: usiz
         let (mut client, disk) = (connect(id), &cluster.nodes[&id].disks.0[disk]);
         until(|| {
             client.move_replica(topic, 0, &disk.log_dir);
-            disk.segments().iter().any(|(name, _)| *name == folder)
+            !disk.segments(|name| name == folder).is_empty()
         });
     }
     let mut producer = Producer::new(&cluster.bootstrap(), topic);
