@@ -37,8 +37,8 @@ const MIB: u64 = 1 << 20;
 const DISK_BYTES: u64 = 128 * MIB;
 const RECORD_BYTES: usize = 256 << 10;
 
-/// Writes resume within this time after space is freed. The manual's limit is checked in `tests/simulation/timeouts/disks.rs`.
-const RESUMPTION: Duration = Duration::from_secs(25);
+/// Writes resume within this time after space is freed.
+const RESUMPTION: Duration = Duration::from_secs(5);
 
 const FULL: &str = "the disk is full: producers are refused";
 const RESUMED: &str = "the disk has room again";

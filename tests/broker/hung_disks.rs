@@ -27,8 +27,7 @@ use crate::{
 };
 
 const DISK_SIZE: u64 = 256 << 20;
-/// Below `replica.lag.time.max.ms`. The manual's limit is checked in `tests/simulation/timeouts/disks.rs`.
-const TAKEOVER_MAX: Duration = Duration::from_secs(25);
+const TAKEOVER_MAX: Duration = Duration::from_secs(10);
 const HANGS: &str = "the log directory hangs";
 
 /// Three nodes with two log directories each. One of the two is on a disk that can be frozen.
