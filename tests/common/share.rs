@@ -119,7 +119,7 @@ impl Member {
         self.client.call(1, &request)
     }
 
-    /// What the member gets within the patience of a test.
+    /// The records that the member gets before the timeout.
     pub(crate) fn records(&mut self) -> Vec<(i64, i64, i16)> {
         let data = self.fetch(20_000, &[]);
         assert_eq!(data.error_code, 0);

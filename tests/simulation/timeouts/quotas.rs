@@ -233,7 +233,7 @@ fn an_address_that_connects_too_often_is_refused() {
         assert!(refused);
         let request = DescribeClientQuotasRequest::default();
         let found = client.call(1, &request).entries.expect("entries");
-        assert_eq!(found.len(), 1, "who is connected is not touched");
+        assert_eq!(found.len(), 1, "a connected client is served");
     });
 }
 
