@@ -26,7 +26,7 @@ use protocol::error::ErrorCode;
 use security::acl::Operation;
 
 use super::common::again::{self, Room};
-use crate::{broker::Broker, process::lock, request::Context};
+use crate::{broker::Broker, host::leader::Leader, process::lock, request::Context};
 
 /// First version whose answer has a code for itself.
 const OWN_CODE: i16 = 2;
@@ -186,7 +186,7 @@ async fn fetch(
         group,
         require_stable,
     };
-    match broker.groups().call_group(&group_id, fetch).await {
+    match fetch_current(broker, &group_id, fetch).await {
         Ok(mut answer) => {
             if asks_for_all {
                 let topics = &mut answer.topics;
@@ -209,6 +209,23 @@ async fn fetch(
             .with_group_id(group_id)
             .with_error_code(code_of(code).code()),
     }
+}
+
+/// A coordinator without a lease may have been replaced. A consumer that started from its offsets would process records twice.
+async fn fetch_current(
+    broker: &Broker,
+    group_id: &str,
+    request: FetchOffsets,
+) -> Result<OffsetFetchResponseGroup, ErrorCode> {
+    let groups = broker.groups();
+    if broker.may_be_replaced() {
+        let leader = groups
+            .leader_of(group_id)
+            .filter(Leader::is_local)
+            .ok_or(ErrorCode::NotCoordinator)?;
+        leader.confirm().await.or(Err(ErrorCode::NotCoordinator))?;
+    }
+    groups.call_group(group_id, request).await
 }
 
 /// Takes out the partitions that are named again and for which there is no more room, and answers them.

@@ -2,7 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod consumer;
-mod offsets;
+pub(crate) mod offsets;
 pub(crate) mod producer;
 mod transactions;
 

@@ -1,7 +1,7 @@
 //! A consumer that commits offsets and reads them back. To the judge, a commit is a transaction without records.
 
 use kafka_protocol::messages::{
-    GroupId, OffsetCommitRequest, OffsetFetchRequest,
+    GroupId, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse,
     offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
     offset_fetch_request::OffsetFetchRequestTopic,
 };
@@ -21,34 +21,18 @@ pub(super) async fn run(mut client: Client, mut pace: Pace) {
 }
 
 pub(super) async fn fetch(client: &mut Client, group: &'static str) -> Result<(), ErrorCode> {
-    let topic = OffsetFetchRequestTopic::default()
-        .with_name(topic_name(PLAIN))
-        .with_partition_indexes(vec![0]);
-    let request = OffsetFetchRequest::default()
-        .with_group_id(GroupId(group.into()))
-        .with_topics(Some(vec![topic]))
-        .with_require_stable(true);
-    let fetched = client.call_coordinator(Coordinator::Group(group), (7, &request), |it| match it
-        .error_code
-    {
-        0 => it.topics[0].partitions[0].error_code,
-        code => code,
+    let request = fetch_request(group);
+    let response = client.call_coordinator(Coordinator::Group(group), (7, &request), |it| {
+        fetched(it).err().map_or(0, |it| it.code())
     });
-    let offset = fetched.await?.topics[0].partitions[0].committed_offset;
+    let offset = fetched(&response.await?)?;
     client.judge.read_offset(group, offset.try_into().ok());
     Ok(())
 }
 
 async fn commit(client: &mut Client) -> Result<(), ErrorCode> {
     let commit = client.judge.begin(GROUP);
-    let offset =
-        OffsetCommitRequestPartition::default().with_committed_offset(commit.try_into().unwrap());
-    let topic = OffsetCommitRequestTopic::default()
-        .with_name(topic_name(PLAIN))
-        .with_partitions(vec![offset]);
-    let request = OffsetCommitRequest::default()
-        .with_group_id(GroupId(GROUP.into()))
-        .with_topics(vec![topic]);
+    let request = commit_request(GROUP, commit.try_into().unwrap());
     client.unanswered = 0;
     let committed = client.call_coordinator(Coordinator::Group(GROUP), (8, &request), |it| {
         it.topics[0].partitions[0].error_code
@@ -59,4 +43,32 @@ async fn commit(client: &mut Client) -> Result<(), ErrorCode> {
         client.judge.may_arrive_again(commit);
     }
     Ok(())
+}
+
+pub(crate) fn commit_request(group: &'static str, offset: i64) -> OffsetCommitRequest {
+    let offset = OffsetCommitRequestPartition::default().with_committed_offset(offset);
+    let topic = OffsetCommitRequestTopic::default()
+        .with_name(topic_name(PLAIN))
+        .with_partitions(vec![offset]);
+    OffsetCommitRequest::default()
+        .with_group_id(GroupId(group.into()))
+        .with_topics(vec![topic])
+}
+
+pub(crate) fn fetch_request(group: &'static str) -> OffsetFetchRequest {
+    let topic = OffsetFetchRequestTopic::default()
+        .with_name(topic_name(PLAIN))
+        .with_partition_indexes(vec![0]);
+    OffsetFetchRequest::default()
+        .with_group_id(GroupId(group.into()))
+        .with_topics(Some(vec![topic]))
+        .with_require_stable(true)
+}
+
+/// The offset in the response to a [`fetch_request`].
+pub(crate) fn fetched(response: &OffsetFetchResponse) -> Result<i64, ErrorCode> {
+    let check = |code| ErrorCode::try_from_code(code).map_or(Ok(()), Err);
+    check(response.error_code)?;
+    let partition = &response.topics[0].partitions[0];
+    check(partition.error_code).map(|()| partition.committed_offset)
 }

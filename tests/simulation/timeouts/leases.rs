@@ -2,16 +2,23 @@
 
 use std::time::Duration;
 
+use kafka_protocol::messages::FindCoordinatorRequest;
 use protocol::{batch::Builder, error::ErrorCode};
 use simulator::{Link, now, pause, set_link};
 
 use super::{
-    cluster::{Cluster, THREE, connect, until_witnessed},
+    cluster::{Cluster, THREE, connect, others, until_witnessed},
     simulate,
 };
 use crate::{
-    common::{batch, produce_request, roaming::Producer, wait::until_equal},
+    clients::offsets::{commit_request, fetch_request, fetched},
+    common::{
+        batch, produce_request,
+        roaming::Producer,
+        wait::{until, until_equal},
+    },
     node::{Roles, host},
+    setup::PLAIN,
 };
 
 /// The default of `broker.session.timeout.ms`. No lease lasts longer.
@@ -30,8 +37,10 @@ fn the_loss_of_the_controllers_alone_stops_no_writes() {
             vec!["broker.session.timeout.ms=9000".to_owned()]
         });
         create_topic(&cluster, &[1, 2], &[MIN_ISR]);
+        let coordinator = create_group();
         cluster.nodes[&3].terminate();
         check_acks_1();
+        assert_eq!(fetch_offset(coordinator), Ok(1));
     });
 }
 
@@ -69,13 +78,50 @@ fn a_leader_that_is_cut_off_does_not_judge_sequences() {
             ErrorCode::try_from_code(response.responses[0].partition_responses[0].error_code)
         };
         assert_eq!(write(1, 0), None);
-        for (from, to) in [(1, 2), (1, 3), (2, 1), (3, 1)] {
-            set_link(host(from), host(to), Link::Cut);
-        }
+        cut_off(1);
         until_equal(|| write(2, 1), None);
         assert_eq!(write(1, 2), Some(ErrorCode::NotLeaderOrFollower));
         assert_eq!(write(2, 9), Some(ErrorCode::OutOfOrderSequenceNumber));
     });
+}
+
+/// A consumer that started from the older offset would process records twice.
+#[test]
+fn a_coordinator_that_is_cut_off_returns_no_offsets() {
+    simulate(|| {
+        let _cluster = Cluster::start(THREE);
+        let old = create_group();
+        cut_off(old);
+        until(|| others(old).into_iter().any(|id| commits(id, 2)));
+        assert_eq!(fetch_offset(old), Err(ErrorCode::NotCoordinator));
+    });
+}
+
+fn cut_off(id: i32) {
+    for other in others(id) {
+        set_link(host(id), host(other), Link::Cut);
+        set_link(host(other), host(id), Link::Cut);
+    }
+}
+
+/// Commits offset 1, and returns the coordinator.
+fn create_group() -> i32 {
+    connect(1).create_topic_replicated(PLAIN, &[1, 2], &[]);
+    let request = FindCoordinatorRequest::default().with_key("g".into());
+    let find = || connect(1).call(3, &request);
+    until_equal(|| find().error_code, 0);
+    let coordinator = find().node_id.0;
+    until(|| commits(coordinator, 1));
+    coordinator
+}
+
+fn commits(id: i32, offset: i64) -> bool {
+    let response = connect(id).call(8, &commit_request("g", offset));
+    response.topics[0].partitions[0].error_code == 0
+}
+
+fn fetch_offset(id: i32) -> Result<i64, ErrorCode> {
+    fetched(&connect(id).call(7, &fetch_request("g")))
 }
 
 /// Returns when all replicas of `t-0` have a record.
