@@ -1,4 +1,4 @@
-//! The quota of request time, which needs a real clock. The other quotas are in `tests/simulation/timeouts/quotas.rs`.
+//! The quota of request time, which needs a real clock. The other quotas are in `tests/simulation/stories/quotas.rs`.
 
 use kafka_protocol::messages::MetadataRequest;
 

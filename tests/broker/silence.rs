@@ -1,4 +1,4 @@
-//! Witnesses, in the cases that have no limit of time. The others are in `tests/simulation/timeouts/silence.rs`.
+//! Witnesses, in the cases that have no limit of time. The others are in `tests/simulation/stories/silence.rs`.
 
 use std::{
     sync::mpsc,

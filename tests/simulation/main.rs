@@ -11,7 +11,7 @@
 //! node       the product as a simulated process
 //! disk       its disks
 //! trace      the logs
-//! timeouts   single stories about timeouts, leases and quotas
+//! stories    single stories about timeouts, leases, quotas and outages
 //! ```
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
@@ -28,7 +28,7 @@ mod judge;
 mod node;
 mod seeds;
 mod setup;
-mod timeouts;
+mod stories;
 mod trace;
 mod world;
 

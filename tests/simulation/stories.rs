@@ -1,4 +1,4 @@
-//! Single stories about timeouts, leases and quotas. Their time is simulated, so a busy machine does not change their outcome.
+//! Single stories about timeouts, leases, quotas and outages. A busy machine does not change their simulated time.
 
 mod cluster;
 mod disks;
