@@ -21,6 +21,27 @@ tests:
           - labels: '{alertname="PartitionsAreOffline", severity="critical", job="a", namespace="x"}'
             value: 1
 
+  - name: an unclean election fires for an hour, also if it came before the first scrape
+    interval: 1m
+    input_series:
+      - series: kafka_controller_controllerstats_uncleanleaderelections_total{job="a", instance="n1"}
+        values: '0x69 1x80'
+      - series: kafka_controller_controllerstats_uncleanleaderelections_total{job="b", instance="n1"}
+        values: '_x70 3x80'
+      - series: kafka_controller_controllerstats_uncleanleaderelections_total{job="c", instance="n1"}
+        values: '2x150'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 75m
+        exp_samples:
+          - labels: '{alertname="UncleanLeaderWasElected", severity="warning", job="a"}'
+            value: 1
+          - labels: '{alertname="UncleanLeaderWasElected", severity="warning", job="b"}'
+            value: 1
+      - expr: *firing
+        eval_time: 140m
+        exp_samples: []
+
   - name: a short ISR fires although its leader changes
     interval: 1m
     input_series:

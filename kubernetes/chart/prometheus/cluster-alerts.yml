@@ -17,6 +17,21 @@ groups:
           description: Start the brokers that are down. `sordini leader-election --dry-run` says what each partition waits for.
           runbook: docs/alerts.md#partitionsareoffline
 
+      # After an outage the elections come before the first scrape, so a counter that is new counts too.
+      - alert: UncleanLeaderWasElected
+        expr: >-
+          count by (namespace, job, service) (
+            increase(kafka_controller_controllerstats_uncleanleaderelections_total{}[1h]) > 0
+            or (kafka_controller_controllerstats_uncleanleaderelections_total{} > 0
+              unless kafka_controller_controllerstats_uncleanleaderelections_total{} offset 1h)
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: "Partitions of {{ $labels.job }} have got leaders that may lack acknowledged records."
+          description: The nodes' logs name the partitions, and the files with the records that were cut off.
+          runbook: docs/alerts.md#uncleanleaderwaselected
+
       # Each leader counts its own partitions. The sum stays when leadership moves.
       - alert: PartitionsAreUnderMinIsr
         expr: sum by (namespace, job, service) (kafka_server_replicamanager_underminisrpartitioncount{}) > 0
