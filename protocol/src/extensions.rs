@@ -25,7 +25,8 @@ tags! {
     PROGRAM = 20_000 in ApiVersions;
     /// In the request: the reports of a witness, possibly none. In the response: empty, if the controller takes reports.
     WITNESS_REPORTS = 20_000 in BrokerHeartbeat;
-    /// For unclean recovery: which logs are intact at the registration, and the ends of the logs in a heartbeat.
+    /// For unclean recovery: which logs are intact at the registration, and the ends of the logs in a heartbeat. In its response: the logs
+    /// that must advance their start offsets.
     LOG_REPORTS = 20_001 in BrokerRegistration, BrokerHeartbeat;
     /// In the request: empty, to get a lease. In the response: the lease.
     LEASE = 20_002 in BrokerHeartbeat;
@@ -33,7 +34,7 @@ tags! {
     DISK_REPORT = 20_003 in BrokerHeartbeat;
     /// Empty in a heartbeat's response, if the controller wants a report of the load. An AssignReplicasToDirs request carries that.
     LOAD_REPORT = 20_004 in BrokerHeartbeat, AssignReplicasToDirs;
-    /// In the request: the fenced brokers after whose fencing the sender has synced its logs.
+    /// Only nodes of 0.3.0 use it. In the request: the fenced brokers after whose fencing the sender has synced its logs.
     SYNCED_AFTER = 20_005 in BrokerHeartbeat;
     /// In the request: the replica to elect. In each partition of the response: what it waits for.
     UNCLEAN_ELECTION = 20_006 in ElectLeaders;
@@ -43,6 +44,10 @@ tags! {
     CALL_BACK = 20_008 in DescribeCluster;
     /// In a follower's request: empty. In the response: the producer state of the first partition, as a `.snapshot` file.
     PRODUCER_STATE = 20_009 in OffsetForLeaderEpoch;
+    /// The start offset and the high watermark of each log in `LOG_REPORTS`.
+    LOG_OFFSETS = 20_010 in BrokerHeartbeat;
+    /// In the request: the logs that the sender has synced since a replica left their ISR.
+    SYNCED_LOGS = 20_011 in BrokerHeartbeat;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.

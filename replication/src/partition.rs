@@ -210,10 +210,8 @@ pub struct Partition {
     flush_messages: AtomicI64,
     /// As the leader, this process may have acknowledged records below this offset before they were replicated (`acks=1`).
     acknowledged_end: AtomicI64,
-    /// The leader is [provisional](controller::decisions::recovery).
-    has_provisional_leader: AtomicBool,
-    /// When such a leader has first told this follower to truncate (ms), or 0.
-    disputed_at: AtomicI64,
+    /// The end of the records that an unclean shutdown has left. The checkpoint of the high watermark may lag far behind them.
+    recovered_end: AtomicI64,
     doubt: resuming::Doubt,
     /// The leader and its epoch, once this replica has been reassigned to another broker.
     successor: OnceLock<(i32, i32)>,
@@ -245,8 +243,7 @@ impl Partition {
             durable_start: AtomicI64::new(home.log.start_offset()),
             flush_messages: AtomicI64::new(home.log.config().flush_messages),
             acknowledged_end: AtomicI64::new(0),
-            has_provisional_leader: AtomicBool::new(false),
-            disputed_at: AtomicI64::new(0),
+            recovered_end: AtomicI64::new(0),
             doubt: resuming::Doubt::default(),
             successor: OnceLock::new(),
             ended_transactions: OnceLock::new(),

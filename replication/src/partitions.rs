@@ -84,11 +84,12 @@ pub struct Partitions {
     unplaced: Mutex<HashSet<Uuid>>,
     /// One for each directory. Held while its high watermarks are written.
     checkpointed: Vec<Mutex<Checkpointed>>,
-    /// The topics that have a partition with several replicas and no leader.
-    leaderless: watch::Sender<BTreeSet<Uuid>>,
+    /// The topics with a partition that [wants reports](controller::decisions::recovery::wants_reports).
+    reported: watch::Sender<BTreeSet<Uuid>>,
     /// Taken after `told`.
     noted: Mutex<Noted>,
-    synced_after: BTreeSet<(i32, i64)>,
+    /// The partition epoch in which each of those partitions was synced.
+    synced: Mutex<BTreeMap<(Uuid, i32), i32>>,
     fetchers: Fetchers,
 }
 
@@ -155,7 +156,7 @@ impl Partitions {
             node_id,
             checkpointed: directories.iter().map(|_| Mutex::default()).collect(),
             noted: Mutex::default(),
-            synced_after: recovery::synced_after(&directories),
+            synced: Mutex::default(),
             directories,
             unusable,
             attention,
@@ -170,7 +171,7 @@ impl Partitions {
             told: Mutex::new(ClusterImage::empty("")),
             relocations: Relocations::default(),
             unplaced: Mutex::default(),
-            leaderless: watch::Sender::default(),
+            reported: watch::Sender::default(),
             fetchers,
         })
     }

@@ -29,7 +29,7 @@ pub(crate) async fn handle(
     {
         response = response.with_unknown_tagged_field(tag::WITNESS_REPORTS, Bytes::new());
     }
-    let status = answer(controller, &req).await;
+    let status = answer(controller, &req, &mut response).await;
     if req.unknown_tagged_fields.contains_key(&tag::LEASE) {
         response = response.with_unknown_tagged_field(tag::LEASE, grant(controller).encode());
     }
@@ -48,6 +48,7 @@ pub(crate) async fn handle(
 async fn answer(
     controller: &ActiveController,
     req: &BrokerHeartbeatRequest,
+    response: &mut BrokerHeartbeatResponse,
 ) -> Result<BrokerStatus, Error> {
     let (id, epoch) = (req.broker_id.0, req.broker_epoch);
     let decisions = controller.decisions();
@@ -75,9 +76,11 @@ async fn answer(
     let field = req.unknown_tagged_fields.get(&tag::DISK_REPORT);
     let report = field.map(|it| disks::Report::decode(it));
     (controller.take_disk_report(id, epoch, report.unwrap_or_default())).await?;
-    let is_starting = req.current_metadata_offset < epoch;
-    if let Some(report) = BrokerReport::decode(&req.unknown_tagged_fields, is_starting) {
-        decisions.report_logs(id, epoch, report).await?;
+    if let Some(report) = BrokerReport::decode(&req.unknown_tagged_fields) {
+        let deletions = decisions.report_logs(id, epoch, report).await?;
+        if !deletions.logs.is_empty() {
+            response.unknown_tagged_fields.extend(deletions.encode());
+        }
     }
     Ok(status)
 }

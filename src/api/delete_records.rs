@@ -60,7 +60,9 @@ pub(crate) async fn handle(
     for deleted in deleted {
         outcomes.push(match deleted {
             Ok(Deleted { partition, start }) => {
-                let everywhere = partition.deleted(start, is_alive, deadline).await;
+                // A fenced member of the ISR may lead next.
+                let is_awaited = |id| is_alive(id) || partition.leadership().isr.contains(&id);
+                let everywhere = partition.deleted(start, is_awaited, deadline).await;
                 everywhere.map_err(Error::Partition)
             }
             Err(err) => Err(err),

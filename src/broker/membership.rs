@@ -24,17 +24,22 @@ use bytes::Bytes;
 use cluster::{self, ClusterImage};
 use config::features;
 use controller::{
-    decisions::{brokers::Registration, disks, recovery::Intact},
+    decisions::{
+        brokers::Registration,
+        disks,
+        recovery::{BrokerReport, Intact},
+    },
     error::{Error, Reason, Refusal},
 };
 use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     broker_registration_request::{Feature, Listener},
 };
-use network::{clock, stream::Security};
+use network::{clock, stream::Security, task};
 use protocol::{error::ErrorCode, extensions::tag, messages::cordon_log_dirs};
 use replication::lease::{Grant, Lease};
 use storage::directory::Directory;
+use tokio::sync::Semaphore;
 use tracing::warn;
 
 use self::{departures::Departures, witness::Witness};
@@ -46,7 +51,7 @@ const LOG: &str = "sordini::broker::lifecycle";
 /// The heartbeat interval of a broker that is catching up or shutting down.
 const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The longest interval between two reports of logs. An election may wait for the time to pass.
+/// The longest interval between two reports of logs. A new controller has none, and elections wait for them.
 const REPORT_INTERVAL: Duration = Duration::from_millis(800);
 
 /// A heartbeat is sent early if the lease ends within this time (ms).
@@ -70,6 +75,7 @@ pub(super) struct Membership {
     pub(super) departures: Departures,
     /// The heartbeats request a controlled shutdown. The broker still serves.
     wants_shutdown: AtomicBool,
+    deleting: Arc<Semaphore>,
 }
 
 impl Membership {
@@ -79,6 +85,7 @@ impl Membership {
             witness: Witness::new(host.node_id(), security, Arc::clone(host.contact())),
             departures: Departures::default(),
             wants_shutdown: AtomicBool::new(false),
+            deleting: Arc::new(Semaphore::new(1)),
         }
     }
 }
@@ -304,12 +311,12 @@ impl Broker {
         let mut served = false;
         let mut is_fenced = true;
         let mut reports = self.membership.witness.watch_reports();
-        let mut leaderless = self.partitions().watch_leaderless();
+        let mut logs = self.partitions().watch_reported();
         let mut states = self.disks().watch_report();
         loop {
             states.mark_unchanged();
             reports.mark_unchanged();
-            leaderless.mark_unchanged();
+            logs.mark_unchanged();
             let applied = self.partitions().applied_image();
             let leaving = applied.map_or_else(Vec::new, |image| self.leaving(&image));
             let another_leaves =
@@ -334,6 +341,9 @@ impl Broker {
                     self.membership
                         .witness
                         .set_wanted(fields.contains_key(&tag::WITNESS_REPORTS));
+                    if let Some(deletions) = BrokerReport::decode(fields) {
+                        self.advance_start_offsets(deletions);
+                    }
                     if fields.contains_key(&tag::LOAD_REPORT) {
                         self.disks().note_load_wanted();
                     }
@@ -354,13 +364,13 @@ impl Broker {
             let has_applied = self.partitions().applied_image().is_some();
             let pause = match has_applied && !served {
                 true => FAST_HEARTBEAT_INTERVAL.min(interval),
-                false if leaderless.borrow().is_empty() => interval,
+                false if logs.borrow().is_empty() => interval,
                 false => REPORT_INTERVAL.min(interval),
             };
             tokio::select! {
                 () = tokio::time::sleep(pause) => (),
                 Ok(()) = reports.changed() => (),
-                Ok(()) = leaderless.changed() => (),
+                Ok(()) = logs.changed() => (),
                 Ok(()) = states.changed() => (),
                 () = self.lease_is_ending(), if is_granted => (),
                 // Once the broker has applied an image, the controller may unfence it.
@@ -437,9 +447,9 @@ impl Broker {
 
     /// A node that is the whole quorum sends no heartbeats, which would carry its reports. Runs for as long as it is polled.
     pub(crate) async fn report_logs_to_own_controller(&self) {
-        let mut leaderless = self.partitions().watch_leaderless();
+        let mut logs = self.partitions().watch_reported();
         loop {
-            let has_reports = !leaderless.borrow_and_update().is_empty();
+            let has_reports = !logs.borrow_and_update().is_empty();
             if let Some(controller) = self
                 .link()
                 .own()
@@ -447,16 +457,30 @@ impl Broker {
             {
                 let (id, reports) = (self.node_id(), self.partitions().reports());
                 // A failed controller stops the node, so the error needs no handling here.
-                let _ = controller
+                if let Ok(deletions) = controller
                     .decisions()
                     .report_logs(id, self.epoch(), reports)
-                    .await;
+                    .await
+                {
+                    self.advance_start_offsets(deletions);
+                }
             }
             tokio::select! {
                 // The sender is in `self`.
-                _ = leaderless.changed() => (),
+                _ = logs.changed() => (),
                 () = tokio::time::sleep(REPORT_INTERVAL), if has_reports => (),
             }
+        }
+    }
+
+    /// Heartbeats do not wait for the disk. The controller repeats a request that is dropped because the last one still runs.
+    fn advance_start_offsets(&self, deletions: BrokerReport) {
+        if let Ok(permit) = Arc::clone(&self.membership.deleting).try_acquire_owned() {
+            let partitions = Arc::clone(self.partitions());
+            drop(task::spawn_blocking(move || {
+                partitions.advance_start_offsets(&deletions);
+                drop(permit);
+            }));
         }
     }
 

@@ -66,7 +66,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         task::spawn(cleaner::run(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
-        task::spawn(sync_after_fencings(Arc::clone(broker))),
+        task::spawn(sync_after_isr_shrinks(Arc::clone(broker))),
         every(broker, connection::SAMPLE_INTERVAL, look_after_clients),
         every(broker, MINUTE, Broker::count_refusals),
         every(broker, config.log_retention_check_interval, retain),
@@ -192,15 +192,12 @@ async fn watch_directories(broker: Arc<Broker>, to_tell: Arc<Notify>) {
     }
 }
 
-/// Waits a moment after a fencing, so that the sync does not delay the new leaders.
-async fn sync_after_fencings(broker: Arc<Broker>) {
-    let mut images = broker.router().watch_image();
+/// Waits a moment after an ISR has shrunk, so that the sync does not delay the new leaders.
+async fn sync_after_isr_shrinks(broker: Arc<Broker>) {
+    let mut reported = broker.partitions().watch_reported();
     loop {
         let is_due = async {
-            images
-                .wait_for(|it| it.brokers.values().any(|it| it.fenced))
-                .await
-                .ok()?;
+            reported.wait_for(|it| !it.is_empty()).await.ok()?;
             tokio::time::sleep(TICK / 2).await;
             Some(())
         };
@@ -208,7 +205,7 @@ async fn sync_after_fencings(broker: Arc<Broker>) {
             return;
         };
         tokio::select! {
-            () = blocking(&broker, |it| it.partitions().sync_after_fencings()) => (),
+            () = blocking(&broker, |it| it.partitions().sync_after_isr_shrinks()) => (),
             () = broker.disks().next_hang() => (),
         }
     }

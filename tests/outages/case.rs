@@ -20,8 +20,11 @@ pub(crate) enum Disk {
     /// Of the block device, while the node ran.
     Snapshot,
     Never,
+    /// After a reboot its logs cannot be read. The node registers, and exits again.
+    Broken,
 }
 
+/// [`Broken`] is left out, because only the third node gets it.
 const DISKS: [Disk; 8] = [
     Stopped, Killed, LostPower, Remounted, Empty, Backup, Snapshot, Never,
 ];
@@ -57,10 +60,10 @@ impl Case {
             for two in DISKS {
                 all.extend((one <= two).then(|| Self::of(&[one, two])));
                 // One node alone can do nothing, so the order matters only if all three return.
-                for three in DISKS
+                let thirds = DISKS
                     .into_iter()
-                    .filter(|it| *it == Never || one != Never && two != Never)
-                {
+                    .filter(|it| *it == Never || one != Never && two != Never);
+                for three in thirds.chain((one.max(two) <= Remounted).then_some(Broken)) {
                     let case = Self::of(&[one, two, three]);
                     all.push(case.clone().with_behind(1));
                     if one <= two {
@@ -81,6 +84,12 @@ impl Case {
         self.disks[usize::try_from(id - 1).expect("a node's id")]
     }
 
+    /// The nodes that run in the end.
+    pub(crate) fn returning(&self) -> impl Iterator<Item = i32> {
+        self.ids()
+            .filter(|id| !matches!(self.disk(*id), Never | Broken))
+    }
+
     /// Can these nodes elect a controller? A voter without metadata needs all others, and a majority without it is lost.
     pub(crate) fn has_quorum(&self, running: &[i32]) -> bool {
         let (count, majority) = (self.disks.len(), self.disks.len() / 2 + 1);
@@ -89,22 +98,33 @@ impl Case {
     }
 
     /// Do the disks of these nodes show that no other disk has more of a topic?
-    pub(crate) fn is_proven(&self, running: &[i32], is_synced: bool) -> bool {
-        let mut in_sync = self.ids().filter(|id| self.behind != Some(*id));
-        let is_whole = |disk| disk == Killed || is_synced && matches!(disk, LostPower | Remounted);
-        in_sync
-            .clone()
-            .any(|id| running.contains(&id) && is_whole(self.disk(id)))
-            || in_sync.all(|id| running.contains(&id) && !matches!(self.disk(id), Empty | Backup))
+    pub(crate) fn is_proven(&self, running: &[i32], is_synced: bool, min_isr: usize) -> bool {
+        let in_sync = || self.ids().filter(|id| self.behind != Some(*id));
+        let with = |disks: &'static [Disk]| {
+            in_sync().filter(|id| running.contains(id) && disks.contains(&self.disk(*id)))
+        };
+        // Nodes stop in the order of their ids. Nothing is committed after the stop that leaves too few of them.
+        let left_after = |id| {
+            in_sync()
+                .filter(|it| id < *it || self.disk(*it) != Stopped)
+                .count()
+        };
+        0 < with(&[Killed]).count()
+            || with(&[Stopped]).any(|id| left_after(id) < min_isr)
+            || is_synced && 2 <= with(&[LostPower, Remounted, Snapshot]).count()
+            || with(&[Stopped, LostPower, Remounted, Snapshot]).eq(in_sync())
     }
 
-    /// Do the disks of these nodes look as if the last records had never been written? Nothing tells a snapshot from a power cut, and
-    /// old metadata does not know what is newer.
-    pub(crate) fn is_misleading(&self, running: &[i32]) -> bool {
-        running.iter().any(|id| self.disk(*id) == Snapshot)
-            || running
+    /// Do the disks of these nodes look as if the last records had never been written? Two restored disks confirm each other where every
+    /// write is synced, and old metadata does not know what is newer.
+    pub(crate) fn is_misleading(&self, running: &[i32], is_synced: bool) -> bool {
+        let disks = || {
+            running
                 .iter()
-                .all(|id| self.disk(*id) == Backup || self.behind == Some(*id))
+                .map(|id| (self.behind != Some(*id)).then(|| self.disk(*id)))
+        };
+        is_synced && disks().all(|it| matches!(it, Some(Snapshot | Backup)))
+            || disks().all(|it| matches!(it, Some(Backup) | None))
     }
 }
 

@@ -4,7 +4,8 @@ use std::{
     collections::BTreeMap,
     env,
     fmt::Display,
-    fs,
+    fs::{self, Permissions},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
     process::Command,
     sync::{Arc, LazyLock},
@@ -12,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use kafka_protocol::messages::MetadataRequest;
+use kafka_protocol::messages::{DescribeTopicPartitionsRequest, MetadataRequest};
 use nix::sys::signal::Signal;
 use protocol::batch::Header;
 
@@ -25,7 +26,8 @@ use crate::{
         produce_request,
         roaming::{Link, Wanted, are_in_sync},
         small_disk::SmallDisk,
-        wait::{until, until_ok},
+        values,
+        wait::until_ok,
     },
 };
 
@@ -58,7 +60,7 @@ pub(crate) struct Cluster {
     pub(crate) program: Program,
     /// How many records each partition has acknowledged. The value of each is its offset.
     pub(crate) acknowledged: i64,
-    /// How many of them each node's disk holds when it returns.
+    /// How many of them each node's disk holds after the outage, also if it never returns.
     pub(crate) held: BTreeMap<(i32, Partition), i64>,
     /// The nodes that were started since the outage, each with the size of its log file before.
     started: BTreeMap<i32, usize>,
@@ -69,6 +71,10 @@ pub(crate) struct Cluster {
 
 pub(crate) fn is_synced((topic, _): Partition) -> bool {
     topic.starts_with("synced")
+}
+
+pub(crate) fn min_isr((topic, _): Partition) -> usize {
+    TOPICS.iter().find(|it| it.0 == topic).expect("a topic").1
 }
 
 /// Returns the first success of `check`. It pauses longer than other tests do, because many cases wait for seconds side by side.
@@ -105,16 +111,10 @@ impl Cluster {
             }
             cluster.bucket.iter().for_each(Bucket::until_grown);
             cluster.write();
-            let epoch = cluster
-                .note(ids[0])
-                .lines()
-                .nth(1)
-                .unwrap_or_default()
-                .to_owned();
             cluster.end(ids);
             acknowledged.extend(ids.iter().map(|id| (*id, cluster.acknowledged)));
             if ids == &behind {
-                cluster.until_long_fenced(&format!("{}:{epoch}", behind[0]), &others);
+                cluster.until_long_fenced(&others);
             }
         }
         for id in case.ids() {
@@ -181,6 +181,32 @@ impl Cluster {
         self.run(id, self.case.disk(id) == Disk::LostPower);
     }
 
+    /// Starts the nodes that return together. A broken one registers beside the first, before any log can be compared.
+    pub(crate) fn start_together(&mut self, ids: &[i32]) {
+        self.start(ids[0]);
+        if let Some(broken) = self
+            .case
+            .ids()
+            .find(|id| self.case.disk(*id) == Disk::Broken)
+        {
+            let folders = Vec::from_iter(
+                self.partitions()
+                    .into_iter()
+                    .map(|it| self.folder(broken, it)),
+            );
+            let set_mode = |mode| {
+                folders.iter().for_each(|it| {
+                    fs::set_permissions(it, Permissions::from_mode(mode)).expect("a log")
+                })
+            };
+            set_mode(0);
+            self.run(broken, true);
+            self.nodes.ended(broken);
+            set_mode(0o755);
+        }
+        ids[1..].iter().for_each(|id| self.start(*id));
+    }
+
     pub(crate) fn kill(&mut self, id: i32) {
         self.started.remove(&id);
         self.nodes.kill(id);
@@ -226,9 +252,26 @@ impl Cluster {
         self.nodes.home(id).join(METADATA)
     }
 
+    fn folder(&self, id: i32, (topic, index): Partition) -> PathBuf {
+        self.data(id).join(format!("{topic}-{index}"))
+    }
+
+    /// The records that a node has in `.cut` files that its log names.
+    pub(crate) fn kept(&self, id: i32, partition: Partition) -> Vec<(i64, String)> {
+        let files = fs::read_dir(self.folder(id, partition))
+            .into_iter()
+            .flatten();
+        let paths = files.map(|it| it.expect("a file").path());
+        let log = self.nodes.log(id);
+        let kept = paths.filter(|it| {
+            it.extension().is_some_and(|it| it == "cut") && log.contains(&it.display().to_string())
+        });
+        Vec::from_iter(kept.flat_map(|it| values(fs::read(it).expect("it is read").into())))
+    }
+
     /// How many records a node's segment has.
-    pub(crate) fn stored(&self, id: i32, (topic, index): Partition) -> i64 {
-        let path = self.data(id).join(format!("{topic}-{index}/{:020}.log", 0));
+    pub(crate) fn stored(&self, id: i32, partition: Partition) -> i64 {
+        let path = self.folder(id, partition).join(format!("{:020}.log", 0));
         let (bytes, mut position, mut end_offset) = (fs::read(path).unwrap_or_default(), 0, 0);
         while let Some(header) = Header::parse(&bytes[position..])
             .ok()
@@ -248,7 +291,7 @@ impl Cluster {
     }
 
     /// Gives each partition two records with `acks=all`. Only the second append to a log goes through the journal.
-    pub(crate) fn write(&mut self) {
+    fn write(&mut self) {
         for (topic, index) in self.partitions() {
             let mut link = Link::new(&self.nodes.bootstrap(), Wanted::Leader(topic, index));
             for offset in self.acknowledged..self.acknowledged + 2 {
@@ -266,7 +309,7 @@ impl Cluster {
     }
 
     /// The nodes that are stopped go first. The others end at one moment, so that no controller sees it.
-    pub(crate) fn end(&mut self, ids: &[i32]) {
+    fn end(&mut self, ids: &[i32]) {
         let (stopped, others): (Vec<i32>, Vec<i32>) = ids
             .iter()
             .partition(|id| self.case.disk(**id) == Disk::Stopped);
@@ -347,30 +390,31 @@ impl Cluster {
         self.until_in_sync();
     }
 
-    /// Within a second or so, the other nodes note that they have synced their logs since the fencing of this `ID:EPOCH`.
-    fn until_long_fenced(&self, broker: &str, others: &[i32]) {
+    /// Within a second or so, the other nodes have synced their logs, and the last known ELRs are empty.
+    fn until_long_fenced(&self, others: &[i32]) {
         for other in others {
             self.nodes
                 .until("it is fenced", *other, |it| brokers(it) == others);
-            until(|| {
-                self.program == Program::Kafka
-                    || self.note(*other).split_whitespace().any(|it| it == broker)
+            self.nodes.until("the logs are synced", *other, |it| {
+                let topics = it
+                    .call(0, &DescribeTopicPartitionsRequest::default())
+                    .topics;
+                let mut partitions = topics.iter().flat_map(|it| &it.partitions);
+                partitions.all(|it| {
+                    it.leader_id.0 < 0 || it.last_known_elr.as_ref().is_none_or(Vec::is_empty)
+                })
             });
         }
     }
 
-    fn note(&self, id: i32) -> String {
-        fs::read_to_string(self.data(id).join(".sordini_registration")).unwrap_or_default()
-    }
-
     /// The node has ended when so many records were `acknowledged`.
-    pub(crate) fn change_disk(&mut self, id: i32, acknowledged: i64) {
+    fn change_disk(&mut self, id: i32, acknowledged: i64) {
         let disk = self.case.disk(id);
         match disk {
-            Disk::Stopped | Disk::Killed => (),
+            Disk::Stopped | Disk::Killed | Disk::Never | Disk::Broken => (),
             Disk::LostPower | Disk::Remounted => self.disks[&id].restore_power(),
             Disk::Snapshot => self.disks[&id].restore_snapshot(),
-            Disk::Empty | Disk::Never | Disk::Backup => self.nodes.lose_metadata(id),
+            Disk::Empty | Disk::Backup => self.nodes.lose_metadata(id),
         }
         if disk == Disk::Backup {
             fs::rename(self.nodes.home(id).join("backup"), self.data(id)).expect("a backup");
@@ -385,6 +429,9 @@ impl Cluster {
                 self.stored(id, partition)
             };
             self.held.insert((id, partition), count);
+        }
+        if disk == Disk::Never {
+            self.nodes.lose_metadata(id);
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The rules for every outage.
 //!
-//! - A partition that serves has every acknowledged record of the disks that have returned. It also has those of a disk that returns
-//!   later, unless no running node could have known of them. Then it gets them back.
+//! - A partition that serves has every acknowledged record that any disk holds, also one that is away. Where no running node could have
+//!   known of the missing records, their node keeps them in `.cut` files when it returns.
+//! - A partition takes a write as soon as it serves, and keeps that record too.
 //! - A partition serves by itself whenever the disks that have returned prove that nothing is missing.
 //! - Otherwise a message names the next step. After that step, the partition serves all that the disks hold.
 
@@ -12,11 +13,14 @@ use std::{
 
 use crate::{
     bucket::Bucket,
-    case::{Case, Disk},
-    cluster::{Cluster, Partition, Program, eventually, is_synced},
-    common::{fetch_request, values, wait::becomes_true},
+    case::Case,
+    cluster::{Cluster, Partition, Program, eventually, is_synced, min_isr},
+    common::{Client, batch, fetch_request, produce_request, values, wait::becomes_true},
     operator,
 };
+
+/// An offset and a value.
+type Record = (i64, String);
 
 /// What an operator has had to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,10 +41,10 @@ pub(crate) struct Outcome {
 pub(crate) fn judge(case: &Case) -> Option<Outcome> {
     let bucket = tiered::IS_BUILT.then(|| Bucket::new(case.disks.len()));
     let mut cluster = Cluster::after(case, Program::Sordini, bucket)?;
-    let mut has_served_early = false;
+    let (mut early, mut written) = (BTreeSet::new(), BTreeMap::new());
     let mut has_controller = false;
     for ids in returns(case) {
-        ids.into_iter().for_each(|id| cluster.start(id));
+        cluster.start_together(&ids);
         let running = cluster.started();
         has_controller = case.has_quorum(&running);
         if !has_controller {
@@ -53,19 +57,25 @@ pub(crate) fn judge(case: &Case) -> Option<Outcome> {
         for partition in cluster.partitions() {
             let Some(leader) = leaders.get(&partition) else {
                 assert!(
-                    !case.is_proven(&running, is_synced(partition)),
+                    !case.is_proven(&running, is_synced(partition), min_isr(partition)),
                     "{partition:?} waits: {:?}",
                     operator::dry_run(&cluster)
                 );
                 continue;
             };
-            if cluster.stored(*leader, partition) < most(&cluster, case.ids(), partition) {
-                assert!(
-                    case.is_misleading(&running),
-                    "{partition:?} serves without records of the node that is away"
-                );
-                has_served_early = true;
+            if written.contains_key(&partition) {
+                continue;
             }
+            let stored = cluster.stored(*leader, partition);
+            if stored < most(&cluster, case.ids(), partition) {
+                let is_best = most(&cluster, running.iter().copied(), partition) <= stored;
+                assert!(
+                    is_best && case.is_misleading(&running, is_synced(partition)),
+                    "{partition:?} serves only {stored} records"
+                );
+                early.insert(partition);
+            }
+            written.insert(partition, write(&cluster, partition));
         }
     }
 
@@ -79,11 +89,18 @@ pub(crate) fn judge(case: &Case) -> Option<Outcome> {
         step = step.max(Step::Election);
     }
     for partition in cluster.partitions() {
-        let count = most(&cluster, case.ids(), partition);
+        let mut expected = first(most(&cluster, case.returning(), partition));
+        expected.extend(written.remove(&partition));
         eventually(|| {
-            serves(&cluster, partition, count)
-                .then_some(())
-                .ok_or(format!("{partition:?} does not serve {count} records"))
+            let mut found =
+                read(&cluster, partition).ok_or(format!("{partition:?} does not serve"))?;
+            if early.contains(&partition) {
+                found.extend(case.returning().flat_map(|id| cluster.kept(id, partition)));
+            }
+            let lost = expected.iter().find(|it| !found.contains(it));
+            lost.map_or(Ok(()), |it| {
+                Err(format!("{partition:?} has {found:?}, and lacks {it:?}"))
+            })
         });
     }
     if let Some(bucket) = &cluster.bucket {
@@ -91,18 +108,23 @@ pub(crate) fn judge(case: &Case) -> Option<Outcome> {
     }
     Some(Outcome {
         step,
-        has_served_early,
+        has_served_early: !early.is_empty(),
     })
 }
 
-/// The partitions that serve every acknowledged record without an operator, once the nodes have returned.
+/// The partitions that serve without an operator, once the nodes have returned. Each must have all that the nodes hold which were in sync.
 pub(crate) fn served_whole(mut cluster: Cluster) -> BTreeSet<Partition> {
     /// Apache Kafka waits for the sessions of the earlier processes, and for followers that lag.
     const KAFKA_TIMEOUT: Duration = Duration::from_secs(60);
-    returns(&cluster.case)
-        .concat()
-        .into_iter()
-        .for_each(|id| cluster.start(id));
+    let case = cluster.case.clone();
+    cluster.start_together(&returns(&case).concat());
+    let count = |partition| {
+        most(
+            &cluster,
+            case.ids().filter(|id| case.behind != Some(*id)),
+            partition,
+        )
+    };
     let timeout = match cluster.program {
         Program::Kafka => KAFKA_TIMEOUT,
         Program::Sordini => KAFKA_TIMEOUT / 4,
@@ -112,15 +134,15 @@ pub(crate) fn served_whole(mut cluster: Cluster) -> BTreeSet<Partition> {
         let left = Vec::from_iter(partitions.iter().copied().filter(|it| !whole.contains(it)));
         whole.extend(
             left.into_iter()
-                .filter(|it| serves(&cluster, *it, cluster.acknowledged)),
+                .filter(|it| serves(&cluster, *it, count(*it))),
         );
         whole.len() == partitions.len()
     });
     whole
 }
 
-/// Waits until no election is due among the nodes that were started, and each leader has all that their disks hold. Returns the leaders,
-/// or `None` if a node has stopped for a recovery of the metadata.
+/// Waits until no election is due among the nodes that were started. Returns the leaders, or `None` if a node has stopped for a recovery of
+/// the metadata.
 pub(crate) fn settle(cluster: &Cluster) -> Option<BTreeMap<Partition, i32>> {
     let running = cluster.started();
     eventually(|| {
@@ -138,11 +160,7 @@ pub(crate) fn settle(cluster: &Cluster) -> Option<BTreeMap<Partition, i32>> {
             .ok_or("a node has exited")?;
         for partition in cluster.partitions() {
             let is_settled = match (leaders.get(&partition), waiting.get(&partition)) {
-                (Some(id), None) => {
-                    running.contains(id)
-                        && most(cluster, running.iter().copied(), partition)
-                            <= cluster.stored(*id, partition)
-                }
+                (Some(id), None) => running.contains(id),
                 (None, Some(it)) => operator::is_needed(it, &running),
                 _ => false,
             };
@@ -159,34 +177,42 @@ pub(crate) fn settle(cluster: &Cluster) -> Option<BTreeMap<Partition, i32>> {
 }
 
 /// Can a consumer read at least the first `count` records?
-pub(crate) fn serves(cluster: &Cluster, (topic, index): Partition, count: i64) -> bool {
+pub(crate) fn serves(cluster: &Cluster, partition: Partition, count: i64) -> bool {
+    read(cluster, partition).is_some_and(|it| it.starts_with(&first(count)))
+}
+
+fn first(count: i64) -> Vec<Record> {
+    Vec::from_iter((0..count).map(|offset| (offset, offset.to_string())))
+}
+
+fn read(cluster: &Cluster, partition @ (topic, index): Partition) -> Option<Vec<Record>> {
     let request = fetch_request(topic, index, 0).with_max_wait_ms(0);
-    let read = |id: i32| {
-        let mut client = cluster.client(id)?;
-        let leader = *cluster.leaders(&mut client)?.get(&(topic, index))?;
-        let mut response = (leader == id).then(|| client.try_call(12, &request).ok())??;
-        let partition = response
-            .responses
-            .pop()?
-            .partitions
-            .pop()
-            .filter(|it| it.error_code == 0)?;
-        Some(values(partition.records.unwrap_or_default()))
+    let mut response = leader(cluster, partition)?.try_call(12, &request).ok()?;
+    let fetched = response.responses.pop()?.partitions.pop()?;
+    (fetched.error_code == 0).then(|| values(fetched.records.unwrap_or_default()))
+}
+
+/// Returns when one more record is acknowledged.
+fn write(cluster: &Cluster, partition @ (topic, index): Partition) -> Record {
+    let request = produce_request(topic, index, batch(&["new"]));
+    let attempt = || {
+        let mut response = leader(cluster, partition)?.try_call(9, &request).ok()?;
+        let appended = response.responses.pop()?.partition_responses.pop()?;
+        (appended.error_code == 0).then(|| (appended.base_offset, "new".to_owned()))
     };
-    let expected = Vec::from_iter((0..count).map(|offset| (offset, offset.to_string())));
-    cluster
-        .started()
-        .into_iter()
-        .filter_map(read)
-        .any(|it| it.starts_with(&expected))
+    eventually(|| attempt().ok_or(format!("{partition:?} takes no write")))
+}
+
+fn leader(cluster: &Cluster, partition: Partition) -> Option<Client> {
+    cluster.started().into_iter().find_map(|id| {
+        let mut client = cluster.client(id)?;
+        (*cluster.leaders(&mut client)?.get(&partition)? == id).then_some(client)
+    })
 }
 
 /// The nodes that return first, and the last one.
 fn returns(case: &Case) -> Vec<Vec<i32>> {
-    let (first, last): (Vec<i32>, _) = case
-        .ids()
-        .filter(|id| case.disk(*id) != Disk::Never)
-        .partition(|id| *id < 3);
+    let (first, last): (Vec<i32>, _) = case.returning().partition(|id| *id < 3);
     [first, last]
         .into_iter()
         .filter(|it| !it.is_empty())

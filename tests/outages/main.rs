@@ -6,7 +6,7 @@
 //! bucket     a tiered topic with a running producer, and the tools for it
 //! judge      the rules, the same for every case
 //! operator   takes the step that a node's message names
-//! stories    outages with writes or an operator in between
+//! stories    outages with an operator in between
 //! ```
 //!
 //! `make test` runs a sample, and `make verify` all cases and the comparison with Apache Kafka. `OUTAGES=TEXT` chooses the cases whose
@@ -40,14 +40,14 @@ fn a_snapshot_does_not_outrank_a_replica_that_starts_with_it() {
 }
 
 #[test]
-fn a_snapshot_gives_way_to_a_replica_that_returns_later() {
+fn a_replica_that_returns_after_two_snapshots_keeps_its_records_in_files() {
     check(Case::of(&[Snapshot, Snapshot, Killed]), Step::None);
 }
 
 #[test]
 fn no_partition_waits_for_a_node_that_was_behind() {
     check(
-        Case::of(&[LostPower, Remounted, Never]).with_behind(3),
+        Case::of(&[LostPower, Remounted, Broken]).with_behind(3),
         Step::None,
     );
 }
@@ -104,6 +104,9 @@ fn apache_kafka_serves_all_records_of_no_partition_for_which_sordini_waits() {
         Case::of(&[LostPower, LostPower, LostPower]),
         Case::of(&[LostPower, LostPower, Never]),
         Case::of(&[LostPower, LostPower, Never]).with_behind(3),
+        Case::of(&[LostPower, LostPower, Never]).with_behind(1),
+        Case::of(&[LostPower, LostPower, Broken]).with_behind(3),
+        Case::of(&[Stopped, Stopped, Never]),
         Case::of(&[Stopped, Killed, Never]),
         Case::of(&[Remounted, Killed, Never]),
         Case::of(&[Snapshot, LostPower, LostPower]),

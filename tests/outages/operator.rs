@@ -44,9 +44,7 @@ fn dry_run_of_all(cluster: &Cluster) -> Option<Vec<(String, i32, Description)>> 
 /// Will the partition wait for as long as only these brokers run?
 pub(crate) fn is_needed(waiting: &Description, running: &[i32]) -> bool {
     let is_settled = |it: &Replica| match running.contains(&it.broker_id) {
-        true if it.log.is_some() => !["in the ISR", "eligible", "away"]
-            .iter()
-            .any(|word| it.state.contains(word)),
+        true if it.log.is_some() => !it.state.ends_with("away"),
         true => it.state.ends_with("log missing"),
         false => it.state.ends_with("away"),
     };

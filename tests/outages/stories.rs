@@ -1,4 +1,4 @@
-//! Outages with writes or an operator in between, which the cases do not have.
+//! Outages with an operator in between, which the cases do not have.
 
 use std::fs;
 
@@ -11,14 +11,7 @@ use kafka_protocol::messages::{
 use crate::{
     case::{Case, Disk::*},
     cluster::{Cluster, Partition, Program, eventually},
-    common::{
-        Client, batch,
-        nodes::brokers,
-        produce_request,
-        roaming::{Link, Wanted, are_in_sync},
-        topic_name,
-        wait::until,
-    },
+    common::{Client, nodes::brokers, roaming::are_in_sync, topic_name, wait::until},
     judge::{serves, settle},
     operator::{self, leader_election},
 };
@@ -80,68 +73,22 @@ fn what_is_cut_after_a_forced_election_is_kept() {
     };
     (1..=2).for_each(|id| cluster.start(id));
     settle(&cluster);
+    let shown =
+        leader_election(&cluster, "--dry-run --topic unsynced --partition 0").expect("a table");
+    let row = format!("unsynced 0 2 {}", cluster.stored(2, UNSYNCED));
+    assert!(
+        shown
+            .lines()
+            .any(|it| it.split_whitespace().take(4).eq(row.split(' '))),
+        "{shown}"
+    );
     assert!(operator::elect(&cluster));
     cluster.start(3);
     until(|| cluster.client(3).is_some_and(|mut it| are_in_sync(&mut it)));
     assert_eq!(
-        cluster.stored(3, UNSYNCED) + kept_records(&cluster, 3, UNSYNCED),
+        cluster.stored(3, UNSYNCED) + i64::try_from(cluster.kept(3, UNSYNCED).len()).expect("few"),
         cluster.acknowledged
     );
-}
-
-#[test]
-fn a_late_replica_keeps_committed_records_until_the_operator_chooses() {
-    let case = Case::of(&[Snapshot, Snapshot, Killed]);
-    let checkpoints = "replica.high.watermark.checkpoint.interval.ms=100";
-    let Some(mut cluster) = Cluster::new(&case, Program::Sordini, checkpoints) else {
-        return;
-    };
-    cluster.write();
-    cluster.disks.values().for_each(|it| it.take_snapshot());
-    cluster.write();
-    let checkpoint = cluster.data(3).join("replication-offset-checkpoint");
-    until(|| fs::read_to_string(&checkpoint).is_ok_and(|it| it.contains("\nsynced 0 4\n")));
-    cluster.end(&[1, 2, 3]);
-    (1..=3).for_each(|id| cluster.change_disk(id, 4));
-    (1..=2).for_each(|id| cluster.start(id));
-    settle(&cluster);
-    let mut link = Link::new(
-        &cluster.nodes.bootstrap(),
-        Wanted::Leader(SYNCED.0, SYNCED.1),
-    );
-    link.call(
-        9,
-        &produce_request(SYNCED.0, SYNCED.1, batch(&["new"])),
-        |it| it.responses[0].partition_responses[0].error_code,
-    );
-
-    cluster.start(3);
-    until(|| cluster.has_logged(3, "This replica keeps them, and stops following"));
-    assert_eq!(cluster.stored(3, SYNCED), cluster.acknowledged);
-    let shown =
-        leader_election(&cluster, "--dry-run --topic synced --partition 0").expect("a table");
-    assert!(
-        shown.starts_with("1 partition waits for an operator, because its leader lacks records"),
-        "{shown}"
-    );
-    let late = shown
-        .lines()
-        .find(|it| it.ends_with("out of sync"))
-        .expect("a row");
-    let cells = Vec::from_iter(late.split_whitespace());
-    assert_eq!(
-        (cells[2], cells[3], cells[5]),
-        ("3", &*cluster.acknowledged.to_string(), "1"),
-        "{shown}"
-    );
-
-    leader_election(
-        &cluster,
-        "--election-type unclean --all-topic-partitions --replica 3",
-    )
-    .expect("it is elected");
-    until(|| serves(&cluster, SYNCED, cluster.acknowledged));
-    until(|| (1..=2).all(|id| kept_records(&cluster, id, SYNCED) == 1));
 }
 
 #[test]
@@ -211,17 +158,4 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
 
 fn after(case: &Case) -> Cluster {
     Cluster::after(case, Program::Sordini, None).expect("it needs no file system")
-}
-
-/// How many records a node has in `.cut` files that its log names.
-fn kept_records(cluster: &Cluster, id: i32, (topic, index): Partition) -> i64 {
-    let files = fs::read_dir(cluster.data(id).join(format!("{topic}-{index}"))).expect("a log");
-    let paths = files.map(|it| it.expect("a file").path());
-    let kept = paths.filter(|it| {
-        it.extension().is_some_and(|it| it == "cut")
-            && cluster.has_logged(id, &it.display().to_string())
-    });
-    let records =
-        kept.flat_map(|it| crate::common::values(fs::read(it).expect("it is read").into()));
-    i64::try_from(records.count()).expect("few")
 }

@@ -104,6 +104,20 @@ impl Volume {
             .collect()
     }
 
+    /// The metadata log from this byte on. It is empty on a node that has begun with a snapshot of the metadata.
+    pub(crate) fn metadata_from(&self, position: usize) -> Vec<u8> {
+        let content = &self.state().content;
+        let file = content.find(
+            &self
+                .log_dir
+                .join("__cluster_metadata-0/00000000000000000000.log"),
+        );
+        let bytes = file
+            .into_iter()
+            .find_map(|it| content.data(it).bytes.get(position..));
+        bytes.unwrap_or_default().to_vec()
+    }
+
     fn enter(&self, call: Call, path: &Path) -> io::Result<MutexGuard<'_, State>> {
         simulator::preempt();
         while call != Call::Read && self.state().health == Health::Hung {

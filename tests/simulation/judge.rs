@@ -2,6 +2,7 @@
 
 mod copies;
 mod exceptions;
+mod members;
 mod tests;
 
 use std::{

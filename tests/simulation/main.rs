@@ -40,8 +40,7 @@ use std::{
 /// Any change to the product can give a seed another course. A fault that a seed has found therefore gets a test of its own.
 #[test]
 fn fixed_seeds_keep_all_promises() {
-    // Partitions can wait for a casualty, which is a known limit in `docs/durability.md`.
-    let counts = seeds::run_all(0..12, "-casualty");
+    let counts = seeds::run_all(0..12, "");
     assert!(1000 < counts["acknowledged records"] && 100 < counts["commits"]);
 }
 

@@ -4,6 +4,7 @@ mod cluster;
 mod disks;
 mod leases;
 mod metadata;
+mod outages;
 mod quotas;
 mod silence;
 mod stalls;
@@ -55,16 +56,19 @@ fn simulate(body: fn()) {
 /// Returns when one of these nodes has logged the text.
 #[track_caller]
 fn until_logged(ids: &[i32], text: &str) {
-    let hosts = Vec::from_iter(ids.iter().copied().map(host));
     until_ok(|| {
-        let lines = LINES.lock().unwrap();
-        let is_logged = lines
-            .iter()
-            .any(|(host, line)| hosts.contains(host) && line.contains(text));
-        is_logged
+        is_logged(ids, text)
             .then_some(())
             .ok_or(format!("none of {ids:?} logs {text:?}"))
     });
+}
+
+fn is_logged(ids: &[i32], text: &str) -> bool {
+    let hosts = Vec::from_iter(ids.iter().copied().map(host));
+    let lines = LINES.lock().unwrap();
+    lines
+        .iter()
+        .any(|(host, line)| hosts.contains(host) && line.contains(text))
 }
 
 #[track_caller]

@@ -112,6 +112,7 @@ impl World {
         let end = now() + time;
         while now() < end {
             pause(TICK.min(end - now()));
+            self.copies.follow_metadata(&self.nodes);
             while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now()) {
                 self.repairs.remove(due).1(self);
             }
@@ -132,7 +133,6 @@ impl World {
                 if *self.starts.entry(*id).or_insert(now() + delay) <= now() {
                     info!("node {id} starts");
                     self.starts.remove(id);
-                    self.copies.note_start(*id);
                     node.start();
                 }
             }
@@ -179,14 +179,19 @@ impl World {
         match self.setup.is_synced {
             // Whatever this destroys must not have been acknowledged.
             true => remount(),
-            false => self.damage(id, remount),
+            false => self.damage(id, false, remount),
         }
     }
 
     /// For a fault that may destroy acknowledged records.
-    pub(crate) fn damage(&mut self, id: i32, fault: impl FnOnce()) {
-        self.copies
-            .destroy(&self.judge, &self.nodes[&id], &self.nodes, fault);
+    pub(crate) fn damage(&mut self, id: i32, is_snapshot: bool, fault: impl FnOnce()) {
+        self.copies.destroy(
+            &self.judge,
+            &self.nodes[&id],
+            &self.nodes,
+            is_snapshot,
+            fault,
+        );
     }
 
     /// Of nodes and clients.

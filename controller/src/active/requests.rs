@@ -26,7 +26,7 @@ use crate::{
         producer_ids::{self, Block},
         quotas,
         reassignments::{self, Reassignment},
-        recovery::{self, BrokerReport, Intact, Outcome, Reports},
+        recovery::{self, BrokerReport, Intact, Reports},
         scram,
         tokens::{self, Lifetimes, NewToken},
         topics::{self, Created, Deleted, MorePartitions, NewTopic, TopicRef},
@@ -165,44 +165,40 @@ impl Controller {
             .await
     }
 
-    /// Replaces a broker's log reports, and runs the leader elections that have waited for them.
+    /// Replaces a broker's log reports, and makes the changes that have waited for them. Returns its [`Reports::deletions`].
     #[doc(hidden)]
     pub async fn report_logs(
         &self,
         id: i32,
         epoch: i64,
         report: BrokerReport,
-    ) -> Result<(), Error> {
+    ) -> Result<BrokerReport, Error> {
         let (image, reports) = (self.image(), Arc::clone(&self.shared.reports));
-        lock(&reports).note(&image, id, epoch, report, clock::steady_now());
-        if !lock(&reports).allow_election(&image) {
-            return Ok(());
+        lock(&reports).note(&image, id, epoch, report);
+        let deletions = lock(&reports).deletions(&image, id);
+        if !lock(&reports).allow_change(&image) {
+            return Ok(deletions);
         }
-        let elected = self.propose(move |ctx| recovery::elect(ctx, &lock(&reports)));
-        for (partition, outcome) in elected.await? {
-            match outcome {
-                Outcome::Claimed(leader) => tracing::info!(
+        let decided = self.propose(move |ctx| recovery::decide(ctx, &lock(&reports)));
+        for elected in decided.await? {
+            let (partition, leader) = (elected.partition, elected.leader);
+            match elected.is_clean {
+                true => tracing::info!(
                     target: LOG,
                     partition,
                     leader,
                     "the replicas' logs were compared, and the best one leads"
                 ),
-                Outcome::Best(leader) => tracing::warn!(
+                false => tracing::warn!(
                     target: LOG,
                     partition,
                     leader,
                     "no replica was known to have all committed records: the one with the best log leads. Records that no replica had \
                      synced may be lost"
                 ),
-                Outcome::SteppedDown(replica) => tracing::warn!(
-                    target: LOG,
-                    partition,
-                    replica,
-                    "a replica has returned with records that the leader lacks, so the logs are compared again"
-                ),
             }
         }
-        Ok(())
+        Ok(deletions)
     }
 
     pub async fn unregister_broker(&self, id: i32) -> Result<Result<(), Refusal>, Error> {

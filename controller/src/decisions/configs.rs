@@ -10,11 +10,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use balancer::LEADER_RACKS;
 use cluster::{ClusterImage, Resource, ResourceKind, Topic};
-use protocol::records::metadata::{
-    ClearElrRecord, ConfigRecord, MetadataRecord, PartitionChangeRecord,
-};
+use protocol::records::metadata::{ClearElrRecord, ConfigRecord, MetadataRecord};
 
-use super::{Decision, features::ELIGIBLE_LEADER_REPLICAS, partition_change::unchanged};
+use super::{Decision, features::ELIGIBLE_LEADER_REPLICAS, partition_change::unchanged, recovery};
 use crate::error::{Reason, Refusal};
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
@@ -191,27 +189,34 @@ fn clear_eligible(image: &ClusterImage, topic: &str) -> Vec<MetadataRecord> {
     let topic_name = topic.to_owned();
     let mut records = vec![MetadataRecord::ClearElr(ClearElrRecord { topic_name })];
     match topic {
-        "" => records.extend(image.topics().flat_map(|it| restore_offline_elr(it))),
+        "" => records.extend(image.topics().flat_map(|it| restore_elr(image, it))),
         name => records.extend(
             image
                 .topic(name)
                 .into_iter()
-                .flat_map(|it| restore_offline_elr(it)),
+                .flat_map(|it| restore_elr(image, it)),
         ),
     }
     records
 }
 
-/// Restores the ELR of partitions with an empty ISR. They commit nothing, so their ELR still has all committed records. Without it,
-/// only an unclean election could give them a leader.
-fn restore_offline_elr(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
-    let offline = topic.partitions.iter().filter(|(_, it)| it.isr.is_empty());
-    offline.map(|(index, it)| {
-        MetadataRecord::PartitionChange(PartitionChangeRecord {
-            eligible_leader_replicas: Some(it.eligible_leader_replicas.clone()),
-            last_known_elr: Some(it.last_known_eligible_leader_replicas.clone()),
-            ..unchanged(topic.id, *index)
-        })
+/// Restores what is still true after a `ClearElrRecord`. No replica leaves the last synced ISR. A partition with an empty ISR commits
+/// nothing, so its ELR still has all committed records.
+fn restore_elr(image: &ClusterImage, topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
+    topic.partitions.iter().filter_map(|(index, it)| {
+        let (last_known, mut record) = (
+            &it.last_known_eligible_leader_replicas,
+            unchanged(topic.id, *index),
+        );
+        if it.isr.is_empty() {
+            record.eligible_leader_replicas = Some(it.eligible_leader_replicas.clone());
+            record.last_known_elr = Some(last_known.clone());
+        } else if recovery::compares_logs(image, it, None) {
+            let mut members = recovery::last_synced_isr(it);
+            members.retain(|id| !it.isr.contains(id) || last_known.contains(id));
+            record.last_known_elr = Some(members).filter(|it| !it.is_empty());
+        }
+        record.last_known_elr.is_some().then(|| record.into())
     })
 }
 

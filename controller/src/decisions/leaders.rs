@@ -4,8 +4,8 @@
 //!
 //! - A fenced broker never leads. A broker that registers again gives up its leaderships.
 //! - A replica that may have lost records is not eligible: after a power loss, on another disk, or on a new broker with an old id. A
-//!   replica that claims to have lost nothing, after a kill or with `flush.messages=1`, stays in the ISR or the ELR until its log is
-//!   compared.
+//!   replica whose process was only killed has lost nothing. With `flush.messages=1`, one that has lost power stays in the ISR or the ELR
+//!   until its log is compared.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -19,7 +19,7 @@ pub use super::partition_change::Election;
 use super::{
     Context, Decision,
     partition_change::{Change, allows_unclean, unchanged},
-    recovery::{Intact, Loss, Reports, compares_logs},
+    recovery::{Intact, Loss, Reports, compares_logs, is_in_isr_or_elr, last_resort},
 };
 use crate::error::{Reason, Refusal};
 
@@ -92,12 +92,9 @@ fn elect_one(
         .partitions
         .get(&index)
         .ok_or_else(|| unknown(format!("No such partition as {name}-{index}")))?;
-    let logs = || reports.compare(ctx.image, (topic.id, index), partition);
     let is_not_needed = match election {
         Election::Preferred => partition.leader == partition.preferred_leader(),
-        Election::Unclean | Election::Online => {
-            partition.has_leader() && !(replica.is_some() && logs().is_disputed())
-        }
+        Election::Unclean | Election::Online => partition.has_leader(),
     };
     if is_not_needed {
         return Err(Refusal::bare(Reason::ElectionNotNeeded));
@@ -106,15 +103,18 @@ fn elect_one(
         election,
         ..Change::of(ctx, topic, index, partition)
     };
-    if let Some(replica) = replica {
-        return elect_named(change, replica);
+    // No topic forbids the election of a named replica, because the operator has seen which records it loses.
+    if let Some(id) = replica.filter(|id| !change.is_alive(*id)) {
+        let why = format!("Broker {id} is not active, or has no online replica of this partition.");
+        return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
     }
-    let mut chosen = None;
-    if election == Election::Unclean {
+    let mut chosen = replica;
+    if election == Election::Unclean && replica.is_none() {
         if let Some(why) = why_not_unclean(ctx, targets, name, partition) {
             return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
         }
-        let best = logs().best(|id| change.is_alive(id)).map(|(id, _)| id);
+        let logs = reports.compare(ctx.image, topic, index, partition);
+        let best = logs.best(|id| change.is_alive(id)).map(|(id, _)| id);
         chosen = best.or_else(|| {
             partition
                 .replicas
@@ -128,33 +128,6 @@ fn elect_one(
             Election::Preferred => Reason::PreferredLeaderNotAvailable,
             Election::Unclean | Election::Online => Reason::EligibleLeadersNotAvailable,
         })
-    })
-}
-
-/// Elects the replica that the operator has named. No topic forbids this, because the operator has seen which records it loses.
-fn elect_named(change: Change<'_>, replica: i32) -> Result<PartitionChangeRecord, Refusal> {
-    let partition = change.partition;
-    if !change.is_alive(replica) {
-        let why =
-            format!("Broker {replica} is not active, or has no online replica of this partition.");
-        return Err(Refusal::new(Reason::EligibleLeadersNotAvailable, why));
-    }
-    let unchanged = unchanged(change.topic.id, change.index);
-    let follows_leader = partition.has_leader() && partition.isr.contains(&replica);
-    let change = Change {
-        election: if follows_leader {
-            Election::Online
-        } else {
-            Election::Unclean
-        },
-        chosen: Some(replica),
-        is_provisional: false,
-        ..change
-    };
-    // A follower that has refused to truncate tries again in the next leader epoch, also under the same leader.
-    Ok(PartitionChangeRecord {
-        leader: replica,
-        ..change.record().unwrap_or(unchanged)
     })
 }
 
@@ -253,7 +226,6 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
     let broker = restart.broker;
     let epoch = ctx.image.brokers.get(&broker).map(|it| it.epoch);
     changes(ctx, |topic, index, partition| {
-        let change = || Change::of(ctx, topic, index, partition);
         let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
         let loss = match restart.was_killed {
             true => restart
@@ -261,41 +233,28 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
                 .map_or(Loss::Tail, |it| it.loss(epoch, topic.id)),
             false => Loss::None,
         };
-        let compares_logs =
+        let mut change = Change::of(ctx, topic, index, partition);
+        let has_compared = change.compares_logs;
+        change.compares_logs =
             restart.reports_logs && compares_logs(ctx.image, partition, Some(broker));
-        if loss != Loss::None && (compares_logs || !is_last) {
-            return disqualify(
-                Change {
-                    compares_logs,
-                    ..change()
-                },
-                broker,
-                loss,
-            );
+        change.leaving = Some(broker);
+        let has_lost = !matches!(loss, Loss::None | Loss::Unverified);
+        if has_lost && (change.compares_logs || !is_last) && is_candidate(&change, broker) {
+            return disqualify(change, broker, loss);
         }
-        let is_member =
-            partition.isr.contains(&broker) || partition.eligible_leader_replicas.contains(&broker);
-        if restart.was_killed && compares_logs && is_member {
-            let mut change = Change {
-                compares_logs,
-                leaving: Some(broker),
-                ..change()
-            };
+        if loss == Loss::Unverified && change.compares_logs && is_in_isr_or_elr(partition, broker) {
             change.last_known.push(broker);
             return change.record();
         }
         if partition.leader != broker {
-            return None;
+            let stops_comparing = has_compared && !change.compares_logs && partition.isr.is_empty();
+            return stops_comparing.then(|| change.record())?;
         }
         if restart.stays_fenced {
-            let change = Change {
-                leaving: Some(broker),
-                ..change()
-            };
             // No unclean election if the replica has lost nothing: it will serve again shortly.
-            return match loss {
-                Loss::None => change.record(),
-                Loss::Tail | Loss::Disk => change.unclean_if_configured().record(),
+            return match has_lost {
+                true => change.unclean_if_configured().record(),
+                false => change.record(),
             };
         }
         restart.was_killed.then(|| PartitionChangeRecord {
@@ -308,19 +267,18 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
 /// Removes an unregistered `broker` from every ISR and ELR. The next broker with this id has none of its records.
 pub(super) fn after_unregistration(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRecord> {
     changes(ctx, |topic, index, partition| {
-        disqualify(Change::of(ctx, topic, index, partition), broker, Loss::Tail)
+        let change = Change::of(ctx, topic, index, partition);
+        is_candidate(&change, broker).then(|| disqualify(change, broker, Loss::Tail))?
     })
+}
+
+fn is_candidate(change: &Change<'_>, broker: i32) -> bool {
+    is_in_isr_or_elr(change.partition, broker)
+        || change.compares_logs && change.last_known.contains(&broker)
 }
 
 /// Removes `broker`, which may have lost records, from the ISR and the ELR.
 fn disqualify(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionChangeRecord> {
-    let last_known = &change.partition.last_known_eligible_leader_replicas;
-    let was_candidate = change.isr.contains(&broker)
-        || change.eligible.contains(&broker)
-        || change.compares_logs && last_known.contains(&broker);
-    if !was_candidate {
-        return None;
-    }
     let lost = Some((broker, loss));
     leave_isr(Change { lost, ..change }, broker)
 }
@@ -398,11 +356,9 @@ fn assigned(mut change: Change<'_>, broker: i32, directory: Uuid) -> Option<Part
     }
     let before = change.partition.directory_of(broker);
     if before.is_some_and(|it| !may_be_online(it, online)) && 1 < change.replicas.len() {
-        // The broker may have created an empty log. If that replica led, all others would truncate their records. The first replica of the
-        // last known ELR never creates one.
-        let is_first =
-            change.partition.last_known_eligible_leader_replicas.first() == Some(&broker);
-        change.lost = Some((broker, if is_first { Loss::Tail } else { Loss::Disk }));
+        // The broker may have created an empty log. If that replica led, all others would truncate their records.
+        let is_kept = last_resort(change.partition) == Some(broker);
+        change.lost = Some((broker, if is_kept { Loss::Tail } else { Loss::Log }));
     }
     change.record()
 }

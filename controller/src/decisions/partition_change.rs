@@ -4,11 +4,11 @@
 //! eligible leader replicas (ELR, KIP-966). The high watermark stops while the ISR is below `min.insync.replicas`. A replica that leaves
 //! the ISR cleanly at or after that point has every committed record, and may lead when the ISR is empty.
 //!
-//! A fenced broker never leads. It can be in the ISR, if it shut down cleanly and registered again before anything was committed without
+//! A fenced broker never leads. It can be in the ISR, if it lost nothing and registered again before anything was committed without
 //! it. It leaves the ISR when another member is unfenced and elected, so that the new leader does not wait for it. It stays in the ISR
 //! under any other new leader, because that leader may have stopped unnoticed while no controller ran.
 //!
-//! A replica that only [claims](super::recovery) to have lost nothing stays in the ISR or the ELR, but leads only if it is `chosen`.
+//! Where [logs are compared](super::recovery), a replica in the last known ELR leads only if it is `chosen`.
 //!
 //! Any change completes a reassignment whose new replicas are in the ISR.
 
@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use super::{
     Context, configs, directories,
-    recovery::{Loss, compares_logs, has_provisional_leader},
+    recovery::{Loss, compares_logs, last_synced_isr},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,12 +51,10 @@ pub(super) struct Change<'a> {
     pub(super) compares_logs: bool,
     /// The leader that unclean recovery or an operator has chosen.
     pub(super) chosen: Option<i32>,
-    /// The replicas that lack records of the chosen one, and so are not eligible.
-    pub(super) behind: Vec<i32>,
+    /// Unclean recovery has chosen it.
+    pub(super) is_best: bool,
     /// The last known ELR to start from, without the leader.
     pub(super) last_known: Vec<i32>,
-    /// The leader, or its successor, is [provisional](super::recovery).
-    pub(super) is_provisional: bool,
     /// The first candidate if the current leader cannot lead, ahead of the replica order.
     pub(super) successor: Option<i32>,
     /// The leader has recovered from an unclean election.
@@ -91,13 +89,12 @@ impl<'a> Change<'a> {
             lost: None,
             compares_logs: compares_logs(ctx.image, partition, None),
             chosen: None,
-            behind: Vec::new(),
+            is_best: false,
             last_known: difference(
                 &partition.last_known_eligible_leader_replicas,
                 &[partition.leader],
             )
             .collect(),
-            is_provisional: has_provisional_leader(partition),
             successor: None,
             recovered: false,
             isr: partition.isr.clone(),
@@ -138,7 +135,8 @@ impl<'a> Change<'a> {
         // An ISR that was empty when the ELR feature was disabled is refilled only from the ELR.
         let is_enabled = configs::is_elr_enabled(self.ctx.image);
         let needs_recovery = self.compares_logs && self.lost.is_some() && self.isr.is_empty();
-        let tracks_eligible = is_enabled || partition.isr.is_empty() || needs_recovery;
+        let had_no_member = !partition.isr.iter().any(|id| self.replicas.contains(id));
+        let tracks_eligible = is_enabled || had_no_member || needs_recovery;
         self.eligible = match tracks_eligible {
             true => self.eligible_leaders(),
             false => Vec::new(),
@@ -172,10 +170,10 @@ impl<'a> Change<'a> {
         if self.recovered && partition.leader_recovering && leader == partition.leader {
             record.leader_recovery_state = RECOVERED;
         }
-        // With enough replicas in the ISR the high watermark advances, so the ELR would miss committed records.
+        // With enough replicas in the ISR the high watermark advances, so the ELR would miss committed records. A chosen leader may have
+        // some that the ELR lacks.
         let min_isr = if is_enabled { self.min_isr() } else { 1 };
-        let hwm_advances = unclean || min_isr <= self.isr.len();
-        if hwm_advances {
+        if unclean || self.chosen.is_some() || min_isr <= self.isr.len() {
             self.eligible.clear();
         }
         if self.eligible != partition.eligible_leader_replicas {
@@ -185,15 +183,14 @@ impl<'a> Change<'a> {
         if self.isr != partition.isr && (tracks_eligible || !self.isr.is_empty()) {
             record.isr = Some(self.isr.clone());
         }
-        if self.compares_logs {
-            self.is_provisional &= !unclean;
-            let last_known = self.last_known(&record, leader, tracks_eligible && !hwm_advances);
-            if last_known != partition.last_known_eligible_leader_replicas {
-                record.last_known_elr = Some(last_known);
-            }
-        } else if tracks_eligible {
-            record.last_known_elr = self.last_known_leader(&record);
-        }
+        let last_known = match self.compares_logs {
+            // The other logs are given up, and their offsets will name other records.
+            true if unclean && !self.is_best => Some(Vec::new()),
+            true => Some(self.last_known(record.isr.as_ref().unwrap_or(&partition.isr), leader)),
+            false => self.last_known_leader(&record, leader),
+        };
+        record.last_known_elr =
+            last_known.filter(|it| *it != partition.last_known_eligible_leader_replicas);
         if self.replicas != partition.replicas {
             record.replicas = Some(self.replicas.clone());
             record.directories = Some(self.directories_of_replicas());
@@ -272,7 +269,7 @@ impl<'a> Change<'a> {
             let was_eligible =
                 before.isr.contains(&leader) || before.eligible_leader_replicas.contains(&leader);
             debug_assert!(
-                was_eligible || is_unclean || before.has_leader() || before.is_reassigning(),
+                was_eligible || is_unclean || before.has_leader(),
                 "a clean election picks a replica outside the ISR and the ELR: {before:?}, {record:?}"
             );
         }
@@ -320,18 +317,16 @@ impl<'a> Change<'a> {
             && !self.compares_logs
             && self.isr.is_empty()
             && self.eligible.is_empty()
-            && let [.., last] = partition.last_known_eligible_leader_replicas[..]
+            && let [last, ..] = partition.last_known_eligible_leader_replicas[..]
             && self.is_alive(last)
         {
             return (last, true);
         }
-        // No unclean election while a live ISR or ELR member awaits the comparison of its log. A replica that is being added has only a
-        // part of the log, and is skipped.
-        let is_member = |id| self.isr.contains(&id) || self.eligible.contains(&id);
+        // An unverified member has probably lost nothing. A replica that is being added has only a part of the log, and is skipped.
+        let members = replicas().filter(|id| self.isr.contains(id) || self.eligible.contains(id));
+        let mut candidates = members.chain(difference(&self.replicas, &self.adding));
         if self.election == Election::Unclean
-            && !replicas().any(|id| is_member(id) && self.is_unverified(id) && self.is_alive(id))
-            && let Some(leader) =
-                difference(&self.replicas, &self.adding).find(|id| self.is_alive(*id))
+            && let Some(leader) = candidates.find(|id| self.is_alive(*id))
         {
             return (leader, true);
         }
@@ -345,7 +340,7 @@ impl<'a> Change<'a> {
             && !self.is_unverified(id)
     }
 
-    /// Whether this ISR or ELR member only claims to have lost nothing, so that its log must be compared before it leads.
+    /// Whether this ISR or ELR member may be on a snapshot, so that its log must be compared before it leads.
     fn is_unverified(&self, id: i32) -> bool {
         let has_caught_up = self.isr.contains(&id) && !self.partition.isr.contains(&id);
         self.compares_logs
@@ -408,70 +403,46 @@ impl<'a> Change<'a> {
             }
         }
         eligible.retain(|id| {
-            let has_lost =
-                self.lost.is_some_and(|(lost, _)| lost == *id) || self.behind.contains(id);
+            let has_lost = self.lost.is_some_and(|(lost, _)| lost == *id);
             self.replicas.contains(id) && !self.isr.contains(id) && !has_lost
         });
         eligible
     }
 
-    /// The new [last known ELR](super::recovery). It includes the last leader, as in Apache Kafka. Replicas outside the ISR stay in it only
-    /// while the high watermark `is_frozen`.
-    fn last_known(&self, record: &PartitionChangeRecord, leader: i32, is_frozen: bool) -> Vec<i32> {
-        let before = self.partition;
-        let isr = record.isr.as_ref().unwrap_or(&before.isr);
-        let last_leader = self.last_known_leader(record).unwrap_or_default();
-        let lost = self.lost.map(|(id, _)| id);
-        let lost = lost
-            .filter(|id| before.isr.contains(id) || before.eligible_leader_replicas.contains(id));
-        let provisional = (self.is_provisional && leader == NO_LEADER).then_some(before.leader);
-        let mut known = Vec::new();
-        for id in self
-            .last_known
-            .iter()
-            .copied()
-            .chain(last_leader)
-            .chain(lost)
-            .chain(provisional)
-        {
-            // A replica that joins the ISR has caught up.
-            let stays = if isr.contains(&id) {
-                before.isr.contains(&id)
-            } else {
-                is_frozen
-            };
-            if stays
-                && id != leader
-                && self.replicas.contains(&id)
-                && self.lost != Some((id, Loss::Disk))
-                && !known.contains(&id)
+    /// The new [last known ELR](super::recovery), for this new ISR and leader.
+    fn last_known(&self, isr: &[i32], leader: i32) -> Vec<i32> {
+        let mut known = last_synced_isr(self.partition);
+        match self.lost {
+            // Replicas have left the list because of syncs that this disk may lack, and no other member may be left to vouch for them.
+            Some((id, Loss::Disk))
+                if known.first() == Some(&id) && isr.is_empty() && self.eligible.is_empty() =>
             {
-                known.push(id);
+                known.extend(Vec::from_iter(difference(&self.replicas, &known)));
             }
+            Some((id, Loss::Log)) => known.retain(|it| *it != id),
+            _ => (),
         }
-        if self.is_provisional && leader != NO_LEADER && isr.len() < self.replicas.len() {
-            known.push(leader);
-        }
+        known.retain(|id| {
+            let is_member = isr.contains(id) || self.eligible.contains(id);
+            *id != leader && self.replicas.contains(id) && (!is_member || self.is_unverified(*id))
+        });
         known
     }
 
-    fn last_known_leader(&self, record: &PartitionChangeRecord) -> Option<Vec<i32>> {
+    /// Apache Kafka's last known ELR: the last leader, while the ISR is empty. `None` if it does not change.
+    fn last_known_leader(&self, record: &PartitionChangeRecord, leader: i32) -> Option<Vec<i32>> {
         let partition = self.partition;
-        let known = &partition.last_known_eligible_leader_replicas;
-        let emptied = record.isr.as_ref().is_some_and(Vec::is_empty);
-        // An ISR of fenced brokers has no leader. Its last member has every record that the last leader committed.
-        let last = match partition.isr[..] {
-            [member, ..] if !partition.has_leader() => member,
-            _ => partition.leader,
-        };
-        if emptied && known[..] != [last] {
-            return Some(vec![last]);
-        }
-        let keeps_a_leader = partition.has_leader() && record.leader != NO_LEADER;
-        if (0 <= record.leader || keeps_a_leader) && !known.is_empty() {
+        if leader != NO_LEADER {
             return Some(Vec::new());
         }
-        None
+        let is_emptied = record.isr.as_ref().is_some_and(Vec::is_empty);
+        // A broker that cannot report its log registers, and the list so far may begin with a replica that is behind.
+        let has_compared =
+            partition.isr.is_empty() && compares_logs(self.ctx.image, partition, None);
+        // An ISR of fenced brokers has no leader. Its members have every record that the last leader committed.
+        let last = Some(partition.leader).filter(|_| partition.has_leader());
+        (is_emptied || has_compared)
+            .then(|| Vec::from_iter(last.or(last_synced_isr(partition).first().copied())))
     }
 
     pub(super) fn min_isr(&self) -> usize {

@@ -99,23 +99,18 @@ fn cancel(change: Change<'_>) -> Result<Change<'_>, Refusal> {
         return Err(Refusal::bare(Reason::NoReassignmentInProgress));
     }
     let replicas = difference(&partition.replicas, &partition.adding_replicas);
-    let mut isr = difference(&partition.isr, &partition.adding_replicas);
-    let first = *replicas.first().ok_or_else(|| {
-        topics::invalid_assignment(
+    let isr = difference(&partition.isr, &partition.adding_replicas);
+    if replicas.is_empty() {
+        return Err(topics::invalid_assignment(
             "Invalid replica assignment: addingReplicas contains all replicas.",
-        )
-    })?;
-    if isr.is_empty() {
-        if change.election != Election::Unclean {
-            return Err(topics::invalid_assignment(format!(
-                "Unable to revert partition assignment for {}:{} because it would require an unclean leader election.",
-                change.topic.name, change.index
-            )));
-        }
-        // Apache Kafka takes the first replica. An eligible one has all committed records.
-        let eligible = &partition.eligible_leader_replicas;
-        let complete = replicas.iter().find(|id| eligible.contains(id));
-        isr.push(complete.copied().unwrap_or(first));
+        ));
+    }
+    // Apache Kafka puts the first replica into the ISR. An election prefers an eligible one, and is counted if it is unclean.
+    if isr.is_empty() && change.election != Election::Unclean {
+        return Err(topics::invalid_assignment(format!(
+            "Unable to revert partition assignment for {}:{} because it would require an unclean leader election.",
+            change.topic.name, change.index
+        )));
     }
     Ok(Change {
         isr,
@@ -259,7 +254,8 @@ mod tests {
              unfence 1
              set topic:orders unclean.leader.election.enable=true
              move orders-0 cancel
-             show orders-0 => leader 1 epoch 2 isr [1]",
+             show orders-0 => leader 1 epoch 2 isr [1] recovering
+             unclean => 1",
         );
     }
 

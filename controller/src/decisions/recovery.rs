@@ -1,18 +1,15 @@
 //! Unclean recovery (KIP-966): elects a leader by comparing logs, when no replica is known to have every committed record (pure).
 //!
-//! After an unclean shutdown, a broker claims in its registration which logs are [`Intact`]. A claim proves nothing, because the disk may
-//! have been restored from a snapshot without a trace. The last known ELR lists the replicas that had every committed record before such a
-//! shutdown:
+//! `docs/durability.md` states the rule. The last known ELR lists the replicas that lead only after a comparison:
 //!
-//! | in the last known ELR, and | the replica |
-//! |---|---|
-//! | in neither the ISR nor the ELR | may have lost a tail |
-//! | in the ISR or the ELR | claims to have lost nothing. It leads only after the logs are compared. A leader removes it from the ISR. |
-//! | the leader | is **provisional**: it was elected on a claim, and a replica outside the ISR may have more |
+//! - A replica that leaves the ISR and the ELR is put first. It may have records that the others have only in their page caches, so it
+//!   stays until the whole ISR [has synced](awaits_sync).
+//! - A replica that syncs every write and has lost power is listed too, and keeps its place in the ISR or the ELR. It has lost nothing,
+//!   unless its disk is a snapshot, which looks the same. A running leader removes it from the ISR until it has caught up.
 //!
-//! Brokers [report](reports) the logs of partitions without a leader or with a provisional one, and the controller [compares](comparison)
-//! them. This applies to partitions whose brokers all register [`FEATURE`]. Other partitions wait for their last known leader, as in Apache
-//! Kafka.
+//! The three lists together are the [last synced ISR](last_synced_isr). Brokers [report](reports) their logs, and the controller
+//! [compares](comparison) them. This applies to partitions whose brokers all register [`FEATURE`]. Other partitions wait for their last
+//! known leader, as in Apache Kafka.
 
 mod comparison;
 pub mod description;
@@ -25,18 +22,17 @@ use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster::{ClusterImage, PartitionInfo, RECOVERING};
-use protocol::records::metadata::MetadataRecord;
+use protocol::records::metadata::{MetadataRecord, PartitionChangeRecord};
 use storage::{directory::Directory, log::Shutdown};
 use uuid::Uuid;
 
-use self::comparison::Verdict;
 pub use self::{
     log_end::LogEnd,
-    reports::{BrokerReport, Report, Reports},
+    reports::{BrokerReport, Key, Report, Reports},
 };
 use super::{
     Context, Decision,
-    partition_change::{Change, Election, allows_unclean},
+    partition_change::{Change, Election, unchanged},
 };
 
 /// A broker that registers this feature reports its logs. No controller finalizes it.
@@ -55,69 +51,95 @@ pub struct Intact {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loss {
     None,
+    /// Nothing after a power cut, but the newest records if the disk is a snapshot.
+    Unverified,
     /// The records that were not fsynced, or all records. What remains is a prefix of the earlier log.
     Tail,
-    /// The log was replaced: by a new one, or by an old copy, which may end with records that the replica has since truncated.
+    /// Also records that were fsynced, because the disk may be an old copy.
     Disk,
+    /// An empty log has replaced it.
+    Log,
 }
 
-/// What [`elect`] has done to a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
-    /// This leader has every record of a replica that claims to have lost nothing.
-    Claimed(i32),
-    /// This leader has the best log, and no replica claims to have lost nothing.
-    Best(i32),
-    /// A provisional leader has stepped down, because this replica has more records.
-    SteppedDown(i32),
+/// A leader that [`decide`] has elected.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Elected {
+    pub partition: String,
+    pub leader: i32,
+    /// The leader has every record of a member of the ISR or the ELR.
+    pub is_clean: bool,
 }
 
-/// Compares the logs of each partition for which enough replicas have reported. Returns the partitions that have changed.
-pub fn elect(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<(String, Outcome)>> {
+/// Shrinks the last synced ISR of the partitions that have synced, and elects a leader wherever enough replicas have reported.
+pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<Elected>> {
     let (mut records, mut response) = (Vec::new(), Vec::new());
-    for (topic, index, logs) in reports.comparisons(ctx.image) {
-        let mut change = Change::of(ctx, topic, index, logs.partition);
-        let outcome = match logs.verdict() {
-            Verdict::Elect { leader, .. } if !change.is_alive(leader) => continue,
-            Verdict::Elect {
-                leader,
-                is_provisional,
-            } if logs.has_claim() => {
-                (change.chosen, change.isr) = (Some(leader), vec![leader]);
-                change.behind = logs.replicas_behind(leader);
-                change.is_provisional = is_provisional && !allows_unclean(ctx, topic);
-                Outcome::Claimed(leader)
-            }
-            Verdict::Elect { leader, .. } => {
-                (change.chosen, change.election) = (Some(leader), Election::Unclean);
-                Outcome::Best(leader)
-            }
-            // The leader may have appended since its report, so the logs are compared again when it has stopped.
-            Verdict::StepDown { better } => {
-                change.leaving = Some(logs.partition.leader);
-                change
-                    .last_known
-                    .extend(logs.partition.isr.iter().chain(&change.eligible));
-                Outcome::SteppedDown(better)
-            }
-            Verdict::Wait(_) | Verdict::Stay => continue,
+    for (topic, index, partition) in reports.synced(ctx.image) {
+        records.push(MetadataRecord::PartitionChange(PartitionChangeRecord {
+            last_known_elr: Some(unverified(partition).collect()),
+            ..unchanged(topic.id, index)
+        }));
+    }
+    for (index, logs) in reports.comparisons(ctx.image) {
+        let mut change = Change::of(ctx, logs.topic, index, logs.partition);
+        let Some(leader) = logs.leader().ok().filter(|id| change.is_alive(*id)) else {
+            continue;
         };
+        let (partition, is_clean) = (
+            format!("{}-{index}", logs.topic.name),
+            logs.has_complete_log(),
+        );
+        (change.chosen, change.is_best, change.isr) = (Some(leader), true, vec![leader]);
+        if !is_clean {
+            change.election = Election::Unclean;
+        }
         records.extend(change.record().map(MetadataRecord::PartitionChange));
-        response.push((format!("{}-{index}", topic.name), outcome));
+        response.push(Elected {
+            partition,
+            leader,
+            is_clean,
+        });
     }
     Decision::new(records, response)
 }
 
-pub fn has_provisional_leader(partition: &PartitionInfo) -> bool {
-    partition.has_leader()
-        && partition
-            .last_known_eligible_leader_replicas
-            .contains(&partition.leader)
+/// The replicas that may have the only durable copy of a committed record. The later one has left the ISR, the earlier it comes. Empty if
+/// they are unknown: after a recovery of the metadata, or below `metadata.version` 4.0.
+pub fn last_synced_isr(partition: &PartitionInfo) -> Vec<i32> {
+    let eligible = partition.eligible_leader_replicas.iter().rev();
+    let former = partition.last_known_eligible_leader_replicas.iter();
+    let former = former.filter(|id| !is_in_isr_or_elr(partition, **id));
+    Vec::from_iter(partition.isr.iter().chain(eligible).chain(former).copied())
 }
 
-/// Whether the partition's replicas should report their logs.
+/// Whether the members of the ISR should sync their logs, so that no election need wait for the former members.
+pub fn awaits_sync(partition: &PartitionInfo) -> bool {
+    partition.has_leader()
+        && unverified(partition).count() < partition.last_known_eligible_leader_replicas.len()
+}
+
+/// Whether the partition's replicas may have something to report.
 pub fn wants_reports(partition: &PartitionInfo) -> bool {
-    1 < partition.replicas.len() && (!partition.has_leader() || has_provisional_leader(partition))
+    1 < partition.replicas.len() && (!partition.has_leader() || awaits_sync(partition))
+}
+
+/// The replica that never replaces its lost log by an empty one. A partition that has lost all logs thus waits for the operator.
+pub fn last_resort(partition: &PartitionInfo) -> Option<i32> {
+    let first = partition.last_known_eligible_leader_replicas.first();
+    let id = first.or(partition.eligible_leader_replicas.last());
+    id.copied().filter(|_| !partition.has_leader())
+}
+
+pub(super) fn is_in_isr_or_elr(partition: &PartitionInfo, id: i32) -> bool {
+    partition.isr.contains(&id) || partition.eligible_leader_replicas.contains(&id)
+}
+
+/// The replicas with [`Loss::Unverified`]. A controller of 0.3.0 may have listed the leader too.
+fn unverified(partition: &PartitionInfo) -> impl Iterator<Item = i32> {
+    let listed = partition
+        .last_known_eligible_leader_replicas
+        .iter()
+        .copied();
+    listed.filter(|id| *id != partition.leader && is_in_isr_or_elr(partition, *id))
 }
 
 /// Whether unclean recovery applies to this partition. The broker `registering` counts as having [`FEATURE`].
@@ -131,7 +153,7 @@ pub(super) fn compares_logs(
         false => Some(image.brokers.get(id)?.features.contains_key(FEATURE)),
     };
     let mut registered = partition.replicas.iter().filter_map(reports);
-    1 < registered.clone().count() && registered.all(|reports| reports)
+    1 < partition.replicas.len() && registered.all(|reports| reports)
 }
 
 impl Intact {
@@ -164,8 +186,9 @@ impl Intact {
     pub(super) fn loss(&self, broker_epoch: Option<i64>, topic_id: Uuid) -> Loss {
         match &self.topics {
             _ if broker_epoch != Some(self.broker_epoch) => Loss::Disk,
-            Some(topics) if !topics.contains(&topic_id) => Loss::Tail,
-            _ => Loss::None,
+            None => Loss::None,
+            Some(topics) if topics.contains(&topic_id) => Loss::Unverified,
+            Some(_) => Loss::Tail,
         }
     }
 
@@ -197,12 +220,8 @@ pub(crate) fn unclean_elections(before: &ClusterImage, records: &[MetadataRecord
         };
         let topic = before.topic_by_id(change.topic_id)?;
         let partition = topic.partitions.get(&change.partition_id)?;
-        let mut clean = partition
-            .isr
-            .iter()
-            .chain(&partition.eligible_leader_replicas);
         let recovers = change.leader_recovery_state == RECOVERING || partition.leader_recovering;
-        Some(0 <= change.leader && recovers && !clean.any(|id| *id == change.leader))
+        Some(0 <= change.leader && recovers && !is_in_isr_or_elr(partition, change.leader))
     };
     records.iter().filter_map(is_unclean).map(u64::from).sum()
 }

@@ -5,12 +5,12 @@
 //! restart 1 [dirs=ID,ID]                   the same after a clean shutdown
 //! crash 1                                  the same after a crash, before the controller has fenced the broker
 //! register 1 clean|killed                  a new process registers, and stays fenced
-//! register 1 intact|tail|old               the same after a kill, after a power cut, and on an old copy of its disk
-//! brokers-report                           brokers that register from now on take part in unclean recovery
-//! report BROKER NAME-INDEX END|none [EPOCH:FIRST ...]
+//! register 1 intact|synced|tail|old        the same after a kill, a power cut with and without flush.messages=1, and on an old disk
+//! brokers-report                           brokers that register from now on take part in unclean recovery. A second use ends that.
+//! last NAME-INDEX [ID ...]                 sets the last known ELR, as another release or a recovery of the metadata does
+//! report BROKER NAME-INDEX END|none [EPOCH:FIRST ...] [start=OFFSET] [committed=OFFSET]
 //!                                          a broker reports its log end offset and its leader epochs
-//! starting BROKER | synced BROKER FENCED   a broker is opening its logs; a broker has synced them after FENCED was fenced
-//! later                                    two seconds pass, and all brokers repeat their reports
+//! synced BROKER NAME-INDEX                 a broker has synced its log in the current partition epoch
 //! describe NAME-INDEX                      each replica's state, its end offset, and how many offsets its election would lose
 //! claim 1                                  a process registers, and expects the id to be unused
 //! place BROKER NAME-INDEX DIR              a broker assigns its replica to a log directory
@@ -102,8 +102,6 @@ struct Cluster {
     incarnations: u128,
     /// `None` while the brokers run a release that does not report its logs.
     reports: Option<Reports>,
-    logs: BTreeMap<i32, BrokerReport>,
-    now: i64,
     disks: disks::Reports,
     unclean_elections: u64,
 }
@@ -129,8 +127,6 @@ impl Cluster {
             rng: Rng::new(7),
             incarnations: 0,
             reports: None,
-            logs: BTreeMap::new(),
-            now: 0,
             disks: disks::Reports::new(),
             unclean_elections: 0,
         }
@@ -161,6 +157,9 @@ impl Cluster {
                 let epoch = known.filter(|_| how == "clean").unwrap_or(-1);
                 let intact = match how {
                     "intact" => known.zip(Some(None)),
+                    "synced" => {
+                        known.zip(Some(Some(self.image.topics().map(|it| it.id).collect())))
+                    }
                     "tail" => known.zip(Some(Some([].into()))),
                     "old" => Some((-1, None)),
                     _ => None,
@@ -181,28 +180,22 @@ impl Cluster {
                 })
             }
             ["brokers-report"] => {
-                self.reports = Some(Reports::default());
+                self.reports = self.reports.is_none().then(Reports::default);
                 ok()
             }
             ["report", id, target, end, ref epochs @ ..] => {
                 self.report(number(id), target, end, epochs)
             }
-            ["starting", id] => {
-                self.logs.entry(number(id)).or_default().is_starting = true;
-                self.repeat_reports()
+            ["synced", id, target] => {
+                let ((key, info), mut report) = (self.find(target), BrokerReport::default());
+                report.synced.insert(key, info.partition_epoch);
+                self.heartbeat(number(id), report)
             }
-            ["synced", id, fenced] => {
-                let fenced = (number(fenced), self.image.brokers[&number(fenced)].epoch);
-                self.logs
-                    .entry(number(id))
-                    .or_default()
-                    .synced_after
-                    .insert(fenced);
-                self.repeat_reports()
-            }
-            ["later"] => {
-                self.now += 2000;
-                self.repeat_reports()
+            ["last", target, ref ids @ ..] => {
+                let ((topic_id, index), _) = self.find(target);
+                let mut record = super::partition_change::unchanged(topic_id, index);
+                record.last_known_elr = Some(ids.iter().copied().map(number).collect());
+                self.decide(|_| (vec![record.into()], ok()))
             }
             ["unclean"] => self.unclean_elections.to_string(),
             ["describe", target] => self.describe(target),
@@ -479,39 +472,33 @@ impl Cluster {
         })
     }
 
-    fn report(&mut self, id: i32, target: &str, end: &str, epochs: &[&str]) -> String {
-        let (topic, index) = partition(target);
-        let epochs = epochs.iter().map(|it| it.split_once(':').unwrap());
+    fn report(&mut self, id: i32, target: &str, end: &str, more: &[&str]) -> String {
+        let epochs = more.iter().filter_map(|it| it.split_once(':'));
         let epochs = epochs.map(|(epoch, first)| (number(epoch), number(first)));
-        let report = Report {
-            topic_id: self.image.topic(&topic).unwrap().id,
-            index,
-            leader_epoch: 0,
-            log: (end != "none").then(|| LogEnd::new(number(end), epochs.collect())),
-        };
-        let reported = self.logs.entry(id).or_default();
-        (reported.logs, reported.is_starting) = (vec![report], false);
-        self.repeat_reports()
+        let offset = |name| more.iter().find_map(|it| it.strip_prefix(name)).map(number);
+        let log = (end != "none").then(|| {
+            let mut log = LogEnd::new(number(end), epochs.collect());
+            (log.start_offset, log.high_watermark) =
+                (offset("start=").or(Some(0)), offset("committed="));
+            log
+        });
+        let ((key, info), mut report) = (self.find(target), BrokerReport::default());
+        let leader_epoch = info.leader_epoch;
+        report.logs.insert(key, Report { leader_epoch, log });
+        self.heartbeat(id, report)
     }
 
-    /// Each broker repeats its report, in the current leader epoch.
-    fn repeat_reports(&mut self) -> String {
+    fn find(&self, target: &str) -> (recovery::Key, &cluster::PartitionInfo) {
+        let (topic, index) = partition(target);
+        let topic = self.image.topic(&topic).unwrap();
+        ((topic.id, index), &topic.partitions[&index])
+    }
+
+    fn heartbeat(&mut self, id: i32, report: BrokerReport) -> String {
         let reports = self.reports.as_mut().unwrap();
-        for (id, mut reported) in self.logs.clone() {
-            for log in &mut reported.logs {
-                let topic = self.image.topic_by_id(log.topic_id).unwrap();
-                log.leader_epoch = topic.partitions[&log.index].leader_epoch;
-            }
-            reports.note(
-                &self.image,
-                id,
-                self.image.brokers[&id].epoch,
-                reported,
-                self.now,
-            );
-        }
+        reports.note(&self.image, id, self.image.brokers[&id].epoch, report);
         let reports = reports.clone();
-        self.decide(|ctx| (recovery::elect(ctx, &reports).records, ok()))
+        self.decide(|ctx| (recovery::decide(ctx, &reports).records, ok()))
     }
 
     fn describe(&self, target: &str) -> String {
@@ -523,8 +510,8 @@ impl Cluster {
         let replicas = Description::of(&self.image, reports, topic, index)
             .unwrap()
             .replicas;
-        let shown = replicas.iter().map(|it| {
-            let log = it.log.unwrap();
+        let shown = replicas.iter().filter_map(|it| Some((it, it.log?)));
+        let shown = shown.map(|(it, log)| {
             format!(
                 "{} {} {} -{}",
                 it.broker_id, it.state, log.end_offset, log.given_up

@@ -5,21 +5,17 @@
 
 use std::{path::PathBuf, sync::atomic::Ordering};
 
-use cluster::PartitionInfo;
-use controller::decisions::recovery::{LogEnd, Report, has_provisional_leader};
+use controller::decisions::recovery::{LogEnd, Report};
 use protocol::batch::Batch;
 use storage::{
     error::Error as StorageError,
-    log::{Log, LogState},
+    log::{Log, LogState, Shutdown},
     producers::Producers,
 };
 use tracing::{error, info, warn};
 
 use super::{Error, Partition, readers::Event};
 use crate::replica::follower::{self, EpochEnd, Position, Wanted};
-
-/// How long a follower keeps records that a provisional leader lacks, so that the controller can compare the two logs (ms).
-const DISPUTE_MS: u64 = 5000;
 
 /// What the leader has said of its log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,37 +45,24 @@ impl Partition {
     /// Where the log ends. If the partition has no leader, no response of an earlier one changes that any more.
     pub(crate) fn report(&self) -> Report {
         let (leadership, log) = (self.leadership(), self.log());
+        let mut end = LogEnd::new(log.end_offset(), log.epochs());
+        end.start_offset = Some(self.position_of(&log).log_start_offset);
+        end.high_watermark = Some(self.high_watermark());
         Report {
-            topic_id: self.name.topic_id,
-            index: self.name.index,
             leader_epoch: leadership.leader_epoch,
-            log: Some(LogEnd::new(log.end_offset(), log.epochs())),
+            log: Some(end),
         }
     }
 
-    /// Notes whether the leader is provisional. Must precede the leadership of the same `info`.
-    pub(crate) fn note_provisional(&self, info: &PartitionInfo) {
-        let is_provisional = has_provisional_leader(info);
-        self.has_provisional_leader
-            .store(is_provisional, Ordering::Relaxed);
-        if !is_provisional {
-            self.disputed_at.store(0, Ordering::Relaxed);
-        }
-    }
-
-    /// Is it too early to truncate at `to`, because the controller may still elect this replica for the records above?
-    pub(crate) fn awaits_comparison(&self, to: i64, now: i64) -> bool {
-        if self.log().end_offset() <= to || !self.may_outrank_leader() {
-            return false;
-        }
-        let first = self
-            .disputed_at
-            .compare_exchange(0, now, Ordering::Relaxed, Ordering::Relaxed);
-        now.abs_diff(first.err().unwrap_or(now)) < DISPUTE_MS
-    }
-
-    fn may_outrank_leader(&self) -> bool {
-        self.has_provisional_leader.load(Ordering::Relaxed) && !self.is_in_isr()
+    /// Deletes the records before `start`, as another replica has done while this one was away.
+    pub(crate) fn advance_start_offset(&self, leader_epoch: i32, start: i64) -> Result<(), Error> {
+        let _held = self.lock()?;
+        let log = self.followed_log(leader_epoch)?;
+        // Only committed records are deleted.
+        self.follow_watermark(&log, start.max(self.high_watermark()));
+        log.delete_records(start)?;
+        self.readers.notify(Event::Other);
+        Ok(())
     }
 
     /// Records below it may have been acknowledged, and are kept in files if they are cut off. A replica outside the ISR cannot tell
@@ -106,6 +89,10 @@ impl Partition {
     pub fn restore_high_watermark(&self) {
         let _held = self.role.lock();
         let home = self.home();
+        if home.directory.shutdown() != Shutdown::Clean {
+            self.recovered_end
+                .store(home.log.end_offset(), Ordering::Relaxed);
+        }
         let known = home.directory.committed_offset(&self.name.to_string());
         if let Some(offset) = known {
             self.high_watermark
@@ -197,25 +184,18 @@ impl Partition {
     /// Truncates the log at the end of the leader's.
     pub fn truncate_to(&self, asked: &Wanted, to: i64, now: i64) -> Result<Position, Error> {
         let (high_watermark, leadership) = (self.high_watermark(), self.leadership());
-        let is_in_isr = leadership.isr.contains(&self.node_id);
-        // Only an unclean election may take committed records. It leaves no follower in the ISR, and no provisional leader.
+        // Only an unclean election may take committed records, and it leaves no follower in the ISR.
         if to < high_watermark
-            && (is_in_isr || self.may_outrank_leader())
+            && leadership.isr.contains(&self.node_id)
             && leadership.leader_epoch == asked.leader_epoch
         {
-            let advice = match is_in_isr {
-                true => {
-                    "Stop the leader before this replica leaves the ISR, or elect this one uncleanly"
-                }
-                false => "Choose one of the logs: see `sordini leader-election --dry-run`",
-            };
             error!(
                 partition = %self.name,
                 leader = leadership.leader,
                 to,
                 high_watermark,
                 "the leader lacks committed records, although no election allowed that: its disk may be an old copy. This replica keeps \
-                 them, and stops following. {advice}"
+                 them, and stops following. Stop the leader before this replica leaves the ISR, or elect this one uncleanly"
             );
             let reason = "the leader lacks committed records";
             let (path, position) = (self.home().directory.path().join(self.name.to_string()), 0);
@@ -327,6 +307,7 @@ impl Partition {
             false => (log.truncate(to, now)?, Vec::new()),
         };
         let files: Vec<PathBuf> = copy.into_iter().chain(renamed).collect();
+        let recovered_end = self.recovered_end.fetch_min(cut, Ordering::Relaxed);
         if cut < high_watermark {
             // The election was unclean, or the leader was restored from a backup.
             warn!(
@@ -339,12 +320,12 @@ impl Partition {
             );
         } else if cut < acknowledged_end.min(end) {
             warn!(partition = %self.name, end, cut, ?files, "the new leader does not have records that this broker has taken with acks=1: they are cut off, and kept in these files");
-        } else if !files.is_empty() && log.start_offset() < cut {
+        } else if !files.is_empty() && log.start_offset() < cut && cut < recovered_end {
             warn!(partition = %self.name, end, cut, ?files, "the new leader does not have records that may have been acknowledged: they are cut off, and kept in these files");
-        } else if !files.is_empty() {
+        } else if !files.is_empty() && cut <= log.start_offset() {
             warn!(partition = %self.name, end, cut, ?files, "the new leader has none of this log's records: they are cut off, and kept in these files");
         } else if cut < end {
-            info!(partition = %self.name, end, cut, "deleting records that the new leader does not have");
+            info!(partition = %self.name, end, cut, ?files, "cutting off records above the high watermark that the new leader does not have");
         }
         self.acknowledged_end.fetch_min(cut, Ordering::Relaxed);
         self.follow_watermark(log, high_watermark.min(cut));

@@ -111,12 +111,6 @@ impl Partitions {
                 let known = restored.get(&partition.name().to_string());
                 known.inspect(|offset| partition.restore_high_watermark_to(**offset));
             }
-            for partition in &new {
-                let name = partition.name();
-                if let Some(info) = image.partition(&name.topic, name.index) {
-                    partition.note_provisional(info);
-                }
-            }
             self.fetchers.follow(&new);
             let mut opened_of: HashMap<Uuid, Vec<(i32, Slot)>> = HashMap::new();
             for Opened { name, slot, doomed } in opened {
@@ -148,7 +142,7 @@ impl Partitions {
             self.remember(&new);
         }
         self.complete_note();
-        self.note_leaderless(image, &changed);
+        self.note_reported(image, &changed);
         // In one step: a request that finds a loss forgotten must also find the leaders that have replaced that broker.
         self.applied.send_modify(|applied| {
             *applied = Some(Arc::clone(image));
@@ -417,9 +411,6 @@ impl Partitions {
                     None => self.choose(image, info, &mut counts),
                 };
                 self.prepare_note(topic.id, &config);
-                if found.is_empty() && !info.isr.contains(&self.node_id) {
-                    self.forget_fencings(|_| true);
-                }
                 let leadership = leadership(info, &config);
                 todo.push(Opening {
                     is_new: !is_first
@@ -506,7 +497,6 @@ impl Partitions {
                 let Some(partition) = known.slots.get(at).and_then(Slot::partition) else {
                     continue;
                 };
-                partition.note_provisional(info);
                 partition.lead(leadership(info, &config), now);
                 if !info.last_known_eligible_leader_replicas.is_empty() {
                     partition.doubt(&info.last_known_eligible_leader_replicas);

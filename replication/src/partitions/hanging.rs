@@ -45,7 +45,6 @@ impl Partitions {
             if let Some(info) = topic.and_then(|it| it.partitions.get(&name.index)) {
                 let config = config_of(&name.topic);
                 self.prepare_note(name.topic_id, &config);
-                partition.note_provisional(info);
                 partition.unsuspend(
                     leadership(info, &config),
                     &config,

@@ -9,10 +9,11 @@
 use std::sync::Arc;
 
 use cluster::{ClusterImage, LOST_DIRECTORY, PartitionInfo, is_assigned, may_be_online};
-use controller::metadata::log::LOG_NAME;
+use controller::{decisions::recovery::last_resort, metadata::log::LOG_NAME};
 use storage::{
     directory::{Directory, space::Purpose},
     disk::Space,
+    log::Shutdown,
 };
 use uuid::Uuid;
 
@@ -75,8 +76,13 @@ impl Partitions {
         if found.is_empty() {
             // A partition that was created after this broker had registered has not changed yet, and its ISR lacks the broker.
             let was_here = 0 < info.partition_epoch || info.isr.contains(own);
-            let had_it =
-                |it: Arc<Directory>| it.remembers(name) || it.may_be_replacement() && was_here;
+            // An eligible replica leads without a comparison. After a crash, its log may just not have been created yet.
+            let is_eligible = info.eligible_leader_replicas.contains(own);
+            let had_it = |it: Arc<Directory>| {
+                it.remembers(name)
+                    || it.may_be_replacement() && was_here
+                    || is_eligible && it.shutdown() == Shutdown::Clean
+            };
             return self.is_noted_offline(info) || self.named(info).is_some_and(had_it);
         }
         // A look into every folder would slow down a restart. A replica that must catch up first does no harm if it is empty.
@@ -98,10 +104,7 @@ impl Partitions {
             (Some(broker), Some(noted)) => !may_be_online(noted, &broker.log_dirs),
             (broker, _) => broker.is_none(),
         };
-        // The first of the last known replicas stays without a log, so that a partition that has lost all of them waits for the operator.
-        let is_awaited =
-            !info.has_leader() && info.last_known_eligible_leader_replicas.first() == Some(own);
-        let is_trusted = info.isr.contains(own) || is_awaited;
+        let is_trusted = info.isr.contains(own) || last_resort(info) == Some(*own);
         // If all replicas are lost, an unclean election needs an empty one to go on with.
         let is_needed = info.has_leader() || others.all(has_none);
         is_last || (self.is_noted_offline(info) && !is_trusted && is_needed)

@@ -3,21 +3,24 @@
 //! The note is in the log directories and names a broker epoch. It counts only for that epoch, so a copy from an earlier process claims
 //! nothing.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use cluster::{Broker, ClusterImage, Topic};
-use controller::decisions::recovery::{BrokerReport, Report, wants_reports};
+use cluster::{ClusterImage, PartitionInfo, Topic};
+use controller::decisions::recovery::{BrokerReport, Key, Report, awaits_sync, wants_reports};
 use network::mutex::lock;
-use storage::directory::{Directory, Registration};
+use storage::directory::Registration;
 use tokio::sync::watch;
 use tracing::error;
 use uuid::Uuid;
 
 use super::{
     Partitions,
-    index::{Slot, TopicPartitions},
+    index::{Index, Slot, TopicPartitions},
 };
-use crate::partition::Config;
+use crate::partition::{Config, checkpoint_start_offsets};
 
 /// The note in the log directories.
 #[derive(Default)]
@@ -26,122 +29,94 @@ pub(super) struct Noted {
     note: Option<Registration>,
     /// More topics may be synced than the note says.
     is_stale: bool,
-    /// The brokers of [`Registration::synced_after`]. An image has another `Arc` for one that has been unfenced meanwhile.
-    fenced: Vec<Arc<Broker>>,
-}
-
-/// What the previous process has noted as [`Registration::synced_after`] in all its directories.
-pub(super) fn synced_after(directories: &[Arc<Directory>]) -> BTreeSet<(i32, i64)> {
-    let notes = directories
-        .iter()
-        .map(|it| it.registration().unwrap_or_default().synced_after);
-    notes.reduce(|one, other| &one & &other).unwrap_or_default()
 }
 
 #[doc(hidden)]
 impl Partitions {
-    /// Where the logs end that the controller may want to compare.
+    /// The logs that the controller may want to compare, and the syncs that it waits for.
     pub fn reports(&self) -> BrokerReport {
-        let (index, ids) = (self.index.load(), self.leaderless.borrow().clone());
-        let topics = ids.iter().filter_map(|id| index.by_id.get(id));
-        BrokerReport {
-            logs: topics.flat_map(|topic| self.reports_of(topic)).collect(),
-            synced_after: self.synced_after.clone(),
-            is_starting: self.applied_image().is_none(),
-        }
-    }
-
-    /// Syncs the log directories after the fencing of another broker, and notes that. After a power cut, no election then waits for that
-    /// broker. Blocks.
-    pub fn sync_after_fencings(&self) {
-        let due = self.unsynced_fencings();
-        if due.is_empty() || self.directories.iter().any(|it| it.is_hung()) {
-            return;
-        }
-        for directory in self.directories.iter().filter(|it| !it.is_offline()) {
-            // A failure takes the directory offline, which is logged. Its note then stays as it is.
-            let _ = directory.sync();
-        }
-        let _applying = self.lock();
-        let mut synced = self.unsynced_fencings();
-        synced.retain(|broker| due.iter().any(|it| Arc::ptr_eq(it, broker)));
-        let mut noted = lock(&self.noted);
-        if let Some(mut note) = noted.note.clone() {
-            noted
-                .fenced
-                .retain(|known| synced.iter().all(|it| it.id != known.id));
-            noted.fenced.extend(synced);
-            note.synced_after = noted.fenced.iter().map(|it| (it.id, it.epoch)).collect();
-            self.write_note(&mut noted, note);
-        }
-    }
-
-    /// The fenced brokers that the note does not name, and with which this one shares only partitions whose committed records it has.
-    fn unsynced_fencings(&self) -> Vec<Arc<Broker>> {
-        let Some(image) = self.applied_image() else {
-            return Vec::new();
-        };
-        let (own, noted) = (&self.node_id, lock(&self.noted));
-        let is_new = |broker: &&Arc<Broker>| {
-            broker.fenced
-                && broker.id != *own
-                && !noted.fenced.iter().any(|it| Arc::ptr_eq(it, broker))
-        };
-        let mut fenced = Vec::from_iter(image.brokers.values().filter(is_new).cloned());
-        drop(noted);
-        if fenced.is_empty() {
-            return fenced;
-        }
-        let infos = image.topics().flat_map(|topic| topic.partitions.values());
-        for info in infos.filter(|it| it.replicas.contains(own)) {
-            let is_member = info.isr.contains(own) || info.eligible_leader_replicas.contains(own);
-            let is_claim =
-                info.leader != *own && info.last_known_eligible_leader_replicas.contains(own);
-            if !is_member || is_claim {
-                fenced.retain(|it| !info.replicas.contains(&it.id));
-            }
-        }
-        fenced
-    }
-
-    /// Takes brokers out of [`Registration::synced_after`]: one that serves again, or all before this broker copies a log from another.
-    pub(super) fn forget_fencings(&self, is_void: impl Fn(&Arc<Broker>) -> bool) {
-        let mut noted = lock(&self.noted);
-        let void = Vec::from_iter(noted.fenced.extract_if(.., |it| is_void(it)));
-        if let Some(mut note) = noted.note.clone().filter(|_| !void.is_empty()) {
-            note.synced_after = noted.fenced.iter().map(|it| (it.id, it.epoch)).collect();
-            self.write_note(&mut noted, note);
-        }
-    }
-
-    /// Changes whenever [`Self::reports`] may have more.
-    pub fn watch_leaderless(&self) -> watch::Receiver<BTreeSet<Uuid>> {
-        self.leaderless.subscribe()
-    }
-
-    fn reports_of(&self, topic: &TopicPartitions) -> impl Iterator<Item = Report> {
-        topic.slots.iter().filter_map(move |(&index, slot)| {
-            let info = topic.topic.partitions.get(&index);
-            let info = info.filter(|it| wants_reports(it))?;
+        let (index, mut report) = (self.index.load(), BrokerReport::default());
+        for (key, slot, info) in self.to_report(&index) {
             match slot {
-                Slot::Here(partition) => Some(partition.report()),
-                Slot::Lost if !self.may_be_out_of_reach(info) => Some(Report {
-                    topic_id: topic.id(),
-                    index,
-                    leader_epoch: info.leader_epoch,
-                    log: None,
-                }),
-                Slot::Lost | Slot::Offline | Slot::Tiered(_) => None,
+                _ if info.has_leader() => {
+                    report.synced.extend(lock(&self.synced).get_key_value(&key))
+                }
+                Slot::Here(partition) => _ = report.logs.insert(key, partition.report()),
+                Slot::Lost if !self.may_be_out_of_reach(info) => {
+                    let (leader_epoch, log) = (info.leader_epoch, None);
+                    report.logs.insert(key, Report { leader_epoch, log });
+                }
+                Slot::Lost | Slot::Offline | Slot::Tiered(_) => (),
             }
+        }
+        report
+    }
+
+    /// Syncs the logs whose ISR a replica has left, with one call for each log directory. Blocks.
+    pub fn sync_after_isr_shrinks(&self) {
+        let (index, before) = (self.index.load_full(), lock(&self.synced).clone());
+        let (mut synced, mut outcomes) = (BTreeMap::new(), BTreeMap::new());
+        for (key, slot, info) in self.to_report(&index) {
+            let is_due = awaits_sync(info) && info.isr.contains(&self.node_id);
+            let Some(partition) = slot.partition().filter(|it| is_due && !it.is_suspended()) else {
+                continue;
+            };
+            let directory = Arc::clone(&partition.home().directory);
+            // A failure takes the directory offline, which is logged.
+            let sync = || !directory.is_hung() && directory.sync().is_ok();
+            if before.get(&key) == Some(&info.partition_epoch)
+                || *outcomes.entry(directory.id()).or_insert_with(sync)
+            {
+                synced.insert(key, info.partition_epoch);
+            }
+        }
+        *lock(&self.synced) = synced;
+        self.reported
+            .send_if_modified(|_| outcomes.values().any(|is_synced| *is_synced));
+    }
+
+    /// Gives logs the start offsets without which the controller does not elect them. Blocks.
+    pub fn advance_start_offsets(&self, deletions: &BrokerReport) {
+        let index = self.index.load_full();
+        let advanced = self.to_report(&index).filter_map(|(key, slot, _)| {
+            let (report, partition) = (deletions.logs.get(&key)?, slot.partition()?);
+            let start = report.log.as_ref()?.start_offset?;
+            // The controller repeats its request, and an error of the disk takes the directory offline.
+            partition
+                .advance_start_offset(report.leader_epoch, start)
+                .ok()?;
+            Some(Arc::clone(partition))
+        });
+        let outcomes = checkpoint_start_offsets(&Vec::from_iter(advanced));
+        self.reported
+            .send_if_modified(|_| outcomes.iter().any(Result::is_ok));
+    }
+
+    /// The ids of the topics that [`Self::reports`] covers. It changes whenever that may have more.
+    pub fn watch_reported(&self) -> watch::Receiver<BTreeSet<Uuid>> {
+        self.reported.subscribe()
+    }
+
+    fn to_report<'a>(
+        &self,
+        index: &'a Index,
+    ) -> impl Iterator<Item = (Key, &'a Slot, &'a PartitionInfo)> {
+        let ids = self.reported.borrow().clone();
+        let topics = ids.into_iter().filter_map(|id| index.by_id.get(&id));
+        topics.flat_map(|topic| {
+            topic.slots.iter().filter_map(|(at, slot)| {
+                let info = topic.topic.partitions.get(at)?;
+                wants_reports(info).then(|| ((topic.id(), *at), slot, &**info))
+            })
         })
     }
 
     /// `changed` topics of `image` have been applied.
-    pub(super) fn note_leaderless(&self, image: &ClusterImage, changed: &[&Arc<Topic>]) {
-        let has_leaderless = |topic: &Topic| topic.partitions.values().any(|it| wants_reports(it));
-        self.leaderless.send_if_modified(|ids| {
-            ids.retain(|id| image.topic_by_id(*id).is_some_and(|it| has_leaderless(it)));
-            let mut news = changed.iter().filter(|it| has_leaderless(it)).peekable();
+    pub(super) fn note_reported(&self, image: &ClusterImage, changed: &[&Arc<Topic>]) {
+        let is_reported = |topic: &Topic| topic.partitions.values().any(|it| wants_reports(it));
+        self.reported.send_if_modified(|ids| {
+            ids.retain(|id| image.topic_by_id(*id).is_some_and(|it| is_reported(it)));
+            let mut news = changed.iter().filter(|it| is_reported(it)).peekable();
             let is_news = news.peek().is_some();
             ids.extend(news.map(|it| it.id));
             is_news
@@ -151,12 +126,6 @@ impl Partitions {
     /// Notes this process's broker epoch, unless the cluster has no other broker. The caller applies `image`, which has the
     /// registration, and has opened no log yet if it is the first.
     pub(super) fn note_registration(&self, image: &ClusterImage) {
-        self.forget_fencings(|known| {
-            image
-                .brokers
-                .get(&known.id)
-                .is_some_and(|it| it.epoch == known.epoch && !Arc::ptr_eq(it, known))
-        });
         let mut noted = lock(&self.noted);
         let own = image.brokers.get(&self.node_id);
         if let Some(own) = own.filter(|_| noted.note.is_none() && 1 < image.brokers.len()) {
@@ -207,7 +176,6 @@ impl Partitions {
         let index = self.index.load();
         let note = Registration {
             broker_epoch: known.broker_epoch,
-            synced_after: known.synced_after.clone(),
             synced_topics: index
                 .by_id
                 .values()

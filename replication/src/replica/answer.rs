@@ -143,10 +143,10 @@ impl Answer {
                 partition.append_fetched(asked, &batches, leader, now)
             }
             Self::Diverged(leader) => {
-                return truncate(partition, asked, partition.truncation_offset(leader), now);
+                partition.truncate_to(asked, partition.truncation_offset(leader), now)
             }
             Self::Bounds(leader) => match follower::recover(asked.position.offset, leader) {
-                Recovery::Truncate(to) => return truncate(partition, asked, to, now),
+                Recovery::Truncate(to) => partition.truncate_to(asked, to, now),
                 Recovery::StartOver(start) => partition.start_over(asked, start, now),
                 // The leader may refuse the offset again, so the partition waits.
                 Recovery::Retry => return Err(FetchError::OutOfRange),
@@ -154,19 +154,6 @@ impl Answer {
         };
         Ok(position?)
     }
-}
-
-fn truncate(
-    partition: &Partition,
-    asked: &Wanted,
-    to: i64,
-    now: i64,
-) -> Result<Position, FetchError> {
-    if partition.awaits_comparison(to, now) {
-        let why = "it lacks records of this replica, and the controller compares the logs";
-        return Err(FetchError::Later(why.to_owned()));
-    }
-    Ok(partition.truncate_to(asked, to, now)?)
 }
 
 /// Only a member of the ISR may write clients' records into the reserve.

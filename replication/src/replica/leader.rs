@@ -73,7 +73,7 @@ struct Follower {
     caught_up_at: Option<i64>,
     /// The time of the last fetch, and the leader's log end offset at that time.
     fetched: Option<(i64, i64)>,
-    /// It is in the ISR only by a claim, and must leave it to prove its log.
+    /// Its disk may be a snapshot, so it must leave the ISR to prove its log.
     is_doubted: bool,
 }
 
@@ -232,7 +232,7 @@ impl Leader {
         }
     }
 
-    /// These members of the ISR have restarted uncleanly. They leave it at the next check for laggards, and join again as any follower.
+    /// These members of the ISR have lost power. They leave it at the next check for laggards, and join again as any follower.
     pub(crate) fn doubt(&mut self, broker_ids: &[i32]) {
         for follower in &mut self.followers {
             follower.is_doubted =

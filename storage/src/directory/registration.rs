@@ -3,7 +3,7 @@
 //! ```text
 //! 1                          the version of this file
 //! 4711                       the broker epoch
-//! 3:815 4:4242               fenced brokers, with their epochs, after whose fencing the logs were synced (in version 0 a time)
+//!                            a line that only earlier releases use
 //! Zk3mB0pWQ8eX1vYd2nTf5g     a line for each topic whose records are synced before they count
 //! ```
 //!
@@ -29,8 +29,6 @@ pub struct Registration {
     pub broker_epoch: i64,
     /// A power cut takes no record of these topics that the broker has acknowledged or reported to a leader.
     pub synced_topics: BTreeSet<Uuid>,
-    /// The ids and epochs of fenced brokers. A power cut takes no record that was committed before their fencing.
-    pub synced_after: BTreeSet<(i32, i64)>,
 }
 
 #[doc(hidden)]
@@ -39,36 +37,18 @@ impl Directory {
     pub fn registration(&self) -> Option<Registration> {
         let bytes = read_small(&*self.volume.disk, &self.path().join(NAME)).ok()??;
         let mut lines = str::from_utf8(&bytes).ok()?.lines();
-        let (version, broker_epoch, brokers) = (lines.next()?, lines.next()?, lines.next()?);
-        let broker = |text: &str| {
-            let (id, epoch) = text.split_once(':')?;
-            Some((id.parse().ok()?, epoch.parse().ok()?))
-        };
+        lines
+            .next()
+            .filter(|version| ["0", "1"].contains(version))?;
         Some(Registration {
-            broker_epoch: broker_epoch.parse().ok()?,
-            synced_after: match version {
-                "0" => BTreeSet::new(),
-                "1" => brokers
-                    .split_whitespace()
-                    .map(broker)
-                    .collect::<Option<_>>()?,
-                _ => return None,
-            },
-            synced_topics: lines.map(decode_uuid).collect::<Option<_>>()?,
+            broker_epoch: lines.next()?.parse().ok()?,
+            synced_topics: lines.skip(1).map(decode_uuid).collect::<Option<_>>()?,
         })
     }
 
     /// Replaces the note, durably. A failure takes the directory offline.
     pub fn note_registration(&self, note: &Registration) -> Result<(), Error> {
-        let brokers = note
-            .synced_after
-            .iter()
-            .map(|(id, epoch)| format!("{id}:{epoch}"));
-        let mut text = format!(
-            "1\n{}\n{}\n",
-            note.broker_epoch,
-            Vec::from_iter(brokers).join(" ")
-        );
+        let mut text = format!("1\n{}\n\n", note.broker_epoch);
         text.extend(note.synced_topics.iter().map(|id| encode_uuid(*id) + "\n"));
         self.volume
             .replace(&self.path().join(NAME), text.as_bytes())

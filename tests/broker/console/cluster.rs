@@ -1,12 +1,13 @@
 //! The pages of the cluster, its nodes and its topics.
 
+use kafka_protocol::messages::DescribeTopicPartitionsRequest;
 use network::clock;
 use protocol::batch::Builder;
 use security::acl::Operation;
 
 use super::{login::log_in, until_shown};
 use crate::{
-    common::{TestBroker, batch, http::CONSOLE},
+    common::{TestBroker, batch, http::CONSOLE, wait::until},
     registry::security::{AUTHORIZER, SASL, allow},
 };
 
@@ -74,6 +75,14 @@ fn a_partition_without_a_leader_is_shown_with_its_logs() {
         .client()
         .create_topic_replicated("orders", &[2, 3], &[]);
     third.stop();
+    until(|| {
+        let described = first
+            .client()
+            .call(0, &DescribeTopicPartitionsRequest::default());
+        let partition = &described.topics[0].partitions[0];
+        partition.isr_nodes.len() == 1
+            && partition.last_known_elr.as_ref().is_none_or(Vec::is_empty)
+    });
     until_shown(&console, "/topics", "under-replicated");
     second.client().produce("orders", 0, batch(&["a", "b"]));
     second.stop();

@@ -104,7 +104,7 @@ impl Content {
     }
 
     /// Makes the changes up to that time durable: those of one file or directory, or all.
-    pub(super) fn sync(&mut self, only: Option<Inode>, until: Duration) {
+    pub(crate) fn sync(&mut self, only: Option<Inode>, until: Duration) {
         let is_meant = |inode: &Inode| only.is_none_or(|it| it == *inode);
         self.writes.retain(|file, writes| {
             if is_meant(file) {

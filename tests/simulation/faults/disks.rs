@@ -69,7 +69,7 @@ pub(super) fn casualty(world: &mut World) {
 
 pub(super) fn replace_by_empty(world: &mut World) {
     let id = random::one_of(world.setup.roles.brokers);
-    replace(world, id, vec![Content::empty(); world.setup.disks]);
+    replace(world, id, vec![Content::empty(); world.setup.disks], false);
 }
 
 /// The copy is from before the node's last start.
@@ -83,7 +83,7 @@ pub(super) fn restore_backup(world: &mut World) {
     let backup = copy(world, id);
     world.starts.remove(&id);
     world.run_for(Duration::from_secs(8));
-    replace(world, id, backup);
+    replace(world, id, backup, false);
 }
 
 /// The copy is of the running node, so it looks like the disk after a power cut.
@@ -91,10 +91,10 @@ pub(super) fn restore_snapshot(world: &mut World) {
     let id = random::one_of(world.setup.roles.brokers);
     let snapshot = copy(world, id);
     world.run_for(random::millis(500..8000));
-    replace(world, id, snapshot);
+    replace(world, id, snapshot, true);
 }
 
-fn replace(world: &mut World, id: i32, contents: Vec<Content>) {
+fn replace(world: &mut World, id: i32, contents: Vec<Content>, is_snapshot: bool) {
     // The node may be the last member of the ISRs. A controller must not be the last with a change of the metadata.
     if !world.setup.roles.controllers.contains(&id) && random::chance(50) {
         for &other in world.setup.roles.brokers.iter().filter(|it| **it != id) {
@@ -106,7 +106,7 @@ fn replace(world: &mut World, id: i32, contents: Vec<Content>) {
     info!("node {id} loses power, and gets other disks");
     world.nodes[&id].power_off();
     let volumes = world.nodes[&id].disks.0.clone();
-    world.damage(id, || {
+    world.damage(id, is_snapshot, || {
         for (volume, content) in volumes.iter().zip(contents) {
             volume.state().content = content;
             volume.remount();

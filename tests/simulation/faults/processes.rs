@@ -84,7 +84,6 @@ pub(super) fn end_all(world: &mut World) {
 pub(super) fn terminate(world: &mut World, id: i32) {
     if let Some(process) = world.nodes[&id].process() {
         info!("node {id} gets SIGTERM");
-        world.copies.note_sigterm(&world.nodes[&id]);
         world.nodes[&id].terminate();
         kill_after(world, process, GRACE);
     }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use protocol::batch::{Batch, Header};
 use tracing::info;
 
-use super::{Exception, History, Judge, RecordId, has_own_key};
+use super::{Exception, History, Judge, RecordId, has_own_key, members::Members};
 use crate::{
     clients::{GROUPS, consumer::id_of},
     common::values,
@@ -25,8 +25,9 @@ pub(crate) struct Copies {
     /// The lowest `min.insync.replicas` so far. An acknowledged batch has had so many copies.
     pub(crate) promised: usize,
     destroyed: BTreeMap<BatchId, BTreeSet<i32>>,
-    /// What each node had at its SIGTERM, until its next start. It is fenced a moment later, and goes on fetching until it exits.
-    before_fencing: BTreeMap<i32, BTreeSet<BatchId>>,
+    members: Members,
+    /// What each replica had when it last left the ISR and the ELR.
+    at_leaving: BTreeMap<(String, i32), BTreeSet<BatchId>>,
 }
 
 impl Copies {
@@ -34,18 +35,30 @@ impl Copies {
         Self {
             promised,
             destroyed: BTreeMap::new(),
-            before_fencing: BTreeMap::new(),
+            members: Members::new(),
+            at_leaving: BTreeMap::new(),
         }
     }
 
-    pub(crate) fn note_sigterm(&mut self, node: &Node) {
-        self.before_fencing
-            .entry(node.id)
-            .or_insert_with(|| batches(node, is_partition).into_keys().collect());
+    pub(crate) fn follow_metadata(&mut self, nodes: &BTreeMap<i32, Node>) {
+        for (partition, id) in nodes.values().flat_map(|it| self.members.follow(it)) {
+            let held = batches(&nodes[&id], |it| it == partition);
+            self.at_leaving
+                .insert((partition, id), held.into_keys().collect());
+        }
     }
 
-    pub(crate) fn note_start(&mut self, id: i32) {
-        self.before_fencing.remove(&id);
+    /// Why a node's copy of a batch does not keep it from being lost. `snapshot` is the node whose disks are restored from one.
+    fn exception(&self, id: &BatchId, holder: i32, snapshot: Option<i32>) -> Option<Exception> {
+        let at_leaving = self.at_leaving.get(&(id.0.clone(), holder));
+        match () {
+            () if self.members.contains(&id.0, holder) => None,
+            () if at_leaving.is_none_or(|it| !it.contains(id)) => Some(Exception::OutsideIsr),
+            () if snapshot.is_some_and(|it| self.members.is_only(&id.0, it)) => {
+                Some(Exception::Snapshot)
+            }
+            () => None,
+        }
     }
 
     /// Lets `fault` change the disks of `victim`, and tells the judge which batches may be lost by that.
@@ -54,8 +67,10 @@ impl Copies {
         judge: &Judge,
         victim: &Node,
         nodes: &BTreeMap<i32, Node>,
+        is_snapshot: bool,
         fault: impl FnOnce(),
     ) {
+        self.follow_metadata(nodes);
         let mut gone = batches(victim, is_partition);
         fault();
         let left = batches(victim, is_partition);
@@ -66,21 +81,19 @@ impl Copies {
                 self.promised <= nodes.len()
             }
         });
-        let mut on_a_disk = BTreeSet::new();
+        let mut exceptions = BTreeMap::new();
         for other in nodes.values() {
             let held = batches(other, |name| gone.keys().any(|(it, ..)| it == name));
-            let counting = self.before_fencing.get(&other.id);
-            gone.retain(|id, _| {
-                !held.contains_key(id) || counting.is_some_and(|it| !it.contains(id))
-            });
-            on_a_disk.extend(held.into_keys());
+            for id in held.into_keys() {
+                match self.exception(&id, other.id, is_snapshot.then_some(victim.id)) {
+                    Some(exception) => _ = exceptions.insert(id, exception),
+                    None => _ = gone.remove(&id),
+                }
+            }
         }
         let (mut history, mut first_offsets) = (judge.history(), BTreeMap::new());
         for (id @ (partition, offset, _), batch) in &gone {
-            let exception = match on_a_disk.contains(id) {
-                true => Exception::FencedDisk,
-                false => Exception::EveryDisk,
-            };
+            let exception = exceptions.get(id).copied().unwrap_or(Exception::EveryDisk);
             history.destroy(partition, batch, exception);
             first_offsets.entry(partition).or_insert(offset);
         }

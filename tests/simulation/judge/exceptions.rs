@@ -4,8 +4,10 @@
 pub(crate) enum Exception {
     /// Faults have destroyed at least `min.insync.replicas` copies of the record, and no disk has another.
     EveryDisk,
-    /// The same, but for a copy that a node has fetched while it was stopping.
-    FencedDisk,
+    /// The same, but for a copy that a node has fetched while it was in neither the ISR nor the ELR.
+    OutsideIsr,
+    /// The same, but for the copy of a former member. The only member was restored from a snapshot.
+    Snapshot,
     /// The same has happened to a marker, an offset or the state of a transactional id. This excuses only that id or group.
     CoordinatorState,
     /// A partition has waited for the operator, after the disk of one of its replicas was replaced. This excuses no loss.
@@ -13,9 +15,10 @@ pub(crate) enum Exception {
 }
 
 impl Exception {
-    pub(super) const ALL: [Self; 4] = [
+    pub(super) const ALL: [Self; 5] = [
         Self::EveryDisk,
-        Self::FencedDisk,
+        Self::OutsideIsr,
+        Self::Snapshot,
         Self::CoordinatorState,
         Self::ForcedElection,
     ];
@@ -23,10 +26,13 @@ impl Exception {
     pub(super) fn sentence(self) -> &'static str {
         match self {
             Self::EveryDisk => {
-                "an acknowledged record is lost only if the disk of every replica has lost it"
+                "an acknowledged record is lost only if every replica that had it in the ISR has lost it"
             }
-            Self::FencedDisk => {
-                "The disk of a fenced broker counts only for the records from before its fencing"
+            Self::OutsideIsr => {
+                "A copy that a replica has fetched outside the ISR counts once that replica has joined it"
+            }
+            Self::Snapshot => {
+                "If the only member of the ISR returns on a snapshot, it leads without the newer records"
             }
             Self::CoordinatorState => {
                 "If every disk loses one of these, an offset can go back, and a transaction can tear or hang"

@@ -1,50 +1,22 @@
-//! Compares the reported logs of one partition, to find its leader or what it waits for (pure).
-//!
-//! - The controller waits for every replica that may have more records than the others. A replica outside the ISR may have a record that
-//!   the others have lost, unless they have fsynced their logs since it was fenced.
-//! - A [claim](super::Intact) to have lost nothing limits that wait to [`CLAIM_DELAY_MS`], except for brokers that are starting.
-//! - Neither a claim nor an fsync outranks a longer log: a leader that is elected on a claim is provisional if any report is missing.
-//! - Without a claim, the operator decides if another log may have committed records that the best one lacks.
+//! Compares the reported logs of a partition without a leader, to find its leader or what it waits for (pure).
 
-use std::fmt;
+use std::{cmp::Reverse, fmt};
 
-use cluster::{ClusterImage, PartitionInfo, may_be_online};
+use cluster::{ClusterImage, PartitionInfo, Resource, ResourceKind, Topic, may_be_online};
 
-use super::{LogEnd, compares_logs, has_provisional_leader};
-
-/// Brokers that return together register within this time.
-const CLAIM_DELAY_MS: i64 = 1500;
+use super::{LogEnd, compares_logs, is_in_isr_or_elr, last_synced_isr};
 
 #[derive(Debug)]
 pub(crate) struct Comparison<'a> {
-    image: &'a ClusterImage,
+    pub(super) image: &'a ClusterImage,
+    pub(super) topic: &'a Topic,
     pub(super) partition: &'a PartitionInfo,
+    /// In the order of the replicas.
     pub(super) logs: Vec<(i32, &'a LogEnd)>,
     /// The replicas that have reported that they have no log.
     pub(super) lost: Vec<i32>,
-    /// The replicas that have not reported.
+    /// The replicas on registered brokers that have not reported.
     pub(super) missing: Vec<i32>,
-    /// The missing replicas that were fenced before another replica fsynced its log.
-    pub(super) outdated: Vec<i32>,
-    /// The replicas whose brokers are opening their logs.
-    pub(super) starting: Vec<i32>,
-    /// The time since the first report from a member of the ISR or the ELR.
-    pub(super) claimed_for_ms: i64,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Elect {
-        leader: i32,
-        is_provisional: bool,
-    },
-    /// The log of this replica continues that of the provisional leader.
-    StepDown {
-        better: i32,
-    },
-    Wait(Wait),
-    /// The partition keeps its leader.
-    Stay,
 }
 
 /// Displays as the object of "waits for".
@@ -53,79 +25,75 @@ pub(super) enum Wait {
     AnyOf(Vec<i32>),
     AllOf(Vec<i32>),
     Best(i32),
+    /// The best log still has records that another member has deleted.
+    Deletion {
+        best: i32,
+        start_offset: i64,
+    },
     LostLog(Vec<i32>),
     Diverged,
-    /// The provisional leader serves meanwhile.
-    Disputed,
 }
 
 impl<'a> Comparison<'a> {
-    pub(super) fn new(image: &'a ClusterImage, partition: &'a PartitionInfo) -> Self {
-        Self {
-            image,
-            partition,
-            logs: Vec::new(),
-            lost: Vec::new(),
-            missing: Vec::new(),
-            outdated: Vec::new(),
-            starting: Vec::new(),
-            claimed_for_ms: 0,
-        }
-    }
-
-    pub(super) fn verdict(&self) -> Verdict {
-        if self.partition.has_leader() {
-            return self.verdict_on_leader();
-        }
-        if !compares_logs(self.image, self.partition, None) {
-            return Verdict::Wait(self.wait_for_complete_replica());
-        }
-        if let Some(wait) = self.wait_for_reports() {
-            return Verdict::Wait(wait);
-        }
-        let Some((leader, best)) = self.best(|_| true) else {
-            return Verdict::Wait(Wait::LostLog(self.partition.replicas.clone()));
-        };
-        if !self.has_claim() && !self.is_certain(best) {
-            return Verdict::Wait(Wait::Diverged);
+    pub(super) fn leader(&self) -> Result<i32, Wait> {
+        let members = last_synced_isr(self.partition);
+        self.check_reports(&members)?;
+        let no_log = || Wait::LostLog(self.partition.replicas.clone());
+        let (leader, best) = self.best(|_| true).ok_or_else(no_log)?;
+        // Without members, nothing says which of two logs a later leader has committed. The loss of the leader has bumped the epoch.
+        let is_last_leaders = best.last_epoch() == Some(self.partition.leader_epoch - 1);
+        if members.is_empty()
+            && !is_last_leaders
+            && self.logs.iter().any(|(_, log)| !log.is_prefix_of(best))
+        {
+            return Err(Wait::Diverged);
         }
         if !self.image.is_active(leader) {
-            return Verdict::Wait(Wait::Best(leader));
+            return Err(Wait::Best(leader));
         }
-        let is_provisional =
-            !self.missing.is_empty() || self.logs.iter().any(|(_, it)| !it.is_prefix_of(best));
-        Verdict::Elect {
-            leader,
-            is_provisional,
+        // The start offset of a log that diverges may belong to other records.
+        let prefixes = members
+            .iter()
+            .filter_map(|id| self.log_of(*id))
+            .filter(|log| log.is_prefix_of(best));
+        match best
+            .start_offset
+            .zip(prefixes.filter_map(|log| log.start_offset).max())
+        {
+            Some((own, start_offset)) if own < start_offset => Err(Wait::Deletion {
+                best: leader,
+                start_offset,
+            }),
+            _ => Ok(leader),
         }
     }
 
     /// The replica that has the most of the committed records, among those that `may_lead`.
+    ///
+    /// Where logs diverge, the replica that left the ISR later is right. A later epoch alone proves nothing: its leader may have committed
+    /// nothing, and the next one may have committed the other log without appending a record.
     pub(crate) fn best(&self, may_lead: impl Fn(i32) -> bool) -> Option<(i32, &'a LogEnd)> {
-        let logs = Vec::from_iter(self.logs.iter().copied().filter(|(id, _)| may_lead(*id)));
-        best_of(self.candidates(&logs))
-    }
-
-    /// Whether the provisional leader lacks records of an earlier epoch that another replica has.
-    pub(crate) fn is_disputed(&self) -> bool {
-        has_provisional_leader(self.partition)
-            && self
-                .offsets_missing_from(self.partition.leader)
-                .is_some_and(|it| 0 < it)
-    }
-
-    /// How many offsets of the reported logs this replica lacks. For the leader, those of the current leader epoch do not count.
-    pub(super) fn offsets_missing_from(&self, id: i32) -> Option<i64> {
-        let others = self.logs.iter().map(|(_, log)| *log);
-        let is_leader = id == self.partition.leader;
-        Some(self.log_of(id)?.lacks(
-            others,
-            if is_leader {
-                self.partition.leader_epoch
-            } else {
-                i32::MAX
-            },
-        ))
+        let members = last_synced_isr(self.partition);
+        let rank = |id| match is_in_isr_or_elr(self.partition, id) {
+            true => 0,
+            false => members
+                .iter()
+                .position(|it| *it == id)
+                .unwrap_or(usize::MAX),
+        };
+        let logs = || self.logs.iter().copied().filter(|(id, _)| may_lead(*id));
+        let mut ranked = Vec::from_iter(logs());
+        ranked.sort_by_key(|(id, log)| (rank(*id), Reverse(log.last_epoch())));
+        let ranked = ranked.into_iter().map(|(_, log)| log);
+        let best = ranked.reduce(|best, next| if next.beats(best) { next } else { best })?;
+        let equal = logs().filter(|(_, log)| log.offset == best.offset && log.is_prefix_of(best));
+        equal.min_by_key(|(id, log)| {
+            (
+                !self.image.is_active(*id),
+                !members.contains(id),
+                Reverse(log.start_offset),
+            )
+        })
     }
 
     pub(super) fn log_of(&self, id: i32) -> Option<&'a LogEnd> {
@@ -135,147 +103,99 @@ impl<'a> Comparison<'a> {
             .map(|(_, log)| *log)
     }
 
-    /// The replicas that lack records of `leader`, or have reported that they have no log.
-    pub(super) fn replicas_behind(&self, leader: i32) -> Vec<i32> {
-        let best = self.log_of(leader);
-        let others = self
-            .logs
+    /// Whether a replica has reported that has every committed record, unless its disk is a snapshot.
+    pub(super) fn has_complete_log(&self) -> bool {
+        self.logs
             .iter()
-            .filter(|(_, log)| best.is_some_and(|it| !it.is_prefix_of(log)));
-        others
-            .map(|(id, _)| *id)
-            .chain(self.lost.iter().copied())
-            .collect()
+            .any(|(id, _)| is_in_isr_or_elr(self.partition, *id))
     }
 
-    /// Whether the replica is in the ISR or the ELR.
-    pub(super) fn is_in_isr_or_elr(&self, id: i32) -> bool {
-        self.partition.isr.contains(&id) || self.partition.eligible_leader_replicas.contains(&id)
+    pub(super) fn is_directory_online(&self, id: i32) -> bool {
+        let directory = self
+            .image
+            .brokers
+            .get(&id)
+            .zip(self.partition.directory_of(id));
+        directory.is_none_or(|(broker, directory)| may_be_online(directory, &broker.log_dirs))
     }
 
-    pub(super) fn has_claim(&self) -> bool {
-        self.logs.iter().any(|(id, _)| self.is_in_isr_or_elr(*id))
-    }
-
-    /// Whether the replica is in the ISR, the ELR or the last known ELR, and so once had every committed record.
-    fn was_complete(&self, id: i32) -> bool {
-        self.is_in_isr_or_elr(id)
-            || self
-                .partition
-                .last_known_eligible_leader_replicas
-                .contains(&id)
-    }
-
-    fn verdict_on_leader(&self) -> Verdict {
+    /// Fails while a replica without a reported log may have more than the others.
+    fn check_reports(&self, members: &[i32]) -> Result<(), Wait> {
         let partition = self.partition;
-        let Some(own) = self.log_of(partition.leader).filter(|_| self.is_disputed()) else {
-            return Verdict::Stay;
-        };
-        let continues = |log: &LogEnd| {
-            own.offset < log.offset
-                && own.is_prefix_of(log)
-                && log.epoch_before(own.offset + 1) < Some(partition.leader_epoch)
-        };
-        match self
-            .logs
-            .iter()
-            .find(|(id, log)| continues(log) && self.image.is_active(*id))
+        if !compares_logs(self.image, partition, None) {
+            let ranks = [
+                self.replicas(|id| is_in_isr_or_elr(partition, id)),
+                members.to_vec(),
+                partition.replicas.clone(),
+            ];
+            return Err(self.wait_for_any(
+                ranks
+                    .into_iter()
+                    .find(|it| !it.is_empty())
+                    .unwrap_or_default(),
+            ));
+        }
+        let has_log = |id: &i32| self.log_of(*id).is_some();
+        let intact = self.replicas(|id| {
+            is_in_isr_or_elr(partition, id)
+                && !partition.last_known_eligible_leader_replicas.contains(&id)
+        });
+        if intact.iter().any(has_log)
+            || self.has_complete_log() && 2 <= members.iter().filter(|id| has_log(id)).count()
         {
-            Some((better, _)) => Verdict::StepDown { better: *better },
-            None => Verdict::Wait(Wait::Disputed),
+            return Ok(());
         }
-    }
-
-    /// The wait for reports or logs that the comparison still needs.
-    fn wait_for_reports(&self) -> Option<Wait> {
-        let mut awaited = self.missing.clone();
-        awaited.retain(|id| !self.outdated.contains(id));
-        if self.has_claim() {
-            awaited.retain(|id| self.claimed_for_ms < CLAIM_DELAY_MS || self.starting.contains(id));
-        } else if awaited.iter().any(|id| self.is_in_isr_or_elr(*id)) {
-            return Some(self.wait_for_complete_replica());
+        if intact.iter().any(|id| self.missing.contains(id)) {
+            return Err(self.wait_for_any(intact));
         }
+        // The syncs of a lost log count no more, and a controller of 0.3.0 lists only some of the members.
+        let awaits_all = members.first().is_none_or(|id| self.lost.contains(id))
+            || !self.has_complete_log()
+                && self.logs.iter().any(|(_, log)| log.start_offset.is_none());
+        let awaited =
+            self.replicas(|id| self.missing.contains(&id) && (awaits_all || members.contains(&id)));
         if !awaited.is_empty() {
-            return Some(Wait::AllOf(awaited));
+            return Err(Wait::AllOf(awaited));
         }
-        // A missing log may be on a disk that is merely unmounted.
-        let known = self.replicas(|id| self.was_complete(id));
-        let are_gone = !known.is_empty() && known.iter().all(|id| self.log_of(*id).is_none());
-        are_gone.then_some(Wait::LostLog(known))
+        // These may have acknowledged records without the other members, and a missing log may be on a disk that is merely unmounted.
+        let last = &members[..self.min_isr().min(members.len())];
+        match last.is_empty() || last.iter().any(has_log) || self.has_complete_log() {
+            true => Ok(()),
+            false => Err(Wait::LostLog(self.replicas(|id| last.contains(&id)))),
+        }
     }
 
-    /// The wait for one of the replicas that may lead without the others.
-    fn wait_for_complete_replica(&self) -> Wait {
-        let ranks = [
-            self.replicas(|id| self.is_in_isr_or_elr(id)),
-            self.replicas(|id| self.was_complete(id)),
-        ];
-        let awaited = ranks
+    fn wait_for_any(&self, awaited: Vec<i32>) -> Wait {
+        match awaited
             .into_iter()
-            .find(|it| !it.is_empty())
-            .unwrap_or_else(|| self.partition.replicas.clone());
-        let may_have_log = |id: &i32| {
-            let directory = self
-                .image
-                .brokers
-                .get(id)
-                .zip(self.partition.directory_of(*id));
-            directory.is_none_or(|(broker, directory)| may_be_online(directory, &broker.log_dirs))
-        };
-        match awaited.into_iter().partition::<Vec<_>, _>(may_have_log) {
-            (with, without) if with.is_empty() => Wait::LostLog(without),
-            (with, _) => Wait::AnyOf(with),
+            .partition::<Vec<_>, _>(|id| self.is_directory_online(*id))
+        {
+            (online, offline) if online.is_empty() => Wait::LostLog(offline),
+            (online, _) => Wait::AnyOf(online),
         }
+    }
+
+    /// With eligible leader replicas the default is in the metadata. Without them, 1 is the safe guess.
+    fn min_isr(&self) -> usize {
+        let configs = [
+            self.image.config(ResourceKind::Topic, &self.topic.name),
+            self.image.configs_of(&Resource::all_brokers()),
+        ];
+        let value = configs
+            .into_iter()
+            .find_map(|it| it?.get("min.insync.replicas"));
+        value.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
     }
 
     fn replicas(&self, is_wanted: impl Fn(i32) -> bool) -> Vec<i32> {
-        self.partition
-            .replicas
-            .iter()
-            .copied()
-            .filter(|id| is_wanted(*id))
-            .collect()
-    }
-
-    /// The logs that extend the best log among the replicas that once had every committed record. A later epoch alone proves nothing: its
-    /// leader may have committed nothing.
-    fn candidates(&self, logs: &[(i32, &'a LogEnd)]) -> Vec<(i32, &'a LogEnd)> {
-        let known = logs
-            .iter()
-            .copied()
-            .filter(|(id, _)| self.was_complete(*id));
-        let claimed = logs
-            .iter()
-            .filter(|(id, _)| self.is_in_isr_or_elr(*id))
-            .map(|(_, log)| log.offset);
-        let anchor = match claimed.min() {
-            // If a claim is true, all these logs are complete. If it comes from a disk snapshot, the later epoch decides.
-            Some(end) => best_of(known.filter(|(_, log)| end <= log.offset)),
-            None => known.max_by_key(|(_, log)| log.offset),
-        };
-        let continues = |log: &LogEnd| anchor.is_none_or(|(_, anchor)| anchor.is_prefix_of(log));
-        logs.iter()
-            .copied()
-            .filter(|(_, log)| continues(log))
-            .collect()
-    }
-
-    /// Whether `best` is safe to elect. If candidates diverge, the later epoch wins only if it is the last leader's. Otherwise a later
-    /// leader may have had the other log, and committed it without appending a record.
-    fn is_certain(&self, best: &LogEnd) -> bool {
-        // The loss of the leader has bumped the leader epoch.
-        best.last_epoch() == Some(self.partition.leader_epoch - 1)
-            || self
-                .candidates(&self.logs)
+        Vec::from_iter(
+            self.partition
+                .replicas
                 .iter()
-                .all(|(_, log)| log.is_prefix_of(best))
+                .copied()
+                .filter(|id| is_wanted(*id)),
+        )
     }
-}
-
-/// Among equal logs the first wins, which is the preferred leader if it is one of them.
-fn best_of<'a>(logs: impl IntoIterator<Item = (i32, &'a LogEnd)>) -> Option<(i32, &'a LogEnd)> {
-    logs.into_iter()
-        .reduce(|best, next| if next.1.beats(best.1) { next } else { best })
 }
 
 impl fmt::Display for Wait {
@@ -290,15 +210,16 @@ impl fmt::Display for Wait {
                 "the logs of the brokers {ids:?}, which may have records that the others lack"
             ),
             Self::Best(id) => write!(f, "broker {id}, which has the best log"),
+            Self::Deletion { best, start_offset } => write!(
+                f,
+                "broker {best}, which must first advance its log start offset to {start_offset}"
+            ),
             Self::LostLog(ids) => write!(
                 f,
                 "its log, which is missing or unusable on the brokers {ids:?}"
             ),
             Self::Diverged => f.write_str(
                 "an operator, because its logs diverge, and each may have acknowledged records",
-            ),
-            Self::Disputed => f.write_str(
-                "an operator, because its leader lacks records of a replica that has returned late",
             ),
         }
     }

@@ -8,10 +8,7 @@ use cluster::{ClusterImage, Topic};
 use kafka_protocol::messages::ElectLeadersResponse;
 use protocol::extensions::tag;
 
-use super::{
-    Reports,
-    comparison::{Comparison, Verdict},
-};
+use super::{Reports, comparison::Comparison};
 
 /// The election type that elects nothing, and responds with a [`Description`] of each partition that waits.
 pub const DRY_RUN: i8 = 100;
@@ -47,17 +44,11 @@ pub struct Log {
 impl Description {
     /// `None` if the partition does not exist, or does not wait.
     pub fn of(image: &ClusterImage, reports: &Reports, topic: &Topic, index: i32) -> Option<Self> {
-        let partition = topic.partitions.get(&index)?;
-        if partition.has_leader() && !super::has_provisional_leader(partition) {
-            return None;
-        }
-        let logs = reports.compare(image, (topic.id, index), partition);
-        let waits_for = match logs.verdict() {
-            Verdict::Stay => return None,
-            Verdict::Wait(wait) => wait.to_string(),
-            Verdict::Elect { leader, .. } | Verdict::StepDown { better: leader } => {
-                format!("the election of broker {leader}, which is due")
-            }
+        let partition = topic.partitions.get(&index).filter(|it| !it.has_leader())?;
+        let logs = reports.compare(image, topic, index, partition);
+        let waits_for = match logs.leader() {
+            Ok(leader) => format!("the election of broker {leader}, which is due"),
+            Err(wait) => wait.to_string(),
         };
         let replicas = partition
             .replicas
@@ -122,7 +113,6 @@ impl Replica {
     fn of(image: &ClusterImage, logs: &Comparison<'_>, id: i32) -> Self {
         let partition = logs.partition;
         let role = match () {
-            () if id == partition.leader => "leader",
             () if partition.isr.contains(&id) => "in the ISR",
             () if partition.eligible_leader_replicas.contains(&id) => "eligible",
             () if partition.last_known_eligible_leader_replicas.contains(&id) => "was in sync",
@@ -132,18 +122,15 @@ impl Replica {
         let condition = match () {
             () if !image.brokers.contains_key(&id) => ", unregistered",
             () if logs.lost.contains(&id) => ", log missing",
-            () if logs.starting.contains(&id) => ", starting",
             () if !image.is_active(id) => ", away",
+            () if !logs.is_directory_online(id) => ", directory offline",
             () => "",
         };
-        let log = logs
-            .log_of(id)
-            .zip(logs.offsets_missing_from(id))
-            .map(|(log, given_up)| Log {
-                end_offset: log.offset,
-                last_epoch: log.last_epoch().unwrap_or(-1),
-                given_up,
-            });
+        let log = logs.log_of(id).map(|log| Log {
+            end_offset: log.offset,
+            last_epoch: log.last_epoch().unwrap_or(-1),
+            given_up: log.lacks(logs.logs.iter().map(|(_, it)| *it)),
+        });
         Self {
             broker_id: id,
             state: format!("{role}{condition}"),

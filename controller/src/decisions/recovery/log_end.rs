@@ -1,4 +1,4 @@
-//! The end offset and the latest leader epochs of a replica's log (pure).
+//! The offsets and the latest leader epochs of a replica's log (pure).
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -10,6 +10,9 @@ const EPOCHS_MAX: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEnd {
     pub(super) offset: i64,
+    /// Brokers of 0.3.0 report neither this nor the high watermark.
+    pub start_offset: Option<i64>,
+    pub high_watermark: Option<i64>,
     /// The last leader epochs that have records, with their first offsets.
     epochs: Vec<(i32, i64)>,
 }
@@ -19,11 +22,16 @@ impl LogEnd {
     pub fn new(offset: i64, mut epochs: Vec<(i32, i64)>) -> LogEnd {
         epochs.retain(|(_, first)| *first < offset);
         epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX));
-        LogEnd { offset, epochs }
+        LogEnd {
+            offset,
+            start_offset: None,
+            high_watermark: None,
+            epochs,
+        }
     }
 
     /// The epoch of the last record before `offset`, if it is known.
-    pub(super) fn epoch_before(&self, offset: i64) -> Option<i32> {
+    fn epoch_before(&self, offset: i64) -> Option<i32> {
         let entry = self.epochs.iter().rfind(|(_, first)| *first < offset);
         entry.map(|(epoch, _)| *epoch)
     }
@@ -34,22 +42,22 @@ impl LogEnd {
         self.offset <= other.offset && (epochs[0] == epochs[1] || epochs.contains(&None))
     }
 
+    /// Whether this log continues `other`, or knows records of a later epoch as committed. A restored disk can end with records that its
+    /// replica had since truncated.
     pub(super) fn beats(&self, other: &LogEnd) -> bool {
+        let committed_epoch = self.high_watermark.and_then(|it| self.epoch_before(it));
         !self.is_prefix_of(other)
-            && (other.is_prefix_of(self) || other.last_epoch() < self.last_epoch())
+            && (other.is_prefix_of(self) || other.last_epoch() < committed_epoch)
     }
 
     pub(super) fn last_epoch(&self) -> Option<i32> {
         self.epoch_before(self.offset)
     }
 
-    /// How many offsets of the epochs before `epoch` are in one of the `others`, and not in this log.
-    pub(super) fn lacks<'a>(&self, others: impl Iterator<Item = &'a LogEnd>, epoch: i32) -> i64 {
+    /// How many offsets are in one of the `others`, and not in this log.
+    pub(super) fn lacks<'a>(&self, others: impl Iterator<Item = &'a LogEnd>) -> i64 {
         let mut all: BTreeMap<i32, Range<i64>> = BTreeMap::new();
-        for (epoch, range) in others
-            .flat_map(LogEnd::ranges)
-            .filter(|(it, _)| *it < epoch)
-        {
+        for (epoch, range) in others.flat_map(LogEnd::ranges) {
             let known = all.entry(epoch).or_insert(range.clone());
             *known = known.start.min(range.start)..known.end.max(range.end);
         }
@@ -83,8 +91,11 @@ impl LogEnd {
             .map(|((epoch, first), end)| (*epoch, *first..end))
     }
 
-    /// The end offset (-1 without a log), a byte with the number of epochs, and each epoch with its first offset.
-    pub(super) fn encode(log: Option<&LogEnd>, field: &mut Vec<u8>) {
+    /// `field` gets the end offset, a byte with the number of epochs, and each epoch with its first offset. `offsets` gets the start offset
+    /// and the high watermark. Without a log, all offsets are -1.
+    pub(super) fn encode(log: Option<&LogEnd>, field: &mut Vec<u8>, offsets: &mut Vec<u8>) {
+        offsets.put_i64(log.and_then(|it| it.start_offset).unwrap_or(-1));
+        offsets.put_i64(log.and_then(|it| it.high_watermark).unwrap_or(-1));
         field.put_i64(log.map_or(-1, |it| it.offset));
         let epochs = log.map_or(&[][..], |it| &it.epochs);
         field.put_u8(u8::try_from(epochs.len()).expect("EPOCHS_MAX at most"));
@@ -95,10 +106,18 @@ impl LogEnd {
     }
 
     /// `None` if the field is too short.
-    pub(super) fn decode(field: &mut &[u8]) -> Option<Option<LogEnd>> {
+    pub(super) fn decode(field: &mut &[u8], offsets: &mut &[u8]) -> Option<Option<LogEnd>> {
         let (offset, count) = (field.try_get_i64().ok()?, field.try_get_u8().ok()?);
         let epoch = |_| Some((field.try_get_i32().ok()?, field.try_get_i64().ok()?));
         let epochs = (0..count).map(epoch).collect::<Option<_>>()?;
-        Some((0 <= offset).then(|| LogEnd::new(offset, epochs)))
+        let mut log = LogEnd::new(offset, epochs);
+        let mut next = || {
+            offsets
+                .try_get_i64()
+                .ok()
+                .filter(|it| (0..=offset).contains(it))
+        };
+        (log.start_offset, log.high_watermark) = (next(), next());
+        Some((0 <= offset).then_some(log))
     }
 }

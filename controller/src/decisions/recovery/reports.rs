@@ -1,4 +1,4 @@
-//! The log ends that brokers report (pure). The controller keeps them in memory only, and every heartbeat repeats them.
+//! What brokers report of their logs (pure). The controller keeps it in memory only, and every heartbeat repeats it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,19 +8,17 @@ use protocol::extensions::tag;
 use uuid::Uuid;
 
 use super::{
-    LogEnd,
-    comparison::{Comparison, Verdict, Wait},
+    LogEnd, awaits_sync,
+    comparison::{Comparison, Wait},
     wants_reports,
 };
 
-/// A broker counts as starting for this long after a heartbeat that says so.
-const STARTING_MS: i64 = 10_000;
+/// A topic id and a partition index.
+pub type Key = (Uuid, i32);
 
-/// The end of a replica's log. It cannot change while the partition has no leader.
+/// The log of a partition without a leader. Its end cannot change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    pub topic_id: Uuid,
-    pub index: i32,
     /// The partition's leader epoch in the broker's metadata.
     pub leader_epoch: i32,
     /// `None` if the log is gone, and no failed directory may have it.
@@ -30,199 +28,171 @@ pub struct Report {
 /// What one heartbeat reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BrokerReport {
-    pub logs: Vec<Report>,
-    /// The ids and epochs of the brokers that were already fenced when the previous process fsynced its logs.
-    pub synced_after: BTreeSet<(i32, i64)>,
-    /// The broker is still opening its logs.
-    pub is_starting: bool,
+    pub logs: BTreeMap<Key, Report>,
+    /// The partition epoch in which the broker has synced each log that [awaits that](awaits_sync).
+    pub synced: BTreeMap<Key, i32>,
 }
 
+/// By broker id, each with its broker epoch.
 #[derive(Debug, Clone, Default)]
-pub struct Reports {
-    brokers: BTreeMap<i32, Reported>,
-    /// The time of the last heartbeat (ms).
-    now: i64,
-}
-
-#[derive(Debug, Clone, Default)]
-struct Reported {
-    broker_epoch: i64,
-    /// By topic id and index, each with the time of its first report in that leader epoch.
-    logs: BTreeMap<(Uuid, i32), (Report, i64)>,
-    synced_after: BTreeSet<(i32, i64)>,
-    starting_at: Option<i64>,
-}
+pub struct Reports(BTreeMap<i32, (i64, BrokerReport)>);
 
 impl Reports {
-    /// Replaces the report of a broker. Entries that `image` does not need are dropped, which bounds the memory. `now` is in milliseconds
-    /// of a monotonic clock.
-    pub fn note(
-        &mut self,
-        image: &ClusterImage,
-        id: i32,
-        epoch: i64,
-        mut report: BrokerReport,
-        now: i64,
-    ) {
+    /// Replaces the report of a broker. Entries that `image` does not need are dropped, which bounds the memory.
+    pub fn note(&mut self, image: &ClusterImage, id: i32, epoch: i64, mut report: BrokerReport) {
         let is_registered =
             |id: &i32, epoch| image.brokers.get(id).is_some_and(|it| it.epoch == epoch);
-        if !is_registered(&id, epoch) {
-            return;
-        }
-        self.now = now;
-        self.brokers
-            .retain(|id, it| is_registered(id, it.broker_epoch));
-        let before = self.brokers.remove(&id).unwrap_or_default().logs;
-        let logs = report.logs.into_iter().filter_map(|log| {
-            let key = (log.topic_id, log.index);
-            let partition = image.topic_by_id(key.0)?.partitions.get(&key.1)?;
-            let known = before
-                .get(&key)
-                .filter(|(it, _)| it.leader_epoch == log.leader_epoch);
-            let since = known.map_or(now, |(_, since)| *since);
-            (wants_reports(partition) && partition.replicas.contains(&id))
-                .then_some((key, (log, since)))
-        });
-        report
-            .synced_after
-            .retain(|(id, epoch)| is_registered(id, *epoch));
-        let reported = Reported {
-            broker_epoch: epoch,
-            logs: logs.collect(),
-            synced_after: report.synced_after,
-            starting_at: report.is_starting.then_some(now),
+        let is_needed = |key: &Key| {
+            find(image, key).is_some_and(|(.., it)| wants_reports(it) && it.replicas.contains(&id))
         };
-        self.brokers.insert(id, reported);
+        if is_registered(&id, epoch) {
+            report.logs.retain(|key, _| is_needed(key));
+            report.synced.retain(|key, _| is_needed(key));
+            self.0.retain(|id, (epoch, _)| is_registered(id, *epoch));
+            self.0.insert(id, (epoch, report));
+        }
     }
 
-    /// Whether [`elect`](super::elect) could change a partition now.
-    pub fn allow_election(&self, image: &ClusterImage) -> bool {
-        self.comparisons(image).any(|(.., it)| {
-            matches!(
-                it.verdict(),
-                Verdict::Elect { .. } | Verdict::StepDown { .. }
-            )
+    /// Whether [`decide`](super::decide) could change a partition now.
+    pub fn allow_change(&self, image: &ClusterImage) -> bool {
+        self.synced(image).next().is_some()
+            || self.comparisons(image).any(|(_, it)| it.leader().is_ok())
+    }
+
+    /// The logs that broker `id` will lead as soon as they have the start offsets in the result.
+    pub fn deletions(&self, image: &ClusterImage, id: i32) -> BrokerReport {
+        let deletion = |(key, report): (&Key, &Report)| {
+            let (topic, index, partition) = find(image, key).filter(|(.., it)| !it.has_leader())?;
+            let Err(Wait::Deletion { best, start_offset }) =
+                self.compare(image, topic, index, partition).leader()
+            else {
+                return None;
+            };
+            let mut report = (best == id).then(|| report.clone())?;
+            report.log.as_mut()?.start_offset = Some(start_offset);
+            Some((*key, report))
+        };
+        let logs = self.of(image, id).into_iter().flat_map(|it| &it.logs);
+        BrokerReport {
+            logs: logs.filter_map(deletion).collect(),
+            synced: BTreeMap::new(),
+        }
+    }
+
+    /// The partitions whose whole ISR has synced since their last change.
+    pub(super) fn synced<'a>(
+        &'a self,
+        image: &'a ClusterImage,
+    ) -> impl Iterator<Item = (&'a Topic, i32, &'a PartitionInfo)> {
+        let keys = BTreeSet::from_iter(self.0.values().flat_map(|(_, it)| it.synced.keys()));
+        let partitions = keys.into_iter().filter_map(|key| find(image, key));
+        partitions.filter(|(topic, index, partition)| {
+            let synced_in = |id| self.of(image, id)?.synced.get(&(topic.id, *index));
+            awaits_sync(partition)
+                && partition
+                    .isr
+                    .iter()
+                    .all(|id| synced_in(*id) == Some(&partition.partition_epoch))
         })
     }
 
-    /// The partitions, by topic and index, that only a forced election gives a leader, because their logs diverge.
-    pub fn diverged(&self, image: &ClusterImage) -> BTreeSet<(String, i32)> {
-        let diverged = self
-            .comparisons(image)
-            .filter(|(.., it)| it.verdict() == Verdict::Wait(Wait::Diverged));
-        diverged
-            .map(|(topic, index, _)| (topic.name.to_string(), index))
-            .collect()
-    }
-
-    /// A comparison for each partition that has a reported log.
+    /// A comparison for each partition that has a reported log and no leader, with its index.
     pub(super) fn comparisons<'a>(
         &'a self,
         image: &'a ClusterImage,
-    ) -> impl Iterator<Item = (&'a Topic, i32, Comparison<'a>)> {
-        let keys = self.brokers.values().flat_map(|it| it.logs.keys());
-        BTreeSet::from_iter(keys)
-            .into_iter()
-            .filter_map(move |key| {
-                let topic = image.topic_by_id(key.0)?;
-                let partition = topic.partitions.get(&key.1)?;
-                Some((&**topic, key.1, self.compare(image, *key, partition)))
-            })
+    ) -> impl Iterator<Item = (i32, Comparison<'a>)> {
+        let keys = BTreeSet::from_iter(self.0.values().flat_map(|(_, it)| it.logs.keys()));
+        let partitions = keys.into_iter().filter_map(|key| find(image, key));
+        let offline = partitions.filter(|(.., it)| !it.has_leader());
+        offline.map(|(topic, index, it)| (index, self.compare(image, topic, index, it)))
     }
 
-    /// Only the reports of the registered processes count, and only from the partition's current leader epoch.
+    /// Only the reports from the partition's current leader epoch count.
     pub(crate) fn compare<'a>(
         &'a self,
         image: &'a ClusterImage,
-        key: (Uuid, i32),
+        topic: &'a Topic,
+        index: i32,
         partition: &'a PartitionInfo,
     ) -> Comparison<'a> {
-        let mut comparison = Comparison::new(image, partition);
-        let mut synced_after: BTreeSet<&(i32, i64)> = BTreeSet::new();
-        let registered = partition
-            .replicas
-            .iter()
-            .filter_map(|id| image.brokers.get(id));
-        for broker in registered {
-            let reported = self
-                .brokers
-                .get(&broker.id)
-                .filter(|it| it.broker_epoch == broker.epoch);
-            let report = reported.and_then(|it| it.logs.get(&key));
-            match report.filter(|(it, _)| it.leader_epoch == partition.leader_epoch) {
-                Some((Report { log: Some(log), .. }, since)) => {
-                    comparison.logs.push((broker.id, log));
-                    if comparison.is_in_isr_or_elr(broker.id) {
-                        comparison.claimed_for_ms = comparison.claimed_for_ms.max(self.now - since);
-                    }
-                    if partition
-                        .last_known_eligible_leader_replicas
-                        .contains(&broker.id)
-                    {
-                        synced_after.extend(reported.iter().flat_map(|it| &it.synced_after));
-                    }
-                }
-                Some(_) => comparison.lost.push(broker.id),
-                None => {
-                    comparison.missing.push(broker.id);
-                    let starting_at = reported.and_then(|it| it.starting_at);
-                    if starting_at.is_some_and(|at| self.now - at < STARTING_MS) {
-                        comparison.starting.push(broker.id);
-                    }
-                }
+        let (mut logs, mut lost, mut missing) = (Vec::new(), Vec::new(), Vec::new());
+        let replicas = partition.replicas.iter();
+        for &id in replicas.filter(|id| image.brokers.contains_key(id)) {
+            let report = self
+                .of(image, id)
+                .and_then(|it| it.logs.get(&(topic.id, index)));
+            match report.filter(|it| it.leader_epoch == partition.leader_epoch) {
+                Some(Report { log: Some(log), .. }) => logs.push((id, log)),
+                Some(_) => lost.push(id),
+                None => missing.push(id),
             }
         }
-        let outdated = comparison.missing.iter().copied().filter(|id| {
-            let broker = &image.brokers[id];
-            broker.fenced
-                && !partition.isr.contains(id)
-                && synced_after.contains(&(*id, broker.epoch))
-        });
-        comparison.outdated = outdated.collect();
-        // Among equal logs the first wins.
-        comparison.logs.sort_by_key(|(id, _)| !image.is_active(*id));
-        comparison
+        Comparison {
+            image,
+            topic,
+            partition,
+            logs,
+            lost,
+            missing,
+        }
+    }
+
+    /// The report of the registered process.
+    fn of(&self, image: &ClusterImage, id: i32) -> Option<&BrokerReport> {
+        let (epoch, report) = self.0.get(&id)?;
+        (image.brokers.get(&id)?.epoch == *epoch).then_some(report)
     }
 }
 
 impl BrokerReport {
-    /// The tagged fields of a heartbeat, big-endian. `tag::LOG_REPORTS` has for each log the topic id, the index, the leader epoch and the
-    /// [end](LogEnd::encode). `tag::SYNCED_AFTER` has ids and epochs.
-    pub fn encode(&self) -> [(i32, Bytes); 2] {
-        let (mut logs, mut brokers) = (Vec::new(), Vec::new());
-        for report in &self.logs {
-            logs.put_u128(report.topic_id.as_u128());
-            logs.put_i32(report.index);
-            logs.put_i32(report.leader_epoch);
-            LogEnd::encode(report.log.as_ref(), &mut logs);
+    /// The tagged fields of a heartbeat, big-endian. An entry of `tag::SYNCED_LOGS` has a topic id, an index and an epoch. In
+    /// `tag::LOG_REPORTS` the [end](LogEnd::encode) follows these.
+    pub fn encode(&self) -> [(i32, Bytes); 3] {
+        let (mut logs, mut offsets, mut synced) = (Vec::new(), Vec::new(), Vec::new());
+        for (key, report) in &self.logs {
+            put_entry(&mut logs, key, report.leader_epoch);
+            LogEnd::encode(report.log.as_ref(), &mut logs, &mut offsets);
         }
-        for (id, epoch) in &self.synced_after {
-            brokers.put_i32(*id);
-            brokers.put_i64(*epoch);
+        for (key, epoch) in &self.synced {
+            put_entry(&mut synced, key, *epoch);
         }
         [
             (tag::LOG_REPORTS, logs.into()),
-            (tag::SYNCED_AFTER, brokers.into()),
+            (tag::LOG_OFFSETS, offsets.into()),
+            (tag::SYNCED_LOGS, synced.into()),
         ]
     }
 
-    /// Decodes the complete entries. `None` if the broker does not report its logs.
-    pub fn decode(fields: &BTreeMap<i32, Bytes>, is_starting: bool) -> Option<Self> {
+    /// Decodes the complete entries. `None` if there is no report.
+    pub fn decode(fields: &BTreeMap<i32, Bytes>) -> Option<Self> {
         let mut logs = &fields.get(&tag::LOG_REPORTS)?[..];
-        let mut brokers = fields.get(&tag::SYNCED_AFTER).map_or(&[][..], |it| it);
+        let [mut offsets, mut synced] = [tag::LOG_OFFSETS, tag::SYNCED_LOGS]
+            .map(|tag| fields.get(&tag).map_or(&[][..], |it| it));
         let log = || {
-            Some(Report {
-                topic_id: Uuid::from_u128(logs.try_get_u128().ok()?),
-                index: logs.try_get_i32().ok()?,
-                leader_epoch: logs.try_get_i32().ok()?,
-                log: LogEnd::decode(&mut logs)?,
-            })
+            let (key, leader_epoch) = get_entry(&mut logs)?;
+            let log = LogEnd::decode(&mut logs, &mut offsets)?;
+            Some((key, Report { leader_epoch, log }))
         };
-        let broker = || Some((brokers.try_get_i32().ok()?, brokers.try_get_i64().ok()?));
         Some(Self {
             logs: std::iter::from_fn(log).collect(),
-            synced_after: std::iter::from_fn(broker).collect(),
-            is_starting,
+            synced: std::iter::from_fn(|| get_entry(&mut synced)).collect(),
         })
     }
+}
+
+fn find<'a>(image: &'a ClusterImage, key: &Key) -> Option<(&'a Topic, i32, &'a PartitionInfo)> {
+    let topic = image.topic_by_id(key.0)?;
+    Some((topic, key.1, topic.partitions.get(&key.1)?))
+}
+
+fn put_entry(field: &mut Vec<u8>, (topic_id, index): &Key, epoch: i32) {
+    field.put_u128(topic_id.as_u128());
+    field.put_i32(*index);
+    field.put_i32(epoch);
+}
+
+fn get_entry(field: &mut &[u8]) -> Option<(Key, i32)> {
+    let topic_id = Uuid::from_u128(field.try_get_u128().ok()?);
+    let key = (topic_id, field.try_get_i32().ok()?);
+    Some((key, field.try_get_i32().ok()?))
 }

@@ -10,22 +10,128 @@ const CLUSTER: &str = "brokers-report
         create orders 0:1,2,3 => 1x3
         set topic:orders min.insync.replicas=2";
 
-/// Broker 1 does not return.
-const CLAIMS: &str = "register 2 intact
-        register 3 intact
-        unfence 2
-        unfence 3
-        fence 1";
+const MIN_ISR_1: &str = "set topic:orders min.insync.replicas=1";
+
+/// These brokers register in this way, and are unfenced.
+fn back(how: &str, ids: &[i32]) -> String {
+    let lines = ids
+        .iter()
+        .map(|id| format!("register {id} {how}\n unfence {id}"));
+    Vec::from_iter(lines).join("\n")
+}
 
 #[test]
-fn a_claim_shortens_the_wait_and_does_not_outrank_a_longer_log() {
+fn a_replica_that_was_only_killed_leads_without_a_comparison() {
     check(&format!(
-        "{CLUSTER}\n{CLAIMS}
-             report 2 orders-0 60 0:0
-             report 3 orders-0 300 0:0
-             leader orders-0 => -1
-             later
-             show orders-0 => leader 3 epoch 2 isr [3] last [2, 3]"
+        "{CLUSTER}
+         register 2 intact
+         unfence 2
+         fence 1
+         show orders-0 => leader 2 epoch 1 isr [2, 3] last [1]"
+    ));
+}
+
+#[test]
+fn the_last_leader_leads_without_a_comparison_after_a_clean_stop() {
+    check(&format!(
+        "{CLUSTER}
+         {MIN_ISR_1}
+         stop 3
+         stop 2
+         stop 1
+         restart 1
+         show orders-0 => leader 1 epoch 2 isr [1] last [2, 3]"
+    ));
+}
+
+#[test]
+fn two_members_are_enough_if_every_write_is_synced_and_one_is_not() {
+    check(&format!(
+        "{CLUSTER}
+         {}
+         fence 1
+         report 2 orders-0 60 0:0
+         leader orders-0 => -1
+         report 3 orders-0 300 0:0
+         show orders-0 => leader 3 epoch 2 isr [3] last [2, 1]
+         unclean => 0",
+        back("synced", &[2, 3])
+    ));
+}
+
+/// Broker 1 may have acknowledged records alone.
+#[test]
+fn two_former_members_are_not_enough() {
+    check(&format!(
+        "{CLUSTER}
+         {MIN_ISR_1}
+         fence 3
+         fence 2
+         fence 1
+         {}
+         report 2 orders-0 60 0:0
+         report 3 orders-0 60 0:0
+         leader orders-0 => -1",
+        back("synced", &[2, 3])
+    ));
+}
+
+#[test]
+fn a_replica_leaves_the_last_synced_isr_when_all_members_have_synced_since() {
+    check(&format!(
+        "{CLUSTER}
+         fence 3
+         synced 1 orders-0
+         show orders-0 => leader 1 epoch 0 isr [1, 2] last [3]
+         isr 1 orders-0 2,1 => leader 1 epoch 0 isr [2, 1] last [3]
+         synced 2 orders-0
+         show orders-0 => leader 1 epoch 0 isr [2, 1] last [3]
+         synced 1 orders-0
+         show orders-0 => leader 1 epoch 0 isr [2, 1]"
+    ));
+}
+
+#[test]
+fn a_new_minimum_takes_no_replica_out_of_the_last_synced_isr() {
+    check(&format!(
+        "{CLUSTER}
+         fence 3
+         fence 2
+         show orders-0 => leader 1 epoch 0 isr [1] eligible [2] last [3]
+         {MIN_ISR_1}
+         show orders-0 => leader 1 epoch 0 isr [1] last [2, 3]"
+    ));
+}
+
+#[test]
+fn a_member_wins_a_tie_and_the_highest_start_offset_applies() {
+    check(&format!(
+        "{CLUSTER}
+         isr 1 orders-0 1,3 => leader 1 epoch 0 isr [1, 3] last [2]
+         synced 1 orders-0
+         synced 3 orders-0
+         {}
+         report 2 orders-0 60 0:0 start=0
+         report 3 orders-0 60 0:0 start=0
+         report 1 orders-0 50 0:20 start=20
+         offline => partitions without a leader: 1. orders-0 waits for broker 3, which must first advance its log start offset to 20
+         report 3 orders-0 60 0:20 start=20
+         leader orders-0 => 3", back("tail", &[1, 3])
+    ));
+}
+
+#[test]
+fn the_last_leader_is_awaited_when_a_broker_returns_as_apache_kafka() {
+    check(&format!(
+        "{CLUSTER}
+         {MIN_ISR_1}
+         fence 3
+         fence 2
+         fence 1
+         brokers-report
+         restart 2
+         register 1 killed
+         show orders-0 => leader -1 epoch 1 isr [] last [1]"
     ));
 }
 
@@ -49,79 +155,13 @@ fn a_replica_with_every_record_of_an_eligible_one_is_elected_cleanly() {
 }
 
 #[test]
-fn a_claim_waits_for_a_broker_that_is_starting() {
-    check(&format!(
-        "{CLUSTER}\n{CLAIMS}
-             register 1 tail
-             starting 1
-             report 2 orders-0 60 0:0
-             report 3 orders-0 60 0:0
-             later
-             leader orders-0 => -1
-             unfence 1
-             report 1 orders-0 300 0:0
-             show orders-0 => leader 1 epoch 2 isr [1] last [2, 3]"
-    ));
-}
-
-/// Broker 2 leads provisionally, from a disk snapshot, when broker 1 returns.
-const LATECOMER: &str = "report 2 orders-0 60 0:0
-        report 3 orders-0 50 0:0
-        later
-        isr 2 orders-0 2,3 => leader 2 epoch 2 isr [2, 3] last [2]
-        register 1 intact
-        unfence 1";
-
-#[test]
-fn a_provisional_leader_gives_way_to_a_log_that_continues_its_own() {
-    check(&format!(
-        "{CLUSTER}\n{CLAIMS}\n{LATECOMER}
-             report 1 orders-0 300 0:0
-             leader orders-0 => -1
-             later
-             show orders-0 => leader 1 epoch 4 isr [1] last [2, 3]"
-    ));
-}
-
-#[test]
-fn the_operator_chooses_between_a_provisional_leader_and_a_log_that_diverges() {
-    for (choice, outcome) in [
-        (1, "leader 1 epoch 3 isr [1] recovering"),
-        (2, "leader 2 epoch 3 isr [2, 3]"),
-    ] {
-        check(&format!(
-            "{CLUSTER}\n{CLAIMS}\n{LATECOMER}
-                 elect 1 orders-0 => ElectionNotNeeded
-                 report 2 orders-0 70 0:0 2:60
-                 report 1 orders-0 300 0:0
-                 describe orders-0 => 1 out of sync 300 -10, 2 leader 70 -240, 3 in the ISR 50 -260
-                 elect unclean orders-0 => ElectionNotNeeded
-                 elect {choice} orders-0
-                 show orders-0 => {outcome}"
-        ));
-    }
-}
-
-#[test]
-fn a_leader_is_provisional_until_the_isr_is_full_also_after_a_failover() {
-    check(&format!(
-        "{CLUSTER}\n{CLAIMS}\n{LATECOMER}
-             set topic:orders min.insync.replicas=2
-             fence 2
-             unfence 2
-             isr 3 orders-0 3,2 => leader 3 epoch 3 isr [3, 2] last [3]
-             isr 3 orders-0 3,2,1 => leader 3 epoch 3 isr [3, 2, 1]"
-    ));
-}
-
-#[test]
-fn a_claim_does_not_lead_before_a_member_that_has_run_all_the_time() {
+fn a_possible_snapshot_does_not_lead_before_a_member_that_has_run_all_the_time() {
     check(&format!(
         "{CLUSTER}
-             register 2 intact
+             register 2 synced
              unfence 2
              fence 1
-             show orders-0 => leader 3 epoch 1 isr [2, 3] last [2]"
+             show orders-0 => leader 3 epoch 1 isr [2, 3] last [1, 2]"
     ));
 }
 
@@ -129,11 +169,11 @@ fn a_claim_does_not_lead_before_a_member_that_has_run_all_the_time() {
 fn no_replica_is_removed_for_one_that_only_claims_to_be_in_sync() {
     check(&format!(
         "{CLUSTER}
-         register 2 intact
+         register 2 synced
          unfence 2
          move orders-0 2
          replicas orders-0 => [2, 1, 3]
-         isr 1 orders-0 1,3 => leader 1 epoch 0 isr [1, 3] replicas [2, 1, 3] removing [1, 3]
+         isr 1 orders-0 1,3 => leader 1 epoch 0 isr [1, 3] last [2] replicas [2, 1, 3] removing [1, 3]
          isr 1 orders-0 1,3,2 => NewLeaderElected
          replicas orders-0 => [2]"
     ));
@@ -152,44 +192,27 @@ fn a_replica_that_has_caught_up_ends_a_reassignment_as_it_joins() {
     ));
 }
 
+/// Broker 3 registers, and exits again.
 #[test]
-fn no_election_waits_for_a_broker_after_whose_fencing_the_logs_were_synced() {
-    check(&format!(
-        "{CLUSTER}
+fn an_election_waits_beyond_the_last_synced_isr_only_if_its_last_disk_is_old_or_empty() {
+    for (how, log, leader) in [
+        ("tail", "8 0:0", 2),
+        ("old", "8 0:0", -1),
+        ("tail", "none", -1),
+    ] {
+        check(&format!(
+            "{CLUSTER}
              fence 3
-             register 1 tail
-             register 2 tail
-             unfence 1
-             unfence 2
+             synced 1 orders-0
+             synced 2 orders-0
+             register 3 tail
+             {}
              report 1 orders-0 5 0:0
-             report 2 orders-0 8 0:0
-             later
-             leader orders-0 => -1
-             synced 1 3
-             leader orders-0 => 2"
-    ));
-}
-
-#[test]
-fn a_sync_after_a_fencing_does_not_outrank_the_fenced_brokers_longer_log() {
-    // The log of broker 1 was removed, and its note of the sync was not.
-    check(&format!(
-        "{CLUSTER}
-             fence 2
-             fence 3
-             register 1 intact
-             unfence 1
-             synced 1 2
-             synced 1 3
-             report 1 orders-0 0
-             leader orders-0 => 1
-             unfence 2
-             report 1 orders-0 0
-             report 2 orders-0 60 0:0
-             leader orders-0 => -1
-             later
-             leader orders-0 => 2"
-    ));
+             report 2 orders-0 {log}
+             leader orders-0 => {leader}",
+            back(how, &[1, 2])
+        ));
+    }
 }
 
 #[test]
@@ -239,20 +262,22 @@ fn an_old_copy_of_a_disk_is_not_intact() {
     check(&format!(
         "{CLUSTER}
              register 2 old
-             show orders-0 => leader 1 epoch 0 isr [1, 3]"
+             show orders-0 => leader 1 epoch 0 isr [1, 3] last [2]"
     ));
 }
 
 #[test]
 fn after_a_power_cut_of_all_the_longest_log_leads_in_whatever_order_they_return() {
     for order in [[1, 2, 3], [3, 2, 1], [2, 3, 1], [3, 1, 2]] {
-        let lines = order.map(|id| {
-            let end = [15, 20, 5][id - 1];
-            format!("register {id} tail\n unfence {id}\n report {id} orders-0 {end} 0:0")
-        });
         check(&format!(
-            "{CLUSTER}\n{}\n leader orders-0 => 2",
-            lines.join("\n")
+            "{CLUSTER}
+             {}
+             report 1 orders-0 15 0:0
+             report 3 orders-0 5 0:0
+             describe orders-0 => 1 was in sync 15 -0, 3 was in sync 5 -10
+             report 2 orders-0 20 0:0
+             leader orders-0 => 2",
+            back("tail", &order)
         ));
     }
 }
@@ -262,42 +287,51 @@ fn the_last_isr_member_waits_for_a_replica_that_may_have_what_it_has_lost() {
     check(&format!(
             "{CLUSTER}
              set topic:orders min.insync.replicas=1
-             isr 1 orders-0 1 => leader 1 epoch 0 isr [1]
+             isr 1 orders-0 1 => leader 1 epoch 0 isr [1] last [2, 3]
              register 1 tail
              unfence 1
              report 1 orders-0 5 0:0
              report 2 orders-0 8 0:0
-             show orders-0 => leader -1 epoch 1 isr [] last [1]
+             show orders-0 => leader -1 epoch 1 isr [] last [1, 2, 3]
              offline => partitions without a leader: 1. orders-0 waits for the logs of the brokers [3], which may have records that the others lack
              report 3 orders-0 9 0:0
-             show orders-0 => leader 3 epoch 2 isr [3] recovering"
+             show orders-0 => leader 3 epoch 2 isr [3] last [1, 2] recovering"
         ));
 }
 
 /// A leader of epoch 2 may have had the log of broker 2, and committed it. A log with a record of epoch 2 rules that out.
 #[test]
-fn logs_that_diverge_before_the_last_leaders_epoch_wait_for_the_operator() {
+fn without_a_last_synced_isr_logs_that_diverge_before_the_last_leaders_epoch_wait_for_the_operator()
+{
     let waits = "leader orders-0 => -1\n elect unclean orders-0";
     let cases = [(1, waits, 3), (1, "elect 2 orders-0", 2), (2, "", 3)];
     for (last_epoch, operator, leader) in cases {
         check(&format!(
             "{CLUSTER}
-                 set topic:orders min.insync.replicas=1
-                 fence 1
-                 unfence 1
-                 isr 2 orders-0 1,2,3 => leader 2 epoch 1 isr [1, 2, 3]
-                 fence 2
-                 fence 3
-                 unfence 2
-                 unfence 3
-                 show orders-0 => leader 1 epoch 2 isr [1]
-                 register 1 tail
-                 unfence 1
-                 report 1 orders-0 0
-                 report 2 orders-0 42 0:0
-                 report 3 orders-0 38 0:0 {last_epoch}:37
-                 {operator}
-                 leader orders-0 => {leader}"
+             {}
+             last orders-0
+             report 1 orders-0 0
+             report 2 orders-0 42 0:0
+             report 3 orders-0 38 0:0 {last_epoch}:37
+             {operator}
+             leader orders-0 => {leader}",
+            back("tail", &[1, 2, 3])
+        ));
+    }
+}
+
+#[test]
+fn a_leader_that_an_earlier_release_has_listed_as_provisional_stays_and_leaves_the_list() {
+    for (event, isr) in [
+        ("synced 1 orders-0\n synced 2 orders-0", "[1, 2]"),
+        ("fence 2", "[1] eligible [2]"),
+    ] {
+        check(&format!(
+            "{CLUSTER}
+             fence 3
+             last orders-0 1
+             {event}
+             show orders-0 => leader 1 epoch 0 isr {isr}"
         ));
     }
 }
@@ -315,24 +349,22 @@ fn a_forced_election_takes_the_best_reported_log() {
              report 2 orders-0 8 0:0
              leader orders-0 => -1
              elect unclean orders-0
-             leader orders-0 => 2"
+             show orders-0 => leader 2 epoch 3 isr [2] recovering"
     ));
 }
 
 #[test]
 fn a_log_that_is_gone_holds_up_the_election_only_if_no_other_was_complete() {
-    for (other, leader) in [("tail", 2), ("old", -1)] {
+    for (min_isr, leader) in [("", 2), (MIN_ISR_1, -1)] {
         check(&format!(
             "{CLUSTER}
-                 fence 3
-                 unfence 3
-                 register 1 tail
-                 register 2 {other}
-                 unfence 2
+                 {min_isr}
+                 {}
                  report 1 orders-0 none
                  report 2 orders-0 8 0:0
                  report 3 orders-0 5 0:0
-                 leader orders-0 => {leader}"
+                 leader orders-0 => {leader}",
+            back("tail", &[3, 2, 1])
         ));
     }
 }
@@ -353,24 +385,16 @@ fn a_broker_of_another_release_keeps_the_rule_of_the_last_known_leader() {
 
 /// Broker 2 has led in epoch 1 and committed nothing. Broker 1 was elected after it, and has committed its records of epoch 0.
 #[test]
-fn a_later_epoch_does_not_beat_a_replica_that_had_every_committed_record() {
-    for (how, end, leader) in [("tail", 10, 1), ("old", 10, 2), ("tail", 8, 2)] {
+fn a_later_epoch_beats_the_last_member_only_if_it_is_known_as_committed() {
+    for (end, committed, leader) in [(10, 8, 1), (8, 8, 2), (10, 9, 2)] {
         check(&format!(
             "{CLUSTER}
-                 set topic:orders min.insync.replicas=1
-                 unregister 3
-                 isr 1 orders-0 1 => leader 1 epoch 0 isr [1]
-                 register 1 {how}
-                 unfence 1
-                 report 1 orders-0 {end} 0:0
-                 report 2 orders-0 12 0:0 1:8
-                 {}
-                 leader orders-0 => {leader}",
-            if how == "old" {
-                "elect unclean orders-0"
-            } else {
-                ""
-            }
+             unregister 3
+             {}
+             report 1 orders-0 {end} 0:0
+             report 2 orders-0 12 0:0 1:8 committed={committed}
+             leader orders-0 => {leader}",
+            back("tail", &[2, 1])
         ));
     }
 }
@@ -378,20 +402,18 @@ fn a_later_epoch_does_not_beat_a_replica_that_had_every_committed_record() {
 #[test]
 fn fields_round_trip_and_a_truncated_one_is_harmless() {
     let report = |log| Report {
-        topic_id: Uuid::from_u128(7),
-        index: 1,
         leader_epoch: 50,
         log,
     };
     let epochs = (0..50).map(|epoch| (epoch, i64::from(epoch))).collect();
+    let (id, mut log) = (Uuid::from_u128(7), LogEnd::new(60, epochs));
+    (log.start_offset, log.high_watermark) = (Some(3), Some(55));
     let reported = BrokerReport {
-        logs: vec![report(Some(LogEnd::new(60, epochs))), report(None)],
-        synced_after: [(3, 815)].into(),
-        is_starting: false,
+        logs: [((id, 0), report(None)), ((id, 1), report(Some(log)))].into(),
+        synced: [((id, 2), 815)].into(),
     };
-    let decode = |fields: &[(i32, Bytes)]| {
-        BrokerReport::decode(&fields.iter().cloned().collect(), false).unwrap()
-    };
+    let decode =
+        |fields: &[(i32, Bytes)]| BrokerReport::decode(&fields.iter().cloned().collect()).unwrap();
     let fields = reported.encode();
     assert_eq!(decode(&fields), reported);
     let logs = &fields[0].1;

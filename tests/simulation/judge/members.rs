@@ -1,0 +1,81 @@
+//! Which replicas are in the ISR or the ELR, by the metadata logs on the nodes' disks. The judge does not read the last known ELR.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use cluster::ClusterImage;
+use protocol::{
+    batch::{Batch, Header},
+    records::metadata::MetadataRecord,
+};
+
+use crate::node::Node;
+
+pub(super) struct Members {
+    image: ClusterImage,
+    /// How much of its metadata log was read, for each node since its start.
+    positions: BTreeMap<i32, usize>,
+    /// By the partition's name.
+    current: BTreeMap<String, BTreeSet<i32>>,
+}
+
+impl Members {
+    pub(super) fn new() -> Self {
+        Self {
+            image: ClusterImage::empty(""),
+            positions: BTreeMap::new(),
+            current: BTreeMap::new(),
+        }
+    }
+
+    /// A partition that is not known yet excuses no replica.
+    pub(super) fn contains(&self, partition: &str, id: i32) -> bool {
+        self.current
+            .get(partition)
+            .is_none_or(|it| it.contains(&id))
+    }
+
+    pub(super) fn is_only(&self, partition: &str, id: i32) -> bool {
+        self.current
+            .get(partition)
+            .is_some_and(|it| it.iter().eq([&id]))
+    }
+
+    /// Reads what the node has appended. Returns the replicas that have left.
+    pub(super) fn follow(&mut self, node: &Node) -> Vec<(String, i32)> {
+        if node.process().is_none() {
+            self.positions.remove(&node.id);
+            return Vec::new();
+        }
+        let (position, mut left) = (self.positions.entry(node.id).or_default(), Vec::new());
+        let mut rest = Bytes::from(node.disks.0[0].metadata_from(*position));
+        while let Ok(header) = Header::parse(&rest)
+            && header.size <= rest.len()
+            && let Ok(batch) = Batch::parse(rest.split_to(header.size))
+        {
+            *position += header.size;
+            if header.is_control() || header.base_offset <= self.image.offset {
+                continue;
+            }
+            let before = self.image.clone();
+            for record in batch.records(1 << 20).unwrap().map(Result::unwrap) {
+                let decoded = MetadataRecord::decode(record.value.unwrap()).unwrap();
+                self.image.replay(record.offset, &decoded).unwrap();
+            }
+            for topic in self.image.topics_changed_since(&before) {
+                for (index, it) in &topic.partitions {
+                    let name = format!("{}-{index}", topic.name);
+                    let now = BTreeSet::from_iter(
+                        it.isr.iter().chain(&it.eligible_leader_replicas).copied(),
+                    );
+                    let before = self
+                        .current
+                        .insert(name.clone(), now.clone())
+                        .unwrap_or_default();
+                    left.extend(before.difference(&now).map(|id| (name.clone(), *id)));
+                }
+            }
+        }
+        left
+    }
+}
