@@ -356,11 +356,17 @@ fn copy_some(original: &Log, copy: &Log, now: i64) -> Result<bool, Error> {
     if end <= next {
         return Ok(false);
     }
-    match batches(original, next) {
-        // Retention has overtaken the copy.
+    let read = match batches(original, next) {
+        // Retention has overtaken the copy, or the start offset lies within the first batch.
         Err(Error::OffsetOutOfRange { .. } | Error::NotLocal { .. }) => {
-            begin(original, copy, now).map(|()| true)
+            let start = original.local_start_offset();
+            begin(original, copy, now)?;
+            batches(original, start)
         }
+        read => read,
+    };
+    match read {
+        Err(Error::OffsetOutOfRange { .. } | Error::NotLocal { .. }) => Ok(true),
         Err(err) => Err(err),
         Ok(batches) if batches.is_empty() => Ok(false),
         Ok(batches) => {

@@ -18,6 +18,7 @@ use crate::{
         wait::{until, until_equal},
     },
     disk::{Health, SIZE_BYTES},
+    node::Roles,
 };
 
 const TAKEOVER_MAX: Duration = Duration::from_secs(10);
@@ -55,6 +56,27 @@ fn other_replicas_take_over_from_a_hung_directory_in_time() {
                 );
             }
         });
+    });
+}
+
+#[test]
+fn a_log_that_starts_within_a_batch_moves_to_another_disk() {
+    simulate(|| {
+        let cluster = Cluster::start_with(Roles::combined(&[1]), 2, |_| Vec::new());
+        let mut client = connect(1);
+        client.create_topic("t", 1);
+        client.produce("t", 0, batch(&["a", "b"]));
+        client.delete_records("t", 1);
+        for volume in &cluster.nodes[&1].disks.0 {
+            assert_eq!(client.move_replica("t", 0, &volume.log_dir), 0);
+            until(|| !volume.segments(|it| it == "t-0").is_empty());
+        }
+        let response = client.fetch("t", 0, 1);
+        let partition = &response.responses[0].partitions[0];
+        assert_eq!(
+            (partition.log_start_offset, partition.high_watermark),
+            (1, 2)
+        );
     });
 }
 
