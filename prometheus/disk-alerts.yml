@@ -39,6 +39,25 @@ groups:
           description: Enlarge the disk, or move partitions off it. Writes then resume by themselves.
           runbook: docs/alerts.md#diskisfull
 
+      - alert: SegmentsAreDamaged
+        expr: sordini_scrub_damaged_segments{} > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.logDirectory }} on {{ $labels.instance }} has segments that are not repaired."
+          description: Start any replica that is away. The broker's log names the files and the offsets.
+          runbook: docs/alerts.md#segmentsaredamaged
+
+      - alert: DiskHasDamagedFiles
+        expr: increase(sordini_scrub_found_total{}[1h]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Damaged files were found in {{ $labels.logDirectory }} on {{ $labels.instance }}."
+          description: The broker repairs them. Check the disk, which may be failing.
+          runbook: docs/alerts.md#diskhasdamagedfiles
+
       - alert: LogDirectoryHangs
         expr: sordini_log_directory_hung{} == 1
         labels:

@@ -271,7 +271,7 @@ impl ActiveController {
             warn!(
                 broker = id,
                 partitions,
-                "a broker has a disk that hangs or is full, which its log names; other replicas have taken over"
+                "a broker has a disk that hangs or is full, or a damaged file, which its log names; other replicas have taken over"
             );
         }
         Ok(())

@@ -7,6 +7,7 @@ pub(crate) mod activity;
 pub(crate) mod coordinators;
 pub(crate) mod disks;
 pub(crate) mod registry;
+mod scrub;
 pub(crate) mod share;
 pub(crate) mod telemetry;
 pub(crate) mod tiering;
@@ -22,6 +23,7 @@ use self::{
     coordinators::{regex_resolver::RegexResolver, runtime::Runtime, transactions::Transactions},
     disks::Disks,
     registry::Registry,
+    scrub::Scrub,
     share::Shares,
     telemetry::Telemetry,
     tiering::{RemoteStorage, Tiering},
@@ -42,6 +44,7 @@ pub(crate) struct Services {
     pub(crate) tiering: Option<Tiering>,
     pub(crate) undelete: Undelete,
     pub(crate) disks: Disks,
+    pub(crate) scrub: Scrub,
     pub(crate) registry: Registry,
     pub(crate) telemetry: Telemetry,
     pub(crate) events: Arc<Events>,
@@ -67,6 +70,7 @@ impl Services {
             regex_resolver,
             shares,
             undelete: Undelete::new(host, tiering.clone()),
+            scrub: Scrub::new(host, tiering.as_ref()),
             tiering,
             disks: Disks::new(host),
             registry: Registry::new(host),

@@ -20,6 +20,8 @@ pub mod kubernetes;
 pub mod producer;
 pub mod registry;
 #[doc(hidden)]
+pub mod scrub;
+#[doc(hidden)]
 pub mod undelete;
 
 mod controllers;

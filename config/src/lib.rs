@@ -237,6 +237,7 @@ pub struct Config {
     idle: Vec<String>,
     balancer: balancer::Settings,
     deleted_topic_retention_ms: Option<i64>,
+    scrub_bytes_per_second: i64,
     keeps_abandoned_remote_segments: bool,
     telemetry: client_metrics::Telemetry,
     has_cluster_id_of_image: bool,
@@ -308,6 +309,12 @@ impl Config {
     #[doc(hidden)]
     pub fn deleted_topic_retention_ms(&self) -> Option<i64> {
         self.deleted_topic_retention_ms
+    }
+
+    /// `sordini.log.scrub.bytes.per.second`
+    #[doc(hidden)]
+    pub fn scrub_bytes_per_second(&self) -> i64 {
+        self.scrub_bytes_per_second
     }
 
     /// `sordini.telemetry.enable` and `telemetry.max.bytes`
@@ -548,6 +555,7 @@ impl Config {
             idle: Vec::new(),
             balancer: balancing::read(read),
             deleted_topic_retention_ms: read.optional_long("sordini.deleted.topic.retention.ms"),
+            scrub_bytes_per_second: read.long("sordini.log.scrub.bytes.per.second"),
             telemetry: client_metrics::Telemetry::read(read),
             keeps_abandoned_remote_segments: read.boolean("sordini.remote.log.keep.abandoned"),
             has_cluster_id_of_image: false,

@@ -858,6 +858,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "How long writes to a log directory may wait without any returning, before other replicas take over its partitions.";
     "sordini.log.dir.reserve.bytes": Long = "-1", AtLeast(-1), ReadOnly;
         "The free space below which a log directory refuses producers; -1 is 5% of its file system and at most 1 GiB.";
+    "sordini.log.scrub.bytes.per.second": Long = "8388608", AtLeast(0), ClusterWide;
+        "How fast the scrub reads each log directory to find damaged files; 0 turns it off.";
     "sordini.metrics.basic.auth": Password = null, Any, ReadOnly;
         "USER:PASSWORD that a scraper must send to read the metrics.";
     "sordini.metrics.bearer.token": Password = null, Any, ReadOnly;

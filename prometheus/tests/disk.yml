@@ -83,6 +83,24 @@ tests:
           - labels: '{alertname="DiskIsFull", severity="critical", job="a", logDirectory="/d", instance="n1"}'
             value: 1
 
+  - name: repaired damage is a warning, and lasting damage is critical
+    interval: 1m
+    input_series:
+      - series: sordini_scrub_found_total{job="a", logDirectory="/d", instance="n1"}
+        values: '0 1x6'
+      - series: sordini_scrub_damaged_segments{job="a", logDirectory="/d", instance="n1"}
+        values: '0 1 0x5'
+      - series: sordini_scrub_damaged_segments{job="a", logDirectory="/d", instance="n2"}
+        values: '0 1x6'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - labels: '{alertname="DiskHasDamagedFiles", severity="warning", job="a", logDirectory="/d", instance="n1"}'
+            value: 1
+          - labels: '{alertname="SegmentsAreDamaged", severity="critical", job="a", logDirectory="/d", instance="n2"}'
+            value: 1
+
   - name: a hung directory fires at once
     interval: 1m
     input_series:

@@ -48,12 +48,20 @@ tags! {
     LOG_OFFSETS = 20_010 in BrokerHeartbeat;
     /// In the request: the logs that the sender has synced since a replica left their ISR.
     SYNCED_LOGS = 20_011 in BrokerHeartbeat;
+    /// In the request: the partitions whose logs are damaged.
+    DAMAGED_LOGS = 20_012 in BrokerHeartbeat;
+    /// In a follower's request: empty. In the response: how far tombstones may be missing from the first partition.
+    PURGES = 20_013 in OffsetForLeaderEpoch;
+    /// Empty in the request of a broker that repairs its log. It needs CLUSTER_ACTION in place of READ, and waits for no other repair.
+    REPAIR = 20_014 in Fetch;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.
     UNDELETE_BETWEEN_NODES = 20_103 in CreateTopics;
     /// A call to the balancer, and its status.
     BALANCER = 20_104 in AlterPartitionReassignments;
+    /// A call that checks a topic's replicas, and its progress.
+    SCRUB = 20_105 in AlterReplicaLogDirs;
 }
 
 #[cfg(test)]

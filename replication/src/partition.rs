@@ -17,6 +17,7 @@ pub mod leading;
 pub mod marker;
 mod positions;
 pub mod readers;
+mod repairing;
 mod resuming;
 mod suspending;
 
@@ -39,7 +40,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 #[doc(hidden)]
-pub use self::resuming::LeaderEnd;
+pub use self::{repairing::LeaderPurge, resuming::LeaderEnd};
 use cluster::{EndedTransaction, NO_LEADER};
 
 pub use self::{deleting::checkpoint_start_offsets, error::Error};
@@ -213,6 +214,7 @@ pub struct Partition {
     /// The end of the records that an unclean shutdown has left. The checkpoint of the high watermark may lag far behind them.
     recovered_end: AtomicI64,
     doubt: resuming::Doubt,
+    repairs: repairing::Repairs,
     /// The leader and its epoch, once this replica has been reassigned to another broker.
     successor: OnceLock<(i32, i32)>,
     /// See [`ending`].
@@ -245,6 +247,7 @@ impl Partition {
             acknowledged_end: AtomicI64::new(0),
             recovered_end: AtomicI64::new(0),
             doubt: resuming::Doubt::default(),
+            repairs: repairing::Repairs::default(),
             successor: OnceLock::new(),
             ended_transactions: OnceLock::new(),
             is_suspended: AtomicBool::new(false),

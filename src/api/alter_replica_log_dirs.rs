@@ -6,9 +6,11 @@
 //! - A replica that would take the directory below its reserve is refused with KAFKA_STORAGE_ERROR.
 //! - The directory is looked at before the partition: an unknown one is LOG_DIR_NOT_FOUND for whatever is
 //!   to be moved there.
+//! - A tagged field carries the calls of `sordini scrub`.
 
 use std::{path, sync::Arc};
 
+use client::scrub::{Call, Progress};
 use kafka_protocol::messages::{
     AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse,
     alter_replica_log_dirs_response::{
@@ -16,6 +18,7 @@ use kafka_protocol::messages::{
     },
 };
 use network::clock;
+use protocol::{error::ErrorCode, extensions::tag};
 use replication::partitions::Missing;
 use security::acl::Operation;
 use storage::directory::Directory;
@@ -57,7 +60,30 @@ pub(crate) fn handle(
         |result| result.topic_name.clone(),
         |first, later| first.partitions.extend(later.partitions),
     );
-    AlterReplicaLogDirsResponse::default().with_results(results)
+    let mut response = AlterReplicaLogDirsResponse::default().with_results(results);
+    if let Some(call) = req.unknown_tagged_fields.get(&tag::SCRUB) {
+        let progress = allowed
+            .map_err(ErrorCode::from)
+            .and_then(|()| scrub(broker, call));
+        let field = serde_json::to_vec(&progress.map_err(|it| it.code())).expect("it has no map");
+        response
+            .unknown_tagged_fields
+            .insert(tag::SCRUB, field.into());
+    }
+    response
+}
+
+fn scrub(broker: &Broker, call: &[u8]) -> Result<Progress, ErrorCode> {
+    let call: Call = serde_json::from_slice(call).or(Err(ErrorCode::InvalidRequest))?;
+    let topic_id = broker
+        .image()
+        .topic(&call.topic)
+        .ok_or(ErrorCode::UnknownTopicOrPartition)?
+        .id;
+    if call.begins {
+        broker.services.scrub.request(topic_id);
+    }
+    Ok(broker.services.scrub.progress(topic_id))
 }
 
 /// `None` if no directory has this path. It is byte for byte the one that DescribeLogDirs answers: a real broker does

@@ -73,9 +73,10 @@ async fn answer(
         wants_shutdown: req.want_shut_down,
     };
     let status = controller.heartbeat(heartbeat, epoch).await?;
-    let field = req.unknown_tagged_fields.get(&tag::DISK_REPORT);
-    let report = field.map(|it| disks::Report::decode(it));
-    (controller.take_disk_report(id, epoch, report.unwrap_or_default())).await?;
+    let field = |tag| req.unknown_tagged_fields.get(&tag).map_or(&[][..], |it| it);
+    let report = disks::Report::decode(field(tag::DISK_REPORT))
+        .with_encoded_damaged(field(tag::DAMAGED_LOGS));
+    controller.take_disk_report(id, epoch, report).await?;
     if let Some(report) = BrokerReport::decode(&req.unknown_tagged_fields) {
         let deletions = decisions.report_logs(id, epoch, report).await?;
         if !deletions.logs.is_empty() {

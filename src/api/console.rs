@@ -67,6 +67,7 @@ pub(crate) async fn handle(
             reports::status::FullDirectories => status::full_directories,
             reports::status::Status => status::handle,
             reports::status::HungDirectories => status::hung_directories,
+            reports::status::Scrubs => status::scrubs,
             reports::telemetry::Telemetry => telemetry::handle,
             reports::topics::Check => topics::check,
             reports::telemetry::Summaries => telemetry::summaries,

@@ -1,16 +1,16 @@
 //! Fetch (key 1), v4-v18: read record batches from partitions this broker leads.
 //!
 //! - A read yields a range of a segment file. A large range is sent with `sendfile`, and a small one is copied into the response. A
-//!   blocking thread first reads a range that is not in the page cache, so that no connection waits for the disk reads of another (Apache
-//!   Kafka stalls here, KAFKA-7504).
+//!   blocking thread first reads and checks a range that comes from the disk, so that no connection waits for the disk reads of another
+//!   (Apache Kafka stalls here, KAFKA-7504).
 //! - The response is encoded into one small buffer with holes for the ranges. `sordini.fetch.sendfile.min.bytes` says which ranges are
 //!   large. Small batches that were just written come from `storage`'s tail cache, without a system call.
 //! - The request bypasses the dispatch table, and allocates no future unless it has to wait.
 //! - With less than `min_bytes`, the response waits up to `max_wait_ms` for more. An error does not wait. Neither does a response that
 //!   cannot grow, because it has reached `max_bytes`, a partition's limit or the end of a segment.
 //! - A large request that holds memory of the budget stops waiting when other requests need that memory.
-//! - The records end before a corrupt batch. A fetch that begins at that batch gets CORRUPT_MESSAGE, which clients report. They would retry
-//!   KAFKA_STORAGE_ERROR silently and forever.
+//! - The records end before a corrupt batch. A fetch that begins at that batch gets KAFKA_STORAGE_ERROR while a repair is expected, which
+//!   clients retry silently. Otherwise it gets CORRUPT_MESSAGE, which they report.
 //! - The first batch of the first partition with data is returned whole, whatever the limits are, so that a consumer can get past an
 //!   oversized batch. The last batch may be cut off anywhere, which consumers expect.
 //! - A request with a last fetched epoch gets the diverging epoch if the logs have diverged (KIP-595), or OFFSET_OUT_OF_RANGE if they have
@@ -282,7 +282,7 @@ impl Waiting {
             }
         }
         if !self.is_in_memory() {
-            warm(&self.reads).await;
+            warm(&mut self.reads).await;
         }
         self.respond()
     }
@@ -508,7 +508,11 @@ impl Waiting {
             read.response(inline_max, slices).unwrap_or_else(|err| {
                 let (partition, SessionEntry { key, position, .. }) =
                     (read.partition.as_deref(), &read.entry);
-                if err.is_ours() {
+                let err = match partition {
+                    Some(partition) if !self.limits.is_repair => err.unless_repaired(partition),
+                    _ => err,
+                };
+                if err.is_ours() && !self.limits.is_repair {
                     log_failure(&self.broker, partition, key, position.offset, &err);
                 }
                 error_response(key.index, &err, self.version, partition)
@@ -553,19 +557,21 @@ impl Waiting {
     }
 }
 
-/// Reads the ranges that are not in the page cache, on a blocking thread.
-async fn warm(reads: &[PartitionRead]) {
-    let unread = reads.iter().filter(|read| read.inline.is_none());
-    let slices = unread.filter_map(PartitionRead::slice);
-    let cold: Vec<Slice> = slices.filter(|it| !it.resident()).cloned().collect();
-    let warmed = task::spawn_blocking(move || {
-        for slice in cold {
-            // A failed read fails again when the response is built or sent, and is reported then.
-            let _ = slice.warm();
-        }
-    });
+/// Reads and checks the ranges that come from the disk, on a blocking thread.
+async fn warm(reads: &mut [PartitionRead]) {
+    let unread = reads.iter_mut().filter(|read| read.inline.is_none());
+    let slices = unread.filter_map(PartitionRead::slice_mut);
+    let cold = Vec::from_iter(slices.filter(|it| !(it.is_checked() && it.resident())));
+    let copies = Vec::from_iter(cold.iter().map(|it| Slice::clone(it)));
+    let checked =
+        task::spawn_blocking(move || Vec::from_iter(copies.into_iter().map(Slice::sound)));
     // The task fails only during shutdown. This thread then waits for the disk itself.
-    let _ = warmed.await;
+    for (slice, checked) in cold.into_iter().zip(checked.await.unwrap_or_default()) {
+        // A failed read fails again when the response is built, and is reported then.
+        if let Ok(checked) = checked {
+            *slice = checked;
+        }
+    }
 }
 
 /// Logs a failure on the broker's side. The log is throttled, because the client retries at once.

@@ -6,9 +6,11 @@
 //! - The answer's epoch is the newest one not above the epoch asked for; its end is the start of the next
 //!   epoch, or the log's end. An epoch we have not had yet has neither (-1, -1).
 //! - `current_leader_epoch` fences clients whose metadata is older or newer than ours.
-//! - A follower can request the partition's producer state with it, which the log's batches do not always tell.
+//! - A follower can request the partition's producer state or its purges with it, which the log's batches do not always tell.
 //!
 //! Versions: v3 who is asking, v4 flexible.
+
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use kafka_protocol::messages::{
@@ -18,7 +20,9 @@ use kafka_protocol::messages::{
 };
 use network::task;
 use protocol::extensions::tag;
+use replication::partition::LeaderPurge;
 use security::acl::Operation;
+use storage::log::Log;
 
 use crate::{
     broker::Broker,
@@ -35,10 +39,26 @@ pub(crate) async fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let is_broker = ctx.access.has_cluster(Operation::CLUSTER_ACTION);
     // The epochs are checked afterwards, so a partition without an error has not changed its leader meanwhile.
-    let snapshot = match is_broker && req.unknown_tagged_fields.contains_key(&tag::PRODUCER_STATE) {
-        true => producer_snapshot(broker, &req, ctx.now).await,
-        false => None,
+    let mut fields = BTreeMap::new();
+    let wanted = |tag| {
+        first_log(broker, &req)
+            .filter(|_| is_broker && req.unknown_tagged_fields.contains_key(&tag))
     };
+    if let Some(log) = wanted(tag::PURGES) {
+        let purge = LeaderPurge {
+            leader: broker.node_id(),
+            broker_epoch: broker.epoch(),
+            purges: log.purges(),
+        };
+        fields.insert(tag::PURGES, purge.encode());
+    }
+    if let Some(log) = wanted(tag::PRODUCER_STATE) {
+        fields.extend(
+            producer_snapshot(log, ctx.now)
+                .await
+                .map(|it| (tag::PRODUCER_STATE, it)),
+        );
+    }
     let topics = req.topics.into_iter().map(|topic| {
         let allowed = match is_broker {
             true => Ok(()),
@@ -59,23 +79,21 @@ pub(crate) async fn handle(
     });
     OffsetForLeaderEpochResponse::default()
         .with_topics(topics.collect())
-        .with_unknown_tagged_fields(
-            snapshot
-                .map(|it| (tag::PRODUCER_STATE, it))
-                .into_iter()
-                .collect(),
-        )
+        .with_unknown_tagged_fields(fields)
 }
 
-/// The producer state of the request's first partition. Loading it may wait for the disk.
-async fn producer_snapshot(
-    broker: &Broker,
-    req: &OffsetForLeaderEpochRequest,
-    now: i64,
-) -> Option<Bytes> {
+fn first_log(broker: &Broker, req: &OffsetForLeaderEpochRequest) -> Option<Arc<Log>> {
     let topic = req.topics.first()?;
-    let index = topic.partitions.first()?.partition;
-    let log = broker.partition(&topic.topic, index).ok()?.log();
+    Some(
+        broker
+            .partition(&topic.topic, topic.partitions.first()?.partition)
+            .ok()?
+            .log(),
+    )
+}
+
+/// Loading the producer state may wait for the disk.
+async fn producer_snapshot(log: Arc<Log>, now: i64) -> Option<Bytes> {
     let encode = move || log.producer_state(now).map(|it| it.encode());
     let snapshot = task::spawn_blocking(encode).await.ok()?.ok()?;
     (snapshot.len() <= SNAPSHOT_MAX).then(|| snapshot.into())

@@ -2,7 +2,7 @@
 //!
 //! - At most `log.cleaner.threads` at a time, each on a blocking thread; when nothing is due, the next look is
 //!   after `log.cleaner.backoff.ms`.
-//! - A log that cannot be compacted (a damaged batch, say) is left alone until the next start and shown in
+//! - A log that cannot be compacted (a damaged batch, say) is left alone until it is repaired or the broker starts, and is shown in
 //!   `uncleanable-partitions-count`; the others go on.
 //! - A log that is deleted or moved to another directory meanwhile is let go of at once.
 //! - The size of a copy is not known in advance, so a compaction tries, and ends if the room runs out. The next try waits for more room.
@@ -18,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use cluster::{ClusterImage, may_be_online};
 use config::Config;
 use network::{clock, task};
 use protocol::memory;
@@ -73,7 +74,8 @@ pub(crate) struct Cleaner {
 #[derive(Debug)]
 struct State {
     in_progress: BTreeSet<Place>,
-    uncleanable: BTreeMap<Place, u64>,
+    /// Each with its uncompacted bytes, and its log's count of repairs before the failure.
+    uncleanable: BTreeMap<Place, (u64, u64)>,
     /// The logs whose last compaction ran out of room, with the free bytes for which the next one waits.
     room_needed: BTreeMap<Place, u64>,
     /// The logs that were due at the last look, and had to wait for room.
@@ -234,13 +236,19 @@ impl Cleaner {
             }
             let place = Place::of(&partition, &home);
             known.insert(place.clone());
+            let repairs = home.log.repair_count();
             if home.directory.is_offline()
                 || home.directory.is_hung()
-                || home.log.segment_count() < 2
-                || self.leaves_alone(&place)
+                || self.leaves_alone(&place, repairs)
                 || moving
                     .iter()
                     .any(|moving| Arc::ptr_eq(moving.partition(), &partition))
+            {
+                continue;
+            }
+            // A roll fails only if the log is deleted or its directory goes offline.
+            if has_room(&home, 0) && home.log.roll_if_overdue(now).is_err()
+                || home.log.segment_count() < 2
             {
                 continue;
             }
@@ -248,7 +256,7 @@ impl Cleaner {
             let dirty = match home.log.dirty(cleaned, partition.high_watermark(), now) {
                 Ok(dirty) => dirty,
                 Err(err) => {
-                    self.failed(place, &err, home.log.size());
+                    self.failed(place, &err, (home.log.size(), repairs));
                     continue;
                 }
             };
@@ -292,14 +300,27 @@ impl Cleaner {
         dirtiest
     }
 
-    fn leaves_alone(&self, place: &Place) -> bool {
-        let state = self.state();
+    fn leaves_alone(&self, place: &Place, repairs: u64) -> bool {
+        let mut state = self.state();
+        if state
+            .uncleanable
+            .get(place)
+            .is_some_and(|(_, before)| *before != repairs)
+        {
+            state.uncleanable.remove(place);
+        }
         state.in_progress.contains(place) || state.uncleanable.contains_key(place)
     }
 
     fn clean(&self, broker: &Broker, job: &Job) -> Turn {
         let settings = settings(&broker.config());
-        let started = Instant::now();
+        let (started, left) = (
+            Instant::now(),
+            (job.dirty.dirty_bytes, job.home.log.repair_count()),
+        );
+        job.home
+            .log
+            .set_keeps_tombstones(is_being_copied(&broker.image(), &job.partition));
         let free_bytes = job.home.directory.known_space().map_or(0, |it| it.usable);
         let mut has_run_out = false;
         let mut pace = |bytes| {
@@ -323,12 +344,12 @@ impl Cleaner {
                 Turn::InVain
             }
             Ok(Err(err)) => {
-                self.failed(job.place.clone(), &err, job.dirty.dirty_bytes);
+                self.failed(job.place.clone(), &err, left);
                 Turn::Done
             }
             Err(_) => {
                 let why = "a panic, which was printed before";
-                self.give_up(job.place.clone(), &why, job.dirty.dirty_bytes);
+                self.give_up(job.place.clone(), &why, left);
                 Turn::Done
             }
         };
@@ -377,25 +398,25 @@ impl Cleaner {
 
     /// Marks the log as uncleanable, unless the disk failed (the directory is then offline, which is logged) or retention has deleted
     /// the segment.
-    fn failed(&self, place: Place, err: &Error, bytes: u64) {
+    fn failed(&self, place: Place, err: &Error, left: (u64, u64)) {
         if matches!(
             err,
             Error::Io { .. } | Error::Offline { .. } | Error::Gone { .. }
         ) {
             return;
         }
-        self.give_up(place, err, bytes);
+        self.give_up(place, err, left);
     }
 
-    fn give_up(&self, place: Place, err: &dyn fmt::Display, bytes: u64) {
+    fn give_up(&self, place: Place, err: &dyn fmt::Display, left: (u64, u64)) {
         error!(
             target: LOG,
             dir = %place.directory.display(),
             log = place.name,
             %err,
-            "cannot compact a log; it stays as it is until the next start"
+            "cannot compact a log; it stays as it is until the next start, or until it is repaired"
         );
-        self.state().uncleanable.insert(place, bytes);
+        self.state().uncleanable.insert(place, left);
     }
 
     /// Keeps to `log.cleaner.io.max.bytes.per.second`, which may change while this waits.
@@ -444,7 +465,9 @@ impl Cleaner {
             .uncleanable
             .iter()
             .filter(|(place, _)| place.directory == directory.path());
-        here.fold((0, 0), |(count, sum), (_, bytes)| (count + 1, sum + bytes))
+        here.fold((0, 0), |(count, sum), (_, (bytes, _))| {
+            (count + 1, sum + bytes)
+        })
     }
 }
 
@@ -457,6 +480,25 @@ impl Job {
                 .iter()
                 .any(|moving| Arc::ptr_eq(moving.partition(), &self.partition))
     }
+}
+
+/// Whether a running broker has a replica that is catching up or being repaired. A removal of tombstones would spoil its copy.
+fn is_being_copied(image: &ClusterImage, partition: &Partition) -> bool {
+    partition.is_read_for_repair(clock::now())
+        || image
+            .partition(&partition.name().topic, partition.name().index)
+            .is_some_and(|info| {
+                let is_online = |id| {
+                    image
+                        .brokers
+                        .get(&id)
+                        .zip(info.directory_of(id))
+                        .is_none_or(|(broker, it)| may_be_online(it, &broker.log_dirs))
+                };
+                info.replicas
+                    .iter()
+                    .any(|&id| !info.isr.contains(&id) && image.is_active(id) && is_online(id))
+            })
 }
 
 fn has_room(home: &Home, copy_bytes: u64) -> bool {

@@ -568,6 +568,7 @@ impl Broker {
         if report.worst() != disks::State::Healthy {
             fields.insert(tag::DISK_REPORT, report.encode());
         }
+        fields.extend(report.encode_damaged().map(|it| (tag::DAMAGED_LOGS, it)));
         if disks::State::CannotLead <= report.worst() {
             // The controller may elect other leaders now. The response renews the lease once the broker has applied that.
             self.contact().with_lease(Lease::revoke);

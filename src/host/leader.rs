@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     produce_request::{PartitionProduceData, TopicProduceData},
 };
 use network::{clock, task};
-use protocol::{batch::Batch, error::ErrorCode};
+use protocol::{batch::Batch, error::ErrorCode, extensions::tag};
 use replication::{
     admission,
     partition::{Error as PartitionError, Isolation, Partition, Source},
@@ -121,7 +121,13 @@ impl Leader<'_> {
         if let Some(partition) = self.local()? {
             return read(&partition, offset, max_bytes, Source::Leader).await;
         }
-        self.fetch_at(Route::Leader(self), offset, max_bytes).await
+        self.fetch_at(
+            Route::Leader(self),
+            FetchRequest::default(),
+            offset,
+            max_bytes,
+        )
+        .await
     }
 
     /// As [`Self::fetch`], from another broker. REPLICA_NOT_AVAILABLE unless it is in the ISR.
@@ -136,17 +142,30 @@ impl Leader<'_> {
             .partition(&self.topic, self.index)
             .is_some_and(|it| it.isr.contains(&follower))
         {
-            true => {
-                self.fetch_at(Route::Broker(follower), offset, max_bytes)
-                    .await
-            }
+            true => self.fetch_to_repair(follower, offset, max_bytes).await,
             false => Err(ErrorCode::ReplicaNotAvailable),
         }
+    }
+
+    /// As [`Self::fetch`], from any other replica. It waits a moment, because a follower learns the high watermark late.
+    pub(crate) async fn fetch_to_repair(
+        &self,
+        broker: i32,
+        offset: i64,
+        max_bytes: i32,
+    ) -> Result<Vec<Batch>, ErrorCode> {
+        let request = FetchRequest::default()
+            .with_min_bytes(1)
+            .with_max_wait_ms(2000)
+            .with_unknown_tagged_field(tag::REPAIR, Bytes::new());
+        self.fetch_at(Route::Broker(broker), request, offset, max_bytes)
+            .await
     }
 
     async fn fetch_at(
         &self,
         route: Route<'_>,
+        request: FetchRequest,
         offset: i64,
         max_bytes: i32,
     ) -> Result<Vec<Batch>, ErrorCode> {
@@ -158,7 +177,7 @@ impl Leader<'_> {
         let topic = FetchTopic::default()
             .with_topic(self.name())
             .with_partitions(vec![partition]);
-        let request = FetchRequest::default().with_topics(vec![topic]);
+        let request = request.with_topics(vec![topic]);
         let response = self.host.router().call(route, &request).await?;
         let results = response.responses.into_iter().flat_map(|it| it.partitions);
         batches(only(results, |it| it.error_code)?.records)

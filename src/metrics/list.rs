@@ -465,6 +465,17 @@ metrics! {
     TOPIC_UNDER_REPLICATED = "kafka_topic_partition_under_replicated_partition", Gauge, Count;
         "1 if a replica is not in sync.";
 
+    SCRUB_CHECKED_BYTES = "sordini_scrub_checked_bytes_total", Counter, Bytes;
+        "The bytes of segments that the scrub has read and checked.";
+    SCRUB_FOUND = "sordini_scrub_found_total", Counter, Count;
+        "The damaged files that the scrub or a reader has found.";
+    SCRUB_REPAIRED = "sordini_scrub_repaired_total", Counter, Count;
+        "The damaged files that were repaired.";
+    SCRUB_DAMAGED = "sordini_scrub_damaged_segments", Gauge, Count;
+        "The segments that are known to be damaged, and are not repaired yet.";
+    SCRUB_LAST_PASS = "sordini_scrub_last_pass_timestamp_seconds", Gauge, Seconds;
+        "When the scrub last finished a pass over a log directory; 0 if it never has.";
+
     LOG_DIRECTORY_HUNG = "sordini_log_directory_hung", Gauge, Count;
         "1 while writes to a log directory or to the metadata directory do not return, 0 otherwise.";
     LONGEST_APPEND = "sordini_log_append_max_seconds", Gauge, Seconds;

@@ -64,6 +64,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         }),
         broker.spawn_until_stop(|broker| async move { broker.services.registry.follow().await }),
         task::spawn(cleaner::run(Arc::clone(broker))),
+        task::spawn(scrub(Arc::clone(broker))),
         task::spawn(watch_directories(Arc::clone(broker), to_tell)),
         every(broker, TICK, finish_pending),
         task::spawn(sync_after_isr_shrinks(Arc::clone(broker))),
@@ -146,7 +147,11 @@ async fn watch_for_hangs(broker: Arc<Broker>) {
         }
     };
     let close_blocked = || broker.connections.close_blocked();
-    match broker.disks().watch_for_hangs(close_blocked, resume).await {}
+    let damaged = || broker.services.scrub.damaged_logs();
+    match broker
+        .disks()
+        .watch_for_hangs(damaged, close_blocked, resume)
+        .await {}
 }
 
 async fn run_timers(broker: Arc<Broker>) {
@@ -176,6 +181,10 @@ fn look_after_clients(broker: &Broker) {
         activity.sample(now);
     }
     broker.services.telemetry.instances().expire(now);
+}
+
+async fn scrub(broker: Arc<Broker>) {
+    broker.services.scrub.run().await;
 }
 
 async fn tier(broker: Arc<Broker>) {

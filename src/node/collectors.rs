@@ -9,6 +9,7 @@ mod label;
 mod quorum;
 mod quotas;
 mod registry;
+mod scrub;
 mod shares;
 pub(super) mod space;
 mod stalls;
@@ -85,6 +86,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     }
     scrape_partitions(broker, to);
     scrape_cleaner(broker, to);
+    scrub::scrape(broker, to);
     cluster::scrape(broker, to);
     exporter::scrape(broker, to);
     if let Some(authorization) = broker.authorization() {

@@ -145,6 +145,8 @@ pub(crate) enum Error {
     /// The bucket or the metadata of remote segments cannot be read now.
     #[error("remote storage cannot be read now")]
     RemoteUnavailable,
+    #[error("the records are damaged on this broker, which is repairing them")]
+    Repairing,
     /// An object in the bucket is missing, short or altered.
     #[error("a segment in remote storage is damaged")]
     RemoteDamaged,
@@ -204,7 +206,7 @@ impl Error {
         use storage::error::Error as S;
         match self {
             Self::Share(code) => *code,
-            Self::RemoteUnavailable => ErrorCode::KafkaStorageError,
+            Self::RemoteUnavailable | Self::Repairing => ErrorCode::KafkaStorageError,
             Self::RemoteDamaged => ErrorCode::CorruptMessage,
             Self::NoRemoteSegment => ErrorCode::OffsetOutOfRange,
             Self::InvalidRequiredAcks(_) => ErrorCode::InvalidRequiredAcks,
@@ -306,7 +308,7 @@ impl Error {
         match self.kind() {
             // The broker logs these once, when they begin.
             Kind::NoRoom | Kind::Hung => false,
-            _ if matches!(self, Self::RemoteUnavailable) => false,
+            _ if matches!(self, Self::RemoteUnavailable | Self::Repairing) => false,
             Kind::Corrupt => true,
             _ => matches!(
                 self.code(),
@@ -320,6 +322,16 @@ impl Error {
         match self {
             Self::Partition(err) => err.kind(),
             _ => Kind::Other,
+        }
+    }
+
+    /// Turns damage into an error that clients retry, if the partition expects its repair.
+    pub(crate) fn unless_repaired(self, partition: &partition::Partition) -> Self {
+        match self {
+            Self::Partition(partition::Error::Storage(err)) if partition.awaits_repair(&err) => {
+                Self::Repairing
+            }
+            other => other,
         }
     }
 

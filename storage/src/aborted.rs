@@ -5,10 +5,18 @@
 //! ```
 //!
 //! Entries ascend by last offset (their markers' order); the file exists only if there are some.
+//!
+//! Kafka's format has no checksum, so a `.txncrc` file has a big-endian CRC-32C for each entry. Zero or none means that it is not known.
 
 use std::io;
 
-use crate::{disk::File, producers::Completed};
+use protocol::batch::{Batch, Header};
+
+use crate::{
+    disk::File,
+    error::Error,
+    producers::{Completed, Marker, Producers},
+};
 
 /// One aborted transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +40,50 @@ impl From<Completed> for Aborted {
     }
 }
 
+/// Derives the entries from a log's batches.
+pub(crate) struct Aborts {
+    pub(crate) producers: Producers,
+    found: Vec<Aborted>,
+}
+
+impl Aborts {
+    pub(crate) fn after(producers: Producers) -> Self {
+        Self {
+            producers,
+            found: Vec::new(),
+        }
+    }
+
+    /// Calls `bytes` for the whole batch if it is a marker.
+    pub(crate) fn add<'a>(
+        &mut self,
+        header: &Header,
+        bytes: impl FnOnce() -> Result<&'a [u8], Error>,
+    ) -> Result<(), Error> {
+        if !header.is_transactional() || !header.has_producer() {
+            return Ok(());
+        }
+        let marker = match header.is_control() {
+            true => {
+                Batch::parse(bytes()?.to_vec().into()).map_or(Ok(None), |it| Marker::of(&it))?
+            }
+            false => None,
+        };
+        let completed = self
+            .producers
+            .apply(header, header.base_offset, marker.as_ref(), 0);
+        self.found
+            .extend(completed.filter(|it| !it.commit).map(Aborted::from));
+        Ok(())
+    }
+
+    pub(crate) fn take(&mut self) -> Vec<Aborted> {
+        std::mem::take(&mut self.found)
+    }
+}
+
 pub const ENTRY_SIZE: usize = 34;
+pub(crate) const CHECKSUM_SIZE: usize = 4;
 const VERSION: i16 = 0;
 /// Entries that are read at a time: a page.
 const CHUNK: usize = 120;
@@ -81,31 +132,52 @@ pub fn decode_all(bytes: &[u8]) -> Vec<Aborted> {
     entries
 }
 
+pub(crate) fn checksum(entry: &[u8]) -> [u8; CHECKSUM_SIZE] {
+    crc32c::crc32c(entry).max(1).to_be_bytes()
+}
+
+/// The place of the first entry that fails its checksum, or that is missing although it has one.
+pub(crate) fn first_damaged(entries: &[u8], checksums: &[u8]) -> Option<usize> {
+    let mut entries = entries.chunks_exact(ENTRY_SIZE);
+    let (checksums, _) = checksums.as_chunks();
+    checksums
+        .iter()
+        .position(|it| entries.next().map(checksum) != Some(*it) && *it != [0; CHECKSUM_SIZE])
+}
+
 /// Adds to `found` what has records in `from..to`, without reading more of the file than that. True if no later entry
-/// begins before `to`.
+/// begins before `to`. `None` if an entry is damaged.
 pub(crate) fn within(
     file: &dyn File,
+    checksums: Option<&dyn File>,
     from: i64,
     to: i64,
     found: &mut Vec<Aborted>,
-) -> io::Result<bool> {
-    let mut at = first_ending_at(file, from)?;
-    let mut bytes = [0; CHUNK * ENTRY_SIZE];
+) -> io::Result<Option<bool>> {
+    // The bisection was right if the entries on both sides of its result are intact.
+    let mut at = first_ending_at(file, from)?.saturating_sub(1);
+    let (mut bytes, mut sums) = ([0; CHUNK * ENTRY_SIZE], [0; CHUNK * CHECKSUM_SIZE]);
     loop {
+        // The checksums first, because they are written last.
+        let known =
+            checksums.map_or(Ok(0), |it| it.read_at(&mut sums, at * CHECKSUM_SIZE as u64))?;
         let read = file.read_at(&mut bytes, at * ENTRY_SIZE as u64)?;
+        if first_damaged(&bytes[..read], &sums[..known]).is_some() {
+            return Ok(None);
+        }
         let entries = decode_all(&bytes[..read]);
         at += entries.len() as u64;
         let is_last = entries.len() < CHUNK;
-        for entry in entries {
+        for entry in entries.into_iter().filter(|it| from <= it.last_offset) {
             if entry.first_offset < to {
                 found.push(entry);
             }
             if entry.last_stable_offset >= to {
-                return Ok(true);
+                return Ok(Some(true));
             }
         }
         if is_last {
-            return Ok(false);
+            return Ok(Some(false));
         }
     }
 }

@@ -39,6 +39,7 @@ mod group_commit;
 mod names;
 mod positions;
 mod registration;
+mod scrub;
 #[doc(hidden)]
 pub mod space;
 mod strays;

@@ -87,6 +87,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     fn open_to_read(&self, path: &Path) -> io::Result<Box<dyn File>> {
         self.open(path, Mode::Open)
     }
+    /// As [`File::read_at`], but from the device and without filling the page cache, where the file system allows that.
+    #[doc(hidden)]
+    fn read_past_cache(&self, path: &Path, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.open_to_read(path)?.read_at(buffer, position)
+    }
     /// Every entry, in no order. Names that are not UTF-8 are none of ours and left out.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
     fn size(&self, path: &Path) -> io::Result<u64>;
@@ -219,6 +224,20 @@ impl Disk for RealDisk {
         Ok(Box::new(RealFile(fs::File::open(path)?)))
     }
 
+    fn read_past_cache(&self, path: &Path, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        match read_direct(path, buffer, position) {
+            Err(err)
+                if matches!(
+                    err.kind(),
+                    io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported
+                ) =>
+            {
+                self.open_to_read(path)?.read_at(buffer, position)
+            }
+            read => read,
+        }
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
         for entry in fs::read_dir(dir)? {
@@ -306,6 +325,20 @@ impl Disk for RealDisk {
         let id = kernel_file("/proc/sys/kernel/random/boot_id")?;
         Some(id.trim().to_owned())
     }
+}
+
+/// Direct I/O reads whole blocks into aligned memory.
+fn read_direct(path: &Path, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    const BLOCK: usize = 4096;
+    let skipped = usize::try_from(position % BLOCK as u64).unwrap_or(0);
+    let size = (skipped + buffer.len()).next_multiple_of(BLOCK);
+    let mut memory = vec![0; size + BLOCK];
+    let address = memory.as_ptr().addr();
+    let blocks = &mut memory[address.next_multiple_of(BLOCK) - address..][..size];
+    let count = platform::file::open_direct(path)?.read_at(blocks, position - skipped as u64)?;
+    let count = count.saturating_sub(skipped).min(buffer.len());
+    buffer[..count].copy_from_slice(&blocks[skipped..][..count]);
+    Ok(count)
 }
 
 #[derive(Debug)]

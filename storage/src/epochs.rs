@@ -11,10 +11,15 @@
 //! An epoch's first batch takes it into `leader-epoch-checkpoint`. Before that there is nothing to keep: when a log is
 //! opened, epochs that begin at its end are forgotten, and its leader notes the new one.
 
+use std::{ops::Range, sync::Arc};
+
+use protocol::batch::Header;
+
 /// Epochs and their first offsets, both ascending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Epochs {
-    entries: Vec<(i32, i64)>,
+    /// Shared, because each read takes them along.
+    entries: Arc<Vec<(i32, i64)>>,
 }
 
 impl Epochs {
@@ -46,8 +51,8 @@ impl Epochs {
         let kept = self
             .entries
             .partition_point(|(known, first)| *known < epoch && *first < start);
-        self.entries.truncate(kept);
-        self.entries.push((epoch, start));
+        Arc::make_mut(&mut self.entries).truncate(kept);
+        Arc::make_mut(&mut self.entries).push((epoch, start));
         self.assert_ends_ascend();
         true
     }
@@ -56,6 +61,55 @@ impl Epochs {
     pub fn at(&self, offset: i64) -> Option<i32> {
         let count = self.entries.partition_point(|(_, first)| *first <= offset);
         count.checked_sub(1).map(|at| self.entries[at].0)
+    }
+
+    /// Whether the batch names another epoch than its offset has here. -1 names none.
+    pub(crate) fn contradict(&self, batch: &Header) -> bool {
+        batch.leader_epoch != -1
+            && self
+                .at(batch.base_offset)
+                .is_some_and(|it| it != batch.leader_epoch)
+    }
+
+    /// Whether the batch can be of this log's history. A follower learns of an epoch only by the first batch that compaction has left of
+    /// it, so the next epoch may have begun earlier.
+    pub(crate) fn allow(&self, batch: &Header) -> bool {
+        let next = self
+            .entries
+            .partition_point(|(_, first)| *first <= batch.base_offset);
+        let is_between = |(next, _): &(i32, i64)| {
+            self.at(batch.base_offset) < Some(batch.leader_epoch) && batch.leader_epoch <= *next
+        };
+        !self.contradict(batch) || self.entries.get(next).is_some_and(is_between)
+    }
+
+    /// The same epochs, but with `found` for these offsets.
+    pub(crate) fn corrected(
+        &self,
+        offsets: &Range<i64>,
+        found: &[(i32, i64)],
+        log_end: i64,
+    ) -> Epochs {
+        let before = self
+            .entries
+            .iter()
+            .filter(|(_, first)| *first < offsets.start);
+        let goes_on = self.at(offsets.end).map(|it| (it, offsets.end));
+        let goes_on = goes_on.filter(|(it, _)| {
+            offsets.end < log_end && found.last().is_none_or(|(last, _)| last < it)
+        });
+        let after = self
+            .entries
+            .iter()
+            .filter(|(_, first)| offsets.end <= *first);
+        Epochs::new(
+            before
+                .chain(found)
+                .chain(&goes_on)
+                .chain(after)
+                .copied()
+                .collect(),
+        )
     }
 
     /// The largest epoch known that is not above `epoch`, and where it ends: the answer to
@@ -81,7 +135,7 @@ impl Epochs {
     pub fn truncate_from_end(&mut self, end: i64) -> bool {
         let kept = self.entries.partition_point(|(_, first)| *first < end);
         let changed = kept < self.entries.len();
-        self.entries.truncate(kept);
+        Arc::make_mut(&mut self.entries).truncate(kept);
         changed
     }
 
@@ -92,14 +146,14 @@ impl Epochs {
             return false;
         };
         let changed = holds_start > 0 || self.entries[0].1 != start;
-        self.entries.drain(..holds_start);
-        self.entries[0].1 = start;
+        Arc::make_mut(&mut self.entries).drain(..holds_start);
+        Arc::make_mut(&mut self.entries)[0].1 = start;
         self.assert_ends_ascend();
         changed
     }
 
     pub fn clear(&mut self) {
-        self.entries.clear();
+        Arc::make_mut(&mut self.entries).clear();
     }
 
     /// Entries change only at the two ends.

@@ -5,6 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// Reasons of an [`Error::Corrupt`] that has cost no record.
+pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is not that of the log's checkpoint";
+pub(crate) const WRONG_ABORTED: &str = "an aborted transaction fails its checksum";
+
 /// Why a log operation failed.
 ///
 /// There is one variant for each thing a caller can *do* about it, not one for each place that can
@@ -145,6 +149,17 @@ impl Error {
 
 #[doc(hidden)]
 impl Error {
+    /// Whether this is damage that a log can repair without another replica.
+    pub fn is_derivable(&self) -> bool {
+        matches!(
+            self,
+            Self::Corrupt {
+                reason: WRONG_EPOCH | WRONG_ABORTED,
+                ..
+            }
+        )
+    }
+
     pub fn no_room(dir: &Path) -> Self {
         let cause = Cause(Kind::NoRoom, "the disk is full");
         Self::Io {

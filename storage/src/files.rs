@@ -5,7 +5,7 @@
 //! names a file and remembers the descriptor as long as the cache keeps it.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     fmt, io,
     ops::Deref,
     path::{Path, PathBuf},
@@ -112,6 +112,8 @@ pub(crate) struct Place {
     dir: RwLock<PathBuf>,
     /// Its files are removed, or about to be.
     abandoned: Arc<AtomicBool>,
+    /// The base offsets of the segments in which a reader has met damage.
+    pub(crate) suspects: Mutex<BTreeSet<i64>>,
 }
 
 impl Place {
@@ -120,6 +122,15 @@ impl Place {
             volume,
             dir: RwLock::new(dir),
             abandoned: Arc::default(),
+            suspects: Mutex::default(),
+        }
+    }
+
+    #[cold]
+    pub(crate) fn suspect(&self, base_offset: i64) {
+        lock(&self.suspects).insert(base_offset);
+        if let Some(wake) = self.volume.on_suspect.get() {
+            wake();
         }
     }
 
@@ -224,14 +235,16 @@ pub(crate) enum Kind {
     OffsetIndex,
     TimeIndex,
     TxnIndex,
+    TxnChecksums,
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 4] = [
+    pub(crate) const ALL: [Kind; 5] = [
         Kind::Log,
         Kind::OffsetIndex,
         Kind::TimeIndex,
         Kind::TxnIndex,
+        Kind::TxnChecksums,
     ];
 
     pub(crate) fn suffix(self) -> &'static str {
@@ -240,6 +253,7 @@ impl Kind {
             Kind::OffsetIndex => "index",
             Kind::TimeIndex => "timeindex",
             Kind::TxnIndex => "txnindex",
+            Kind::TxnChecksums => "txncrc",
         }
     }
 }
@@ -389,6 +403,26 @@ impl Handle {
                     return Err(Error::Gone { path });
                 }
             }
+        }
+    }
+
+    /// See [`Disk::read_past_cache`]. `None` if the file is missing or the device cannot read these bytes. No error takes the directory
+    /// offline: a bad sector that only the scrub reads would otherwise stop the node after each start.
+    pub(crate) fn read_past_cache(
+        &self,
+        place: &Place,
+        buffer: &mut [u8],
+        position: u64,
+    ) -> Result<Option<usize>, Error> {
+        let path = self.path(place);
+        match place.disk().read_past_cache(&path, buffer, position) {
+            Ok(count) => Ok(Some(count)),
+            Err(err) if is_missing(&err) || err.raw_os_error() == Some(nix::libc::EIO) => Ok(None),
+            Err(source) => Err(Error::Io {
+                op: "read",
+                path,
+                source,
+            }),
         }
     }
 

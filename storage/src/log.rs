@@ -20,9 +20,13 @@ mod journaling;
 mod lookup;
 mod pending;
 mod producers;
+mod purges;
 mod read;
+mod repair;
 mod room;
+mod scrub;
 mod snapshots;
+mod swap;
 mod tiered;
 mod trim;
 mod truncate;
@@ -39,7 +43,10 @@ use std::{
 use self::journaling::Journaling;
 pub use self::{
     append::Appended,
+    purges::{Purges, first_gap},
     read::Slice,
+    repair::{Replica, Unrepaired},
+    scrub::Findings,
     tiered::{LocalSegment, LogState, SegmentFiles},
     trim::Postponed,
 };
@@ -90,6 +97,8 @@ pub struct Log {
     compacting: Mutex<()>,
     /// No compacted segment replaces another any more.
     is_compaction_ended: AtomicBool,
+    keeps_tombstones: AtomicBool,
+    repair_count: AtomicU64,
     /// Copies of what recovery has cut off: when they were made (ms), and their names.
     copies: Mutex<Vec<(i64, String)>>,
     /// The base offset of the last segment of which [`Log::postponed`] has told; -1 if none.
@@ -146,6 +155,7 @@ struct View {
     segments: BTreeMap<i64, Arc<Segment>>,
     epochs: Epochs,
     tail: Tail,
+    purges: Purges,
 }
 
 impl View {
@@ -194,6 +204,7 @@ impl Tail {
         Some(Located {
             position,
             size: usize::try_from(end - position).ok()?,
+            floor: self.batches[at].base_offset,
         })
     }
 }
@@ -300,6 +311,7 @@ impl Log {
                 segments,
                 epochs,
                 tail: Tail::default(),
+                purges: Purges::below(end_offset),
             }),
             transactions: Mutex::new(Transactions {
                 known: begins,
@@ -312,6 +324,8 @@ impl Log {
             unflushed: AtomicU64::new(0),
             writes_to_cache: AtomicU8::new(0),
             is_compaction_ended: AtomicBool::new(false),
+            keeps_tombstones: AtomicBool::new(false),
+            repair_count: AtomicU64::new(0),
             compacting: Mutex::new(()),
             copies: Mutex::new(copies),
             told_postponed: AtomicI64::new(-1),

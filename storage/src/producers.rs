@@ -524,6 +524,27 @@ impl Producers {
         }
     }
 
+    fn is_open(&self, producer_id: i64) -> bool {
+        self.get(producer_id)
+            .is_some_and(|it| it.current_txn_first_offset.is_some())
+    }
+
+    /// Whether a transaction from before `offset` is open here, and not in `other`, which is the state at that offset.
+    pub(crate) fn has_ended_in(&self, other: &Producers, offset: i64) -> bool {
+        self.ongoing
+            .range(..offset)
+            .any(|(_, id)| !other.is_open(*id))
+    }
+
+    /// Forgets the open transactions of the producers that have none in `other`.
+    pub(crate) fn keep_transactions_of(&mut self, other: &Producers) {
+        let is_open = |id: &i64| other.is_open(*id);
+        self.ongoing.retain(|_, id| is_open(id));
+        for (_, producer) in self.known.iter_mut().filter(|(id, _)| !is_open(id)) {
+            producer.current_txn_first_offset = None;
+        }
+    }
+
     /// The state for a log that begins at `offset`. Applying the batches from there on leads to this state again.
     pub(crate) fn before(mut self, offset: i64) -> Producers {
         self.known.retain(|_, it| {

@@ -1,11 +1,13 @@
 //! Walking the batches of a file by their headers.
 
+mod checks;
+
+use std::sync::Arc;
+
 use protocol::batch::{HEADER_SIZE, Header};
 
-use crate::{
-    error::Error,
-    files::{Handle, Open, Place},
-};
+pub(crate) use self::checks::{Damage, Expected, Part};
+use crate::{error::Error, files::Open, mutex::lock, segment::Segment};
 
 /// What is read at a time where a whole batch is only checked, or where the next whole one is looked for.
 const CHUNK: usize = 1 << 20;
@@ -17,10 +19,12 @@ const CRC_START: usize = 21;
 ///
 /// Reads ahead by `chunk` bytes, so that small batches cost less than a call each.
 pub(crate) struct Walk<'a> {
-    place: &'a Place,
-    handle: &'a Handle,
-    file: &'a Open,
+    segment: &'a Segment,
+    /// `None` if the walk reads past the page cache.
+    file: Option<Arc<Open>>,
     chunk: usize,
+    /// It does not read ahead beyond this position.
+    ahead_end: u64,
     position: u64,
     /// Nothing at or after this belongs to the log.
     end: u64,
@@ -37,32 +41,55 @@ pub(crate) struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     pub(crate) fn new(
-        place: &'a Place,
-        handle: &'a Handle,
-        file: &'a Open,
+        segment: &'a Segment,
         from: u64,
         end: u64,
         chunk: usize,
-    ) -> Walk<'a> {
-        Walk {
-            place,
-            handle,
-            file,
-            chunk: chunk.max(HEADER_SIZE),
+    ) -> Result<Walk<'a>, Error> {
+        Ok(Walk {
+            file: Some(segment.log.get(&segment.place)?),
+            chunk,
             position: from,
+            held_at: from,
+            ..Walk::past_cache(segment, end)
+        })
+    }
+
+    /// From the segment's start, as the disk has it. Bytes that cannot be read count as zeros.
+    pub(crate) fn past_cache(segment: &'a Segment, end: u64) -> Walk<'a> {
+        Walk {
+            segment,
+            file: None,
+            chunk: CHUNK,
+            ahead_end: end,
+            position: 0,
             end,
             buffer: Vec::new(),
-            buffer_at: from,
+            buffer_at: 0,
             held: &[],
-            held_at: from,
+            held_at: 0,
             last: None,
-            floor: 0,
+            floor: segment.base_offset,
         }
     }
 
-    /// Does not read again what is here: the bytes from where the walk begins.
-    pub(crate) fn holding(self, held: &'a [u8]) -> Walk<'a> {
-        Walk { held, ..self }
+    /// For a caller that needs the bytes up to `ahead_end`, and may hold them already.
+    pub(crate) fn holding(self, held: &'a [u8], ahead_end: u64) -> Walk<'a> {
+        Walk {
+            held,
+            ahead_end,
+            ..self
+        }
+    }
+
+    /// The batch before the walk's first one ends at this offset.
+    pub(crate) fn after(self, floor: i64) -> Walk<'a> {
+        Walk { floor, ..self }
+    }
+
+    /// The least offset that the last batch could have.
+    pub(crate) fn floor(&self) -> i64 {
+        self.floor
     }
 
     /// The next header and where its batch starts; `None` at the end.
@@ -76,13 +103,15 @@ impl<'a> Walk<'a> {
         }
         let at = self.position;
         let parsed = Header::parse(self.bytes(at, HEADER_SIZE)?);
-        let header = parsed.map_err(|_| self.corrupt(at, "not a batch header"))?;
+        let header = parsed.map_err(|_| self.segment.corrupt(at, "not a batch header"))?;
         let next = at + header.size as u64;
         if next > self.end {
-            return Err(self.corrupt(at, "the batch is cut off"));
+            return Err(self.segment.corrupt(at, "the batch is cut off"));
         }
         if header.base_offset < self.next_offset() {
-            return Err(self.corrupt(at, "the batch's offsets do not follow those before it"));
+            return Err(self
+                .segment
+                .corrupt(at, "the batch's offsets do not follow those before it"));
         }
         self.position = next;
         self.floor = self.next_offset();
@@ -99,6 +128,11 @@ impl<'a> Walk<'a> {
             }
             next => next,
         }
+    }
+
+    /// Takes back the last batch, which is at this position, because it is damaged.
+    pub(crate) fn reject(&mut self, at: u64) {
+        (self.position, self.last) = (at, None);
     }
 
     /// Where the next batch is, or where damage begins.
@@ -138,13 +172,7 @@ impl<'a> Walk<'a> {
             self.last = None;
             return Ok((at, at + 1));
         }
-        // No CRC covers a base offset. If a whole batch follows that belongs where the last one should end, the last one's
-        // is wrong.
-        let next = self.header_at(here)?;
-        let belongs = |next: &Header| (self.floor..last.next_offset()).contains(&next.base_offset);
-        if let Some(next) = next.filter(belongs)
-            && self.is_whole(here, next.size)?
-        {
+        if self.has_raised_offsets(&last)? {
             self.last = None;
             return Ok((at, here));
         }
@@ -161,22 +189,12 @@ impl<'a> Walk<'a> {
         }
     }
 
-    /// Whether what is at the walk's position is no damage but a batch that goes on after its end, up to `end` at most.
-    pub(crate) fn is_cut_off(&self, end: u64) -> Result<bool, Error> {
-        let mut bytes = [0; HEADER_SIZE];
-        let count = self.done(self.file.read_at(&mut bytes, self.position))?;
-        Ok(Header::parse(&bytes[..count]).is_ok_and(|header| {
-            let next = self.position + header.size as u64;
-            self.next_offset() <= header.base_offset && self.end < next && next <= end
-        }))
-    }
-
     /// Whether there are only zeros from `position` on.
     pub(crate) fn is_blank(&self, position: u64) -> Result<bool, Error> {
         let mut buffer = vec![0; CHUNK];
         let mut at = position;
-        while let Some(next) = self.done(self.file.next_data(at))? {
-            let count = self.done(self.file.read_at(&mut buffer, next))?;
+        while let Some(next) = self.next_data(at)? {
+            let count = self.read(&mut buffer, next)?;
             if buffer[..count].iter().any(|byte| *byte != 0) {
                 return Ok(false);
             }
@@ -188,7 +206,7 @@ impl<'a> Walk<'a> {
         Ok(true)
     }
 
-    fn header_at(&mut self, at: u64) -> Result<Option<Header>, Error> {
+    pub(crate) fn header_at(&mut self, at: u64) -> Result<Option<Header>, Error> {
         match self.bytes(at, HEADER_SIZE) {
             Ok(bytes) => Ok(Header::parse(bytes).ok()),
             Err(Error::Corrupt { .. }) => Ok(None),
@@ -208,7 +226,7 @@ impl<'a> Walk<'a> {
         let most = least.saturating_add(i64::from(i32::MAX));
         let mut window = vec![0; CHUNK];
         let mut at = from;
-        while let Some(next) = self.done(self.file.next_data(at))? {
+        while let Some(next) = self.next_data(at)? {
             // The end of a file may be reserved and not written. It can be a gigabyte.
             at = next;
             if self.end < at + HEADER_SIZE as u64 {
@@ -216,8 +234,7 @@ impl<'a> Walk<'a> {
             }
             let left = usize::try_from(self.end - at).unwrap_or(usize::MAX);
             let size = window.len().min(left);
-            let done = self.file.read_at(&mut window[..size], at);
-            let count = self.done(done)?;
+            let count = self.read(&mut window[..size], at)?;
             if count < HEADER_SIZE {
                 break;
             }
@@ -249,12 +266,22 @@ impl<'a> Walk<'a> {
 
     /// Whether the CRC of the batch at `at`, `size` bytes long, is right. Holds no more than a chunk of it.
     pub(crate) fn is_whole(&mut self, at: u64, size: usize) -> Result<bool, Error> {
+        let is_huge = 16 * CHUNK < size && self.file.is_some();
+        if is_huge && *lock(&self.segment.huge_damaged) == (at, size) {
+            return Ok(false);
+        }
         let end = at + size as u64;
         let mut position = at;
         let mut stored = 0;
         let mut crc = 0;
         while position < end {
-            let want = usize::try_from(end - position).map_or(CHUNK, |left| left.min(CHUNK));
+            // The buffered bytes come first, so that none is read twice.
+            let buffered = (self.buffer_at + self.buffer.len() as u64).saturating_sub(position);
+            let most = match usize::try_from(buffered) {
+                Ok(buffered @ HEADER_SIZE..=CHUNK) => buffered,
+                _ => self.chunk.max(CHUNK / 8),
+            };
+            let want = usize::try_from(end - position).map_or(most, |left| left.min(most));
             let mut bytes = match self.bytes(position, want) {
                 Ok(bytes) => bytes,
                 Err(Error::Corrupt { .. }) => return Ok(false),
@@ -270,6 +297,9 @@ impl<'a> Walk<'a> {
             crc = crc32c::crc32c_append(crc, bytes);
             position += want as u64;
         }
+        if is_huge && stored != crc {
+            *lock(&self.segment.huge_damaged) = (at, size);
+        }
         Ok(stored == crc)
     }
 
@@ -280,30 +310,45 @@ impl<'a> Walk<'a> {
         }
         let have = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
         if at < have.start || at + size as u64 > have.end {
-            let left = usize::try_from(self.end - at).unwrap_or(usize::MAX);
-            let want = self.chunk.max(size).min(left);
-            self.buffer.resize(want, 0);
-            let done = self.file.read_at(&mut self.buffer, at);
-            let count = self.done(done)?;
-            self.buffer.truncate(count);
+            let up_to = |end: u64| usize::try_from(end.saturating_sub(at)).unwrap_or(usize::MAX);
+            let want = self
+                .chunk
+                .min(up_to(self.ahead_end))
+                .max(size)
+                .min(up_to(self.end));
+            let mut buffer = std::mem::take(&mut self.buffer);
+            buffer.resize(want, 0);
+            let count = self.read(&mut buffer, at)?;
+            buffer.truncate(count);
+            self.buffer = buffer;
             self.buffer_at = at;
         }
         let start = usize::try_from(at - self.buffer_at).unwrap_or(usize::MAX);
         match self.buffer.get(start..start.saturating_add(size)) {
             Some(bytes) => Ok(bytes),
-            None => Err(self.corrupt(at, "the batch is cut off")),
+            None => Err(self.segment.corrupt(at, "the batch is cut off")),
         }
     }
 
-    fn done<T>(&self, read: std::io::Result<T>) -> Result<T, Error> {
-        self.handle.done(self.place, "read", read)
+    fn read(&self, buffer: &mut [u8], at: u64) -> Result<usize, Error> {
+        let Segment { log, place, .. } = self.segment;
+        match &self.file {
+            _ if buffer.is_empty() => Ok(0),
+            Some(file) => self.segment.read_at(file, buffer, at),
+            None => Ok(log.read_past_cache(place, buffer, at)?.unwrap_or_else(|| {
+                buffer.fill(0);
+                buffer.len()
+            })),
+        }
     }
 
-    fn corrupt(&self, position: u64, reason: &'static str) -> Error {
-        Error::Corrupt {
-            path: self.handle.path(self.place),
-            position,
-            reason,
+    fn next_data(&self, at: u64) -> Result<Option<u64>, Error> {
+        match &self.file {
+            Some(file) => self
+                .segment
+                .log
+                .done(&self.segment.place, "read", file.next_data(at)),
+            None => Ok((at < self.end).then_some(at)),
         }
     }
 }

@@ -111,8 +111,14 @@ pub(crate) fn open(
         let path = place.path(&file_name(*base_offset, Kind::Log.suffix()));
         let size = place.volume.done("stat", &path, place.disk().size(&path))?;
         let has_txns = names.has(*base_offset, Kind::TxnIndex);
-        let segment = Segment::existing(place, *base_offset, size, has_txns);
+        let mut segment = Segment::existing(place, *base_offset, size, has_txns);
+        *segment.has_txn_checksums.get_mut() = names.has(*base_offset, Kind::TxnChecksums);
         segments.insert(*base_offset, Arc::new(segment));
+    }
+    for (base_offset, segment) in &segments {
+        let next = names.logs.range(base_offset..).nth(1);
+        let may_be_compacted = config.compact && next.is_some_and(|it| *it <= start.recovery_point);
+        mend_aborted(segment, may_be_compacted, &mut names.snapshots)?;
     }
 
     let mut log = Scan {
@@ -121,6 +127,7 @@ pub(crate) fn open(
         start,
         now,
         epochs: epochs.take().unwrap_or_default(),
+        checkpointed: checkpointed.clone().unwrap_or_default(),
         epochs_lost,
         epochs_cut: false,
         copies: std::mem::take(&mut names.copies),
@@ -157,7 +164,10 @@ pub(crate) fn open(
             && !config.compact
             && start.recovery_point <= end
             && next_base.is_some_and(|next| end < next);
-        let cut = scanned.size < file_size || gap;
+        // It is longer if the power cut has undone a truncation whose sync had failed.
+        let overlap = start.shutdown == Shutdown::PowerLost
+            && next_base.is_some_and(|next| start.recovery_point < next && next < end);
+        let cut = scanned.size < file_size || gap || overlap;
         if settled {
             // Its indexes were lost, or the epochs: no flush comes by here again.
             segment.sync(true)?;
@@ -245,7 +255,6 @@ pub(crate) fn open(
         // No batch can stand in for the snapshot at the first segment.
         Shutdown::PowerLost => flushed_offset.max(first),
     };
-    let snapshots_end = snapshots_end.min(mend_aborted(place, &segments)?);
     let snapshots = tidy_snapshots(place, names.snapshots, &segments, first..=snapshots_end)?;
     Ok(Opened {
         segments,
@@ -262,24 +271,38 @@ pub(crate) fn open(
     })
 }
 
-/// Looks for damaged indexes of aborted transactions, without which readers would see what was aborted. Returns an offset from
-/// which on producer state is to be read from the batches again: that completes the indexes.
-fn mend_aborted(place: &Place, segments: &BTreeMap<i64, Arc<Segment>>) -> Result<i64, Error> {
-    let mut from = i64::MAX;
-    for (base_offset, segment) in segments {
-        if segment.mend_aborted()? {
-            let path = segment.txns.path(place);
-            tracing::warn!(path = %path.display(), "a file is damaged; rebuilding it from the log");
-            from = from.min(*base_offset);
+/// Cuts a damaged index of aborted transactions, and removes the later snapshots, so that loading the producers completes it.
+///
+/// The snapshot before a compacted segment may have a transaction whose marker is gone. That index is left to the scrub.
+fn mend_aborted(
+    segment: &Segment,
+    may_be_compacted: bool,
+    snapshots: &mut BTreeSet<i64>,
+) -> Result<(), Error> {
+    let (index, place) = (segment.read_aborted()?, &segment.place);
+    if index.fails_checksum && may_be_compacted {
+        place.suspect(segment.base_offset);
+    } else if !index.is_whole() {
+        tracing::warn!(path = %segment.txns.path(place).display(), "a file is damaged; rebuilding it from the log");
+        for offset in snapshots.split_off(&(segment.base_offset + 1)) {
+            place.remove(&file_name(offset, SNAPSHOT))?;
         }
+        place.sync_dir()?;
+        segment.keep_aborted(&index.entries)?;
     }
-    Ok(from)
+    Ok(())
 }
 
 /// `None` if the file is damaged: it was being replaced when the power went.
 fn read_epochs(place: &Place) -> Result<Option<Epochs>, Error> {
     let path = place.path(EPOCHS);
-    match checkpoint::read_epochs(place.disk(), &path) {
+    // One wrong digit would otherwise drop the entries that it contradicts.
+    let ascending =
+        |entries: Vec<(i32, i64)>| match entries.is_sorted_by(|a, b| a.0 < b.0 && a.1 <= b.1) {
+            true => Ok(entries),
+            false => Err(io::ErrorKind::InvalidData.into()),
+        };
+    match checkpoint::read_epochs(place.disk(), &path).and_then(ascending) {
         Err(err) if err.kind() == io::ErrorKind::InvalidData => {
             // Apache Kafka leaves it empty until the log has a record.
             if !place.disk().size(&path).is_ok_and(|size| size == 0) {

@@ -5,7 +5,7 @@
 
 mod aborted;
 mod active;
-mod unseen;
+mod unchecked;
 mod writeback;
 
 use std::{
@@ -19,13 +19,13 @@ use std::{
 use protocol::batch::{Batch, Header};
 
 pub(crate) use self::active::Active;
-use self::unseen::Unseen;
+use self::unchecked::Unchecked;
 use crate::{
     error::Error,
-    files::{Handle, Kind, Place, Stage},
+    files::{Handle, Kind, Open, Place, Stage},
     index::{Index, OffsetEntry, TimeEntry},
     mutex::lock,
-    read::Walk,
+    read::{Expected, Part, Walk},
 };
 
 /// Read ahead when walking from an index entry to an offset: the distance between two entries.
@@ -47,6 +47,8 @@ pub struct TimestampOffset {
 pub(crate) struct Located {
     pub(crate) position: u64,
     pub(crate) size: usize,
+    /// The least base offset that it can have.
+    pub(crate) floor: i64,
 }
 
 #[derive(Debug)]
@@ -57,6 +59,8 @@ pub(crate) struct Segment {
     pub(crate) offsets: Index<OffsetEntry>,
     pub(crate) times: Index<TimeEntry>,
     pub(crate) txns: Handle,
+    txn_checksums: Handle,
+    pub(crate) has_txn_checksums: AtomicBool,
     /// Whether there is a `.txnindex`.
     has_txns: AtomicBool,
     /// It may not be on the disk as it is.
@@ -69,8 +73,11 @@ pub(crate) struct Segment {
     writeback_end: AtomicU64,
     /// A hash of its path. It keeps segments that were created together from rolling or being written back together.
     spread: u64,
-    /// Batches of which nobody knows whether they are as they were written.
-    pub(crate) unseen: Unseen,
+    pub(crate) unchecked: Unchecked,
+    /// The position and the size of the last huge batch that has failed its CRC. Its length is likely wrong, and clients retry it.
+    pub(crate) huge_damaged: Mutex<(u64, usize)>,
+    /// Producer state was loaded from its batches.
+    pub(crate) was_replayed: AtomicBool,
     /// The largest timestamp and the last offset of the batch that has it; unknown until asked.
     newest: Mutex<Option<(i64, i64)>>,
 }
@@ -83,6 +90,8 @@ impl Segment {
         size: u64,
         has_txns: bool,
     ) -> Segment {
+        let unchecked = Unchecked::default();
+        unchecked.reset(size);
         Segment {
             base_offset,
             place: Arc::clone(place),
@@ -90,13 +99,17 @@ impl Segment {
             offsets: Index::existing(base_offset, Kind::OffsetIndex),
             times: Index::existing(base_offset, Kind::TimeIndex),
             txns: Handle::new(base_offset, Kind::TxnIndex),
+            txn_checksums: Handle::new(base_offset, Kind::TxnChecksums),
+            has_txn_checksums: AtomicBool::new(false),
             has_txns: AtomicBool::new(has_txns),
             txns_changed: AtomicBool::new(has_txns),
             txns_end: Mutex::new(None),
             size: AtomicU64::new(size),
             writeback_end: AtomicU64::new(0),
             spread: BuildHasherDefault::<DefaultHasher>::new().hash_one((place.dir(), base_offset)),
-            unseen: Unseen::of_size(size),
+            unchecked,
+            huge_damaged: Mutex::default(),
+            was_replayed: AtomicBool::new(false),
             newest: Mutex::new(None),
         }
     }
@@ -131,31 +144,46 @@ impl Segment {
     /// # Errors
     /// [`Error::Corrupt`] if there is damage where the batch should be. Damage before it is passed over.
     pub(crate) fn locate(&self, offset: i64, end: u64) -> Result<Option<Located>, Error> {
-        let from = self.position_before(offset)?;
-        let file = self.log.get(&self.place)?;
-        let mut walk = Walk::new(&self.place, &self.log, &file, from, end, LOOKUP_CHUNK);
-        let mut found = walk.next();
+        let mut walk = self.walk_to(offset, end)?;
+        let (mut found, mut before) = (walk.next(), None);
         loop {
             let damage = match found {
-                Ok(Some((_, header))) if header.last_offset() < offset => {
-                    found = walk.next();
+                Ok(Some((at, header))) if header.last_offset() < offset => {
+                    (found, before) = (walk.next(), Some((at, header.size)));
                     continue;
                 }
-                Ok(Some((position, header))) => {
-                    if header.base_offset <= offset || !walk.is_misplaced()? {
-                        let size = header.size;
-                        return Ok(Some(Located { position, size }));
+                Ok(batch) => {
+                    // A wrong length or count in the batch before would pass for a gap.
+                    if let Some((at, size)) = before.take()
+                        && batch.is_none_or(|(_, it)| offset < it.base_offset)
+                        && self.unchecked.touches(&(at..at + 1))
+                        && !walk.is_whole(at, size)?
+                    {
+                        return Err(self.suspect(self.corrupt(at, "the batch's CRC is wrong")));
+                    }
+                    let Some((position, header)) = batch else {
+                        return Ok(None);
+                    };
+                    let (size, floor) = (header.size, walk.floor());
+                    let is_dense = header.base_offset == floor
+                        && header.last_offset_delta < header.record_count;
+                    if is_dense || !walk.is_misplaced()? {
+                        return Ok(Some(Located {
+                            position,
+                            size,
+                            floor,
+                        }));
                     }
                     self.corrupt(position, "the batch has the offsets of another one")
                 }
-                Ok(None) => return Ok(None),
                 Err(damage @ Error::Corrupt { .. }) => {
                     walk.pass_damage()?;
                     damage
                 }
                 Err(err) => return Err(err),
             };
-            found = walk.next();
+            let damage = self.suspect(damage);
+            (found, before) = (walk.next(), None);
             let goes_on = matches!(&found, Ok(Some((_, next))) if next.base_offset <= offset);
             if !goes_on {
                 return Err(damage);
@@ -163,35 +191,50 @@ impl Segment {
         }
     }
 
-    /// Where the first whole batch begins after `offset`, of those before the position `end`.
-    pub(crate) fn next_batch(&self, offset: i64, end: u64) -> Result<Option<i64>, Error> {
-        let from = self.position_before(offset)?;
-        self.walk(from, end, LOOKUP_CHUNK, |walk| {
-            while let Some((_, header)) = walk.next_whole()? {
-                if offset < header.base_offset && !walk.is_misplaced()? {
-                    return Ok(Some(header.base_offset));
-                }
+    /// The base offset of the first intact batch that begins after `offset`, and before the position `end`.
+    pub(crate) fn next_batch(
+        &self,
+        offset: i64,
+        end: u64,
+        expected: &Expected,
+    ) -> Result<Option<i64>, Error> {
+        let mut walk = self.walk_to(offset, end)?;
+        while let Some(part) = walk.next_part(expected)? {
+            if let Part::Intact(_, header) = part
+                && offset < header.base_offset
+            {
+                return Ok(Some(header.base_offset));
             }
-            Ok(None)
-        })
+        }
+        Ok(None)
     }
 
-    /// Where the first damage begins, and the offset after what is before it.
-    pub(crate) fn whole_start(&self) -> Result<(u64, i64), Error> {
-        self.walk(0, self.size(), LOOKUP_CHUNK, |walk| {
-            let position = loop {
-                match walk.next() {
-                    Ok(Some(_)) => (),
-                    Ok(None) => break walk.position(),
-                    Err(Error::Corrupt { .. }) => break walk.find_damage()?.0,
-                    Err(err) => return Err(err),
+    /// Where the damage begins that hides `offset`, and the offset after the batches before it.
+    pub(crate) fn damage_start(&self, offset: i64) -> Result<(u64, i64), Error> {
+        let mut walk = self.walk_to(offset, self.size())?;
+        let position = loop {
+            match walk.next() {
+                Ok(Some((at, header)))
+                    if header.last_offset() < offset && walk.is_whole(at, header.size)? => {}
+                Ok(Some((at, _))) => {
+                    walk.reject(at);
+                    break at;
                 }
-            };
-            Ok((position, walk.next_offset().max(self.base_offset)))
-        })
+                Ok(None) => break walk.position(),
+                Err(Error::Corrupt { .. }) => break walk.find_damage()?.0,
+                Err(err) => return Err(err),
+            }
+        };
+        Ok((position, walk.next_offset()))
     }
 
-    fn corrupt(&self, position: u64, reason: &'static str) -> Error {
+    /// Has the segment checked, because a reader has met this damage.
+    pub(crate) fn suspect(&self, damage: Error) -> Error {
+        self.place.suspect(self.base_offset);
+        damage
+    }
+
+    pub(crate) fn corrupt(&self, position: u64, reason: &'static str) -> Error {
         Error::Corrupt {
             path: self.log.path(&self.place),
             position,
@@ -199,13 +242,52 @@ impl Segment {
         }
     }
 
-    /// A position from which walking finds `offset`, by the index.
-    fn position_before(&self, offset: i64) -> Result<u64, Error> {
-        let relative = offset - self.base_offset;
-        let entry = self.offsets.last_where(&self.place, |entry| {
-            i64::from(entry.relative_offset) <= relative
-        })?;
-        Ok(entry.map_or(0, |entry| u64::try_from(entry.position).unwrap_or(0)))
+    /// A walk that finds `offset` below the position `end`. It begins at an index entry that agrees with its batch.
+    pub(crate) fn walk_to(&self, offset: i64, end: u64) -> Result<Walk<'_>, Error> {
+        /// So many entries are tried before the walk begins at the segment's start.
+        const TRIES: usize = 8;
+        let mut relative = offset - self.base_offset;
+        for attempt in 0..TRIES {
+            let Some(entry) = self
+                .offsets
+                .last_where(&self.place, |it| i64::from(it.relative_offset) <= relative)?
+            else {
+                break;
+            };
+            let position = u64::try_from(entry.position).unwrap_or(0);
+            relative = i64::from(entry.relative_offset) - 1;
+            let mut walk = Walk::new(self, position, end, LOOKUP_CHUNK)?;
+            // Apache Kafka 3 gives an entry the last offset of several batches.
+            let agrees = |it: &Header| {
+                it.last_offset() - self.base_offset == relative + 1
+                    || 0 < attempt && it.last_offset() < offset
+            };
+            if let Some(header) = walk
+                .header_at(position)?
+                .filter(|it| self.base_offset <= it.base_offset && agrees(it))
+            {
+                return Ok(walk.after(header.base_offset));
+            }
+        }
+        Walk::new(self, 0, end, LOOKUP_CHUNK)
+    }
+
+    /// Reads from the log file. If that waits for the disk, no batch counts as checked any more, because the kernel reads ahead.
+    pub(crate) fn read_at(
+        &self,
+        file: &Open,
+        buffer: &mut [u8],
+        position: u64,
+    ) -> Result<usize, Error> {
+        if self
+            .log
+            .done(&self.place, "read", file.read_now_at(buffer, position))?
+        {
+            return Ok(buffer.len());
+        }
+        self.unchecked.reset(self.size());
+        self.log
+            .done(&self.place, "read", file.read_at(buffer, position))
     }
 
     /// The last place at or before `position` where the index knows that a batch starts.
@@ -225,9 +307,7 @@ impl Segment {
         chunk: usize,
         visit: impl FnOnce(&mut Walk<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let file = self.log.get(&self.place)?;
-        let mut walk = Walk::new(&self.place, &self.log, &file, position, end, chunk);
-        visit(&mut walk)
+        visit(&mut Walk::new(self, position, end, chunk)?)
     }
 
     /// The largest timestamp so far (-1: none) and the last offset of the batch that has it.
@@ -258,15 +338,12 @@ impl Segment {
     /// of the time index on, which may have lost more of its end than the offset index.
     pub(crate) fn reread_newest(&self, end: u64) -> Result<(), Error> {
         let mut newest = self.newest_indexed()?;
-        let position = self.position_before(newest.1)?;
-        self.walk(position, end, LOOKUP_CHUNK, |walk| {
-            while let Some((_, header)) = walk.next_whole()? {
-                if header.max_timestamp > newest.0 {
-                    newest = (header.max_timestamp, header.last_offset());
-                }
+        let mut walk = self.walk_to(newest.1, end)?;
+        while let Some((_, header)) = walk.next_whole()? {
+            if header.max_timestamp > newest.0 {
+                newest = (header.max_timestamp, header.last_offset());
             }
-            Ok(())
-        })?;
+        }
         self.set_newest(newest);
         Ok(())
     }
@@ -326,31 +403,29 @@ impl Segment {
         start: i64,
         wanted: impl Fn(&Header, i64) -> bool,
     ) -> Result<Option<TimestampOffset>, Error> {
-        let position = self.position_before(from)?;
-        self.walk(position, end, LOOKUP_CHUNK, |walk| {
-            while let Some((at, header)) = walk.next_whole()? {
-                if header.last_offset() < start || !wanted(&header, header.max_timestamp) {
-                    continue;
-                }
-                let bytes = bytes::Bytes::copy_from_slice(walk.batch(at, header.size)?);
-                let corrupt = |_| self.corrupt(at, "the batch's records cannot be read");
-                let Ok(batch) = Batch::parse(bytes) else {
-                    walk.pass_damage()?;
-                    continue;
-                };
-                let found = batch
-                    .find_record(|offset, time| start <= offset && wanted(&header, time))
-                    .map_err(corrupt)?;
-                if let Some((offset, timestamp)) = found {
-                    return Ok(Some(TimestampOffset {
-                        offset,
-                        timestamp,
-                        leader_epoch: (header.leader_epoch >= 0).then_some(header.leader_epoch),
-                    }));
-                }
+        let mut walk = self.walk_to(from, end)?;
+        while let Some((at, header)) = walk.next_whole()? {
+            if header.last_offset() < start || !wanted(&header, header.max_timestamp) {
+                continue;
             }
-            Ok(None)
-        })
+            let bytes = bytes::Bytes::copy_from_slice(walk.batch(at, header.size)?);
+            let corrupt = |_| self.corrupt(at, "the batch's records cannot be read");
+            let Ok(batch) = Batch::parse(bytes) else {
+                walk.pass_damage()?;
+                continue;
+            };
+            let found = batch
+                .find_record(|offset, time| start <= offset && wanted(&header, time))
+                .map_err(corrupt)?;
+            if let Some((offset, timestamp)) = found {
+                return Ok(Some(TimestampOffset {
+                    offset,
+                    timestamp,
+                    leader_epoch: (header.leader_epoch >= 0).then_some(header.leader_epoch),
+                }));
+            }
+        }
+        Ok(None)
     }
 
     /// An offset at or after the end of the `size` bytes at `position`, by the index: the bound up
@@ -360,7 +435,16 @@ impl Segment {
         let entry = self.offsets.first_where_not(&self.place, |entry| {
             u64::try_from(entry.position).unwrap_or(0) < end
         })?;
-        Ok(entry.map(|entry| self.base_offset + i64::from(entry.relative_offset)))
+        let Some(entry) = entry else { return Ok(None) };
+        // A damaged entry could hide aborted transactions.
+        let (at, bound) = (
+            u64::try_from(entry.position).unwrap_or(0),
+            self.base_offset + i64::from(entry.relative_offset),
+        );
+        let header = Walk::new(self, at, self.size(), 0)?.header_at(at)?;
+        Ok(header
+            .filter(|it| end <= at && it.last_offset() <= bound)
+            .map(|_| bound))
     }
 
     /// Makes the log file durable, and what cannot be found again in it: the aborted transactions.
@@ -398,12 +482,13 @@ impl Segment {
         self.place.volume.done("fsync", &path, done)
     }
 
-    fn handles(&self) -> [&Handle; 4] {
+    fn handles(&self) -> [&Handle; 5] {
         [
             &self.log,
             &self.offsets.handle,
             &self.times.handle,
             &self.txns,
+            &self.txn_checksums,
         ]
     }
 

@@ -51,6 +51,7 @@ mod rights;
 mod roles;
 mod schema_tools;
 mod schema_validation;
+mod scrub;
 mod sessions;
 mod share_groups;
 mod signed_tokens;

@@ -291,7 +291,7 @@ impl Transactions {
         let mut batch = Builder::new()
             .producer(self.id.0, self.epoch, 0)
             .transactional();
-        batch.push(now(), None, Some(value.as_bytes()), &[]);
+        batch.push(now(), Some(value.as_bytes()), Some(value.as_bytes()), &[]);
         let batch = batch.build().expect("a record").bytes().clone();
         let request = produce_request(self.topic, 0, batch)
             .with_transactional_id(Some(transactional_id.clone()));

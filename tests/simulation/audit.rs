@@ -2,13 +2,21 @@
 
 use std::{collections::BTreeSet, ops::Range, time::Duration};
 
+use client::scrub::Call;
 use kafka_protocol::messages::BrokerId;
+use network::clock;
+use protocol::batch::Builder;
 use simulator::{now, random};
 use tokio::runtime::Runtime;
 use tracing::info;
 
 use crate::{
-    clients::{self, Client, GROUPS, admin::Election, consumer::read_all, producer::write_once},
+    clients::{
+        self, Client, GROUPS,
+        admin::Election,
+        consumer::read_all,
+        producer::{produce, write_once},
+    },
     judge::{Exception, compare_replicas, is_internal},
     setup::{COMPACTED, PLAIN, Partition, TOPICS},
     world::World,
@@ -39,7 +47,12 @@ impl Auditor {
     pub(crate) fn create_topics(&mut self, world: &mut World) {
         for (name, partitions) in TOPICS {
             let configs: &[_] = match name {
-                COMPACTED => &[("cleanup.policy", "compact"), ("segment.ms", "5000")],
+                COMPACTED => &[
+                    ("cleanup.policy", "compact"),
+                    ("segment.ms", "5000"),
+                    ("delete.retention.ms", "10000"),
+                    ("min.cleanable.dirty.ratio", "0.1"),
+                ],
                 PLAIN => &[],
                 _ => random::one_of::<&[_]>(&[&[], &[("segment.ms", "5000")]]),
             };
@@ -71,6 +84,47 @@ impl Auditor {
         for partition in Partition::of(&[topic]).repeat(3) {
             self.write(world, deadline, partition, "");
         }
+    }
+
+    /// Returns when every broker has checked its replicas of the topic, and has repaired them.
+    pub(crate) fn scrub(&mut self, world: &mut World, topic: &str) {
+        for &broker in world.setup.roles.brokers {
+            let mut call = Call {
+                topic: topic.to_owned(),
+                begins: true,
+            };
+            self.expect(world, now() + RECOVERY_MAX, async |client| {
+                let mut progress = client.scrub(broker, &call).await;
+                if call.begins && progress.is_some() {
+                    call.begins = false;
+                    progress = client.scrub(broker, &call).await;
+                }
+                call.begins = progress.is_none();
+                let is_done = progress
+                    .as_ref()
+                    .is_some_and(|it| !it.is_running && it.damaged.is_empty());
+                is_done.then_some(()).ok_or(format!(
+                    "node {broker} does not repair {topic}: {progress:?}"
+                ))
+            });
+        }
+    }
+
+    /// Writes an empty value or a tombstone to the compacted topic. Only the comparison of the replicas looks at those.
+    pub(crate) fn write_unjudged(&mut self, world: &mut World, key: &str, value: Option<&[u8; 0]>) {
+        let mut batch = Builder::new();
+        batch.push(
+            clock::now(),
+            Some(key.as_bytes()),
+            value.map(|it| &it[..]),
+            &[],
+        );
+        let (batch, partition) = (batch.build().unwrap(), Partition::of(&[COMPACTED])[0]);
+        self.expect(world, now() + RECOVERY_MAX, async |client| {
+            produce(client, partition, batch.bytes().clone())
+                .await
+                .ok_or(format!("{partition} takes no write"))
+        });
     }
 
     /// A broken node that has long been in no ISR must not hold up the partitions that have two other replicas.

@@ -4,6 +4,7 @@ mod calls;
 mod content;
 
 use std::{
+    collections::BTreeSet,
     io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard},
@@ -14,7 +15,7 @@ use nix::errno::Errno;
 use simulator::{Process, now, pause, random};
 
 pub(crate) use self::content::Content;
-use self::content::Inode;
+use self::content::{Change, Inode};
 
 pub(crate) const SIZE_BYTES: u64 = 256 << 20;
 
@@ -40,6 +41,8 @@ pub(crate) struct State {
     /// The process freezes in place of the call at which this count ends, so that a fault can strike between any two steps. Writes to
     /// open files do not count, because they would hide the rare calls.
     pub(crate) calls_until_freeze: Option<u32>,
+    /// The next look into the page cache misses these files.
+    evicted: BTreeSet<Inode>,
     mounts: u32,
 }
 
@@ -70,6 +73,7 @@ impl Disks {
                 free_bytes: SIZE_BYTES,
                 sync_time_max: Duration::from_millis(1),
                 calls_until_freeze: None,
+                evicted: BTreeSet::new(),
                 mounts: 0,
             })),
         };
@@ -102,6 +106,36 @@ impl Volume {
         wanted
             .map(|(name, dir)| (name.clone(), entries(*dir).filter_map(segment).collect()))
             .collect()
+    }
+
+    /// The files of a folder that have this suffix, in the order of their names.
+    pub(crate) fn files(&self, folder: &str, suffix: &str) -> Vec<PathBuf> {
+        let (content, dir) = (&self.state().content, self.log_dir.join(folder));
+        let names = content
+            .find(&dir)
+            .into_iter()
+            .flat_map(|it| content.data(it).entries.keys());
+        names
+            .map(|it| dir.join(it))
+            .filter(|it| it.extension().is_some_and(|it| it == suffix))
+            .collect()
+    }
+
+    pub(crate) fn bytes(&self, path: &Path) -> Option<Vec<u8>> {
+        let content = &self.state().content;
+        Some(content.data(content.find(path).ok()?).bytes.clone())
+    }
+
+    /// Flips a bit on the device, and takes the file out of the page cache.
+    pub(crate) fn flip(&self, path: &Path, position: usize, bit: usize) {
+        let mut state = self.state();
+        let file = state.content.find(path).unwrap();
+        let byte = state.content.data(file).bytes[position] ^ 1 << bit;
+        state
+            .content
+            .write(file, Change::Write(position, vec![byte]));
+        state.content.sync(Some(file), now());
+        state.evicted.insert(file);
     }
 
     /// The metadata log from this byte on. It is empty on a node that has begun with a snapshot of the metadata.

@@ -1,6 +1,7 @@
 //! The table of faults. A fault strikes at once, and schedules its own repair, so that the faults of a round overlap.
 
 mod disks;
+mod drift;
 mod links;
 mod operator;
 mod processes;
@@ -25,7 +26,7 @@ enum Turn {
     Any,
     /// It needs a healthy cluster.
     First,
-    /// With another fault, a majority of the controllers could lose metadata. `tests/outages` has the recovery from that.
+    /// With another fault, a majority of the controllers could lose metadata, or a record its last good copy.
     Alone,
 }
 
@@ -48,6 +49,8 @@ pub(crate) static FAULTS: &[Fault] = &[
     fault("old-disk",         Alone, has_spare,   disks::restore_backup),
     fault("snapshot",         Alone, has_spare,   disks::restore_snapshot),
     fault("casualty",         First, has_three,   disks::casualty),
+    fault("bit-flips",        Alone, is_cluster,  drift::flip_bits),
+    fault("long-absence",     First, has_three,   drift::long_absence),
     fault("reassignment",     Any,   is_cluster,  operator::reassign),
     fault("balancer",         Any,   is_cluster,  operator::balance),
     fault("directory-move",   Any,   has_disks,   operator::move_between_disks),

@@ -11,7 +11,7 @@
 //! node       the product as a simulated process
 //! disk       its disks
 //! trace      the logs
-//! stories    single stories about timeouts, leases, quotas and outages
+//! stories    single stories about timeouts, leases, quotas, outages and repairs
 //! ```
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]

@@ -1,4 +1,4 @@
-//! Single stories about timeouts, leases, quotas and outages. A busy machine does not change their simulated time.
+//! Single stories about timeouts, leases, quotas, outages and repairs. A busy machine does not change their simulated time.
 
 mod cluster;
 mod disks;
@@ -6,6 +6,7 @@ mod leases;
 mod metadata;
 mod outages;
 mod quotas;
+mod repairs;
 mod silence;
 mod stalls;
 

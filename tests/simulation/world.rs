@@ -112,7 +112,7 @@ impl World {
         let end = now() + time;
         while now() < end {
             pause(TICK.min(end - now()));
-            self.copies.follow_metadata(&self.nodes);
+            self.copies.follow_metadata(&self.judge, &self.nodes);
             while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now()) {
                 self.repairs.remove(due).1(self);
             }

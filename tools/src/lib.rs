@@ -40,6 +40,7 @@ mod reassign_partitions;
 mod references;
 mod released;
 mod schemas;
+mod scrub;
 mod share_consume;
 mod share_groups;
 mod signals;
@@ -123,6 +124,8 @@ pub enum Command {
     Accounts(accounts::Options),
     /// Show and even out the load of the brokers
     Balance(balance::Options),
+    /// Check all replicas of a topic now, and repair the damaged ones
+    Scrub(scrub::Options),
     /// Recover a quorum of controllers that has lost its majority
     Metadata(metadata::Options),
     /// Verify tiered storage, rebuild its metadata, restore a topic from the bucket, and delete unknown objects
@@ -300,6 +303,7 @@ async fn dispatch(tool: Command, console: &mut Console) -> Result<(), Failure> {
         Command::Storage(options) => storage::run(options, console),
         Command::ClientMetrics(options) => client_metrics::run(*options, console).await,
         Command::Accounts(options) => accounts::run(options, console).await,
+        Command::Scrub(options) => scrub::run(options, console).await,
         Command::Balance(options) => balance::run(options, console).await,
         Command::Metadata(options) => metadata::run(options, console),
         Command::Kubernetes(options) => kubernetes::run(options, console).await,

@@ -7,6 +7,7 @@ pub(super) mod findings;
 pub(super) mod survey;
 
 mod node;
+mod scrub;
 
 use axum::{Router, routing::get};
 use maud::{Markup, html};

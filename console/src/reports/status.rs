@@ -89,6 +89,16 @@ impl Query for HungDirectories {
     type Report = Vec<String>;
 }
 
+/// The scrub of each of the broker's directories. Needs DESCRIBE on the cluster.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Scrubs;
+
+impl Query for Scrubs {
+    const NAME: &'static str = "scrubs";
+    type Report = Vec<client::scrub::Status>;
+}
+
 impl Query for Status {
     const NAME: &'static str = "status";
     type Report = NodeStatus;

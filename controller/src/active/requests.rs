@@ -74,11 +74,11 @@ impl Controller {
         epoch: i64,
         report: disks::Report,
     ) -> Result<Result<usize, Refusal>, Error> {
-        let (worst, has_unhealthy) = (report.worst(), report.has_unhealthy());
+        let has_unhealthy = report.has_unhealthy();
         let reports = {
             let (mut reports, image) = (lock(&self.shared.disks), self.image());
             reports.retain(|known, _| *known != id && image.brokers.contains_key(known));
-            reports.extend((worst != disks::State::Healthy).then_some((id, report)));
+            reports.extend((report != disks::Report::default()).then_some((id, report)));
             if !has_unhealthy {
                 return Ok(Ok(0));
             }

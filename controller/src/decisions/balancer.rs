@@ -12,11 +12,7 @@ use balancer::{
 };
 use protocol::records::metadata::MetadataRecord;
 
-use super::{
-    Context, Decision, brokers,
-    disks::{self, State},
-    partition_change::Change,
-};
+use super::{Context, Decision, brokers, disks, partition_change::Change};
 
 /// Returns the actions that were carried out. `reports` are the brokers' disk reports.
 pub fn decide(
@@ -51,7 +47,7 @@ fn start(
     let removing: Vec<i32> = planned.removed().collect();
     let may_lead = |id: &i32| {
         change.may_lead(*id)
-            && (*id == partition.leader || disks::state_of(reports, partition, *id) < State::Full)
+            && (*id == partition.leader || disks::may_take_lead(reports, &change, *id))
     };
     let chosen = match planned.added() {
         Some(target) if is_target(ctx, target) => None,

@@ -6,20 +6,21 @@
 //! - A replica in a hung directory leaves the ISR. So does one in a full directory, if `min.insync.replicas` members remain.
 //! - A replica leaves only if another ISR member has a clearly better disk. Nothing moves if all disks hang, are slow or fill up.
 //! - A directory counts as slow for a while after a hang, so that leadership does not rotate among disks that keep stalling.
+//! - A replica whose log is damaged gives up the lead to one whose log is not. It stays in the ISR, because it still takes new records.
 //! - No election here is unclean, and no partition loses its leader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::{Buf, BufMut, Bytes};
 use cluster::{PartitionInfo, Topic};
 use protocol::records::metadata::PartitionChangeRecord;
 use uuid::Uuid;
 
-use super::{Context, Decision, brokers, leaders, partition_change::Change};
+use super::{Context, Decision, brokers, leaders, partition_change::Change, recovery::Key};
 use crate::error::Refusal;
 
-/// A report names at most this many directories.
-const DIRECTORIES_MAX: usize = 1024;
+/// A report names at most this many directories, and as many damaged logs.
+const ENTRIES_MAX: usize = 1024;
 
 /// The health of a log directory. Later variants are worse.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -37,36 +38,64 @@ pub enum State {
     Hung,
 }
 
-/// The states of all log directories of a broker, by their ids. Empty if all are healthy.
+/// The health of a broker's disks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Report(BTreeMap<Uuid, State>);
+pub struct Report {
+    /// Of all log directories, by their ids. Empty if all are healthy.
+    states: BTreeMap<Uuid, State>,
+    damaged: BTreeSet<Key>,
+}
 
 /// The latest report of each broker, by broker id.
 pub type Reports = BTreeMap<i32, Report>;
 
 impl Report {
     pub fn new(states: impl IntoIterator<Item = (Uuid, State)>) -> Self {
-        let report = Self(states.into_iter().collect());
+        let report = Self {
+            states: states.into_iter().collect(),
+            damaged: BTreeSet::new(),
+        };
         match report.worst() {
             State::Healthy => Self::default(),
             _ => report,
         }
     }
 
+    pub fn with_damaged(self, logs: impl IntoIterator<Item = Key>) -> Self {
+        let damaged = logs.into_iter().take(ENTRIES_MAX).collect();
+        Self { damaged, ..self }
+    }
+
+    /// The value of `tag::DAMAGED_LOGS`, if there are any: for each its topic id and its index.
+    pub fn encode_damaged(&self) -> Option<Bytes> {
+        let entry = |(id, index): &Key| id.into_bytes().into_iter().chain(index.to_be_bytes());
+        (!self.damaged.is_empty()).then(|| self.damaged.iter().flat_map(entry).collect())
+    }
+
+    pub fn with_encoded_damaged(self, mut field: &[u8]) -> Self {
+        self.with_damaged(std::iter::from_fn(|| {
+            Some((
+                Uuid::from_u128(field.try_get_u128().ok()?),
+                field.try_get_i32().ok()?,
+            ))
+        }))
+    }
+
     pub fn worst(&self) -> State {
-        self.0.values().copied().max().unwrap_or_default()
+        self.states.values().copied().max().unwrap_or_default()
     }
 
     /// Whether [`relieve`] may have anything to do.
     pub(crate) fn has_unhealthy(&self) -> bool {
-        let mut states = self.0.values();
-        states.any(|it| matches!(it, State::Full | State::CannotLead | State::Hung))
+        let mut states = self.states.values();
+        !self.damaged.is_empty()
+            || states.any(|it| matches!(it, State::Full | State::CannotLead | State::Hung))
     }
 
     /// The value of `tag::DISK_REPORT`: for each directory its id, and a byte for its state.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
-        for (id, state) in &self.0 {
+        for (id, state) in &self.states {
             field.put_u128(id.as_u128());
             field.put_u8(*state as u8);
         }
@@ -87,13 +116,13 @@ impl Report {
             };
             Some((id, state))
         };
-        Self::new(std::iter::from_fn(next).take(DIRECTORIES_MAX))
+        Self::new(std::iter::from_fn(next).take(ENTRIES_MAX))
     }
 
     /// A replica whose directory is not known gets the best state among the broker's directories.
     fn state_of(&self, directory: Option<Uuid>) -> State {
-        let known = directory.and_then(|id| self.0.get(&id));
-        let state = known.or_else(|| self.0.values().min());
+        let known = directory.and_then(|id| self.states.get(&id));
+        let state = known.or_else(|| self.states.values().min());
         state.copied().unwrap_or_default()
     }
 }
@@ -118,6 +147,17 @@ pub fn relieve(
 pub(super) fn state_of(reports: &Reports, partition: &PartitionInfo, id: i32) -> State {
     let report = reports.get(&id);
     report.map_or(State::Healthy, |it| it.state_of(partition.directory_of(id)))
+}
+
+/// Whether the disk of broker `id` is good enough to take the lead from a healthy one.
+pub(super) fn may_take_lead(reports: &Reports, change: &Change<'_>, id: i32) -> bool {
+    state_of(reports, change.partition, id) < State::Full && !is_damaged(reports, change, id)
+}
+
+fn is_damaged(reports: &Reports, change: &Change<'_>, id: i32) -> bool {
+    reports
+        .get(&id)
+        .is_some_and(|it| it.damaged.contains(&(change.topic.id, change.index)))
 }
 
 /// Whether the full disk of follower `id` would block writes that its leader accepts.
@@ -146,6 +186,14 @@ fn change(
                 && change.min_isr() < partition.isr.len() =>
         {
             State::Low
+        }
+        (_, true) if is_damaged(reports, &change, broker) => {
+            let mut replicas = partition.replicas.iter().copied();
+            change.successor = Some(
+                replicas.find(|id| change.may_lead(*id) && may_take_lead(reports, &change, *id))?,
+            );
+            change.leaving = Some(broker);
+            return change.record();
         }
         _ => return None,
     };

@@ -8,7 +8,7 @@ use protocol::records::metadata::MetadataRecord;
 
 use super::{
     Context, Decision,
-    disks::{Reports, State, state_of},
+    disks::{Reports, may_take_lead},
     leaders::Election,
     partition_change::Change,
     recovery::{self, description},
@@ -17,13 +17,12 @@ use super::{
 /// Limits the elections in one decision, so that other decisions are not delayed.
 const ELECTIONS_MAX: usize = 1000;
 
-/// Elects the preferred leaders, except those whose disk is full, slow or hung in `reports`. Returns whether more elections may be due.
+/// Elects the preferred leaders, except those whose disk is full, slow, hung or damaged in `reports`. Returns whether more elections may be due.
 pub fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
     elect(ctx, |change| {
         let partition = change.partition;
         let preferred = partition.preferred_leader();
-        let is_due =
-            partition.leader != preferred && state_of(reports, partition, preferred) < State::Full;
+        let is_due = partition.leader != preferred && may_take_lead(reports, &change, preferred);
         is_due.then_some(Change {
             election: Election::Preferred,
             ..change

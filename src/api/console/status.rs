@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use console::reports::{
     Refusal,
-    status::{Affected, Directory, FullDirectories, HungDirectories, NodeStatus, Space, Status},
+    status::{
+        Affected, Directory, FullDirectories, HungDirectories, NodeStatus, Scrubs, Space, Status,
+    },
 };
 use network::clock;
 use replication::partition::{Name, Partition};
@@ -55,6 +57,19 @@ pub(super) async fn hung_directories(
     Ok(hung
         .map(|it| it.path().to_string_lossy().into_owned())
         .collect())
+}
+
+pub(super) async fn scrubs(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: Scrubs,
+) -> Result<Vec<client::scrub::Status>, Refusal> {
+    describe_cluster(ctx)?;
+    let mut statuses = Vec::from_iter(broker.services.scrub.statuses());
+    for status in &mut statuses {
+        status.damaged.retain(|it| ctx.access.sees_topic(&it.topic));
+    }
+    Ok(statuses)
 }
 
 fn status(broker: &Broker, access: &Access) -> NodeStatus {

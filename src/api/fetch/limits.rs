@@ -1,7 +1,7 @@
 //! What the sender of a Fetch may read, and how much of it.
 
 use kafka_protocol::messages::FetchRequest;
-use protocol::error::ErrorCode;
+use protocol::{error::ErrorCode, extensions::tag};
 use replication::{
     partition::{Isolation, Source},
     replica::sender::Follower,
@@ -24,6 +24,8 @@ pub(super) struct Limits {
     pub(super) follower: Option<Follower>,
     /// The sender is a follower from which consumers may read.
     pub(super) follower_serves: bool,
+    /// The sender is a broker that repairs its own log.
+    pub(super) is_repair: bool,
     pub(super) source: Source,
     /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
     pub(super) brokers_in_rack: Vec<i32>,
@@ -42,7 +44,10 @@ impl Limits {
         let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
         let quota_max = quota.and_then(|usage| usage.fetch_max());
         let max_bytes = max_bytes.min(quota_max.unwrap_or(max_bytes));
+        let is_repair = req.unknown_tagged_fields.contains_key(&tag::REPAIR)
+            && ctx.access.has_cluster(Operation::CLUSTER_ACTION);
         Self {
+            is_repair,
             min_bytes: usize::try_from(req.min_bytes).map_or(0, |min| min.min(max_bytes)),
             max_bytes,
             isolation: match req.isolation_level {
@@ -61,6 +66,7 @@ impl Limits {
                 Some(_) => Vec::new(),
             },
             readable: match follower {
+                None if is_repair => Readable::All,
                 None => Readable::Some(ctx.access.clone()),
                 Some(_) => match ctx.access.cluster(Operation::CLUSTER_ACTION) {
                     Ok(()) => Readable::All,
@@ -74,7 +80,7 @@ impl Limits {
 
 /// Which topics the sender may read.
 pub(super) enum Readable {
-    /// The sender is a follower with the CLUSTER_ACTION permission.
+    /// The sender is a broker with the CLUSTER_ACTION permission.
     All,
     /// The sender names a replica id, and lacks that permission.
     None,

@@ -205,7 +205,7 @@ impl PartitionRead {
             return true;
         };
         if inline_max <= slice.size() {
-            return slice.resident();
+            return slice.is_checked() && slice.resident();
         }
         if self.inline.is_some() {
             return true;
@@ -217,6 +217,10 @@ impl PartitionRead {
 
     pub(super) fn slice(&self) -> Option<&Slice> {
         self.outcome.as_ref().ok()?.slice.as_ref()
+    }
+
+    pub(super) fn slice_mut(&mut self) -> Option<&mut Slice> {
+        self.outcome.as_mut().ok()?.slice.as_mut()
     }
 
     pub(super) fn status(&self, limits: &Limits) -> PartitionStatus {
@@ -302,6 +306,9 @@ fn read_local(
     partition.check_epoch_at(position.leader_epoch, source)?;
     if let Some(follower) = &limits.follower {
         follower.check(partition, position.leader_epoch)?;
+    }
+    if limits.is_repair {
+        partition.note_repair_read(limits.now);
     }
     let (reader, now) = ((limits.isolation, source), limits.now);
     let divergence = match position.last_fetched_epoch {

@@ -70,6 +70,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::own_token",
     "sordini::resident",
     "sordini::rights::audit",
+    "sordini::scrub",
     "sordini::server::connection",
     "sordini::server::connection::memory",
     "sordini::server::door",

@@ -12,11 +12,15 @@
 //! All of this ends by itself when the calls return. This task makes no call to a disk, and takes no lock that is held across one.
 
 use std::{
+    collections::BTreeSet,
     convert::Infallible,
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use controller::decisions::disks::{Report, State};
+use controller::decisions::{
+    disks::{Report, State},
+    recovery::Key,
+};
 use network::{clock, task};
 use storage::directory::{Directory, Progress};
 use tracing::{error, info};
@@ -36,6 +40,7 @@ impl Disks {
     /// what the broker has skipped.
     pub(crate) async fn watch_for_hangs(
         &self,
+        damaged_logs: impl Fn() -> BTreeSet<Key>,
         while_hung: impl Fn(),
         resume: impl Fn() + Clone + Send + 'static,
     ) -> Infallible {
@@ -63,7 +68,9 @@ impl Disks {
             let is_stuck = is_applying_stuck || self.host.link().is_metadata_hung();
             let is_behind = self.host.applied_image().offset < self.newest_offset.load(Relaxed);
             self.is_metadata_stale.store(is_stuck && is_behind, Relaxed);
-            let report = self.report_of(&states, is_applying_stuck);
+            let report = self
+                .report_of(&states, is_applying_stuck)
+                .with_damaged(damaged_logs());
             self.report_to_own_controller(&report);
             self.report.send_if_modified(|known| {
                 let is_news = *known != report;

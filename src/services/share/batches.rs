@@ -35,6 +35,7 @@ impl Batches {
     /// Leaves the slice in its file if it has at least `in_file_min` bytes, and is in the page cache.
     pub(super) async fn read(slice: Slice, in_file_min: usize) -> Result<Self, Error> {
         if in_file_min <= slice.size()
+            && slice.is_checked()
             && slice.resident()
             && let Some(batches) = Self::in_file(&slice)
         {

@@ -144,14 +144,15 @@ impl Share {
             Err(partition::Error::Storage(StorageError::NotLocal { .. })) => {
                 return self.read_remote(shares, wanted, limits);
             }
-            Err(err) => return Err(err.into()),
+            Err(err) => return Err(Error::from(err).unless_repaired(&self.partition)),
         };
         let enough = |slice: &Slice| limits.min_bytes <= slice.size() || slice.has_more();
         let fits = |slice: &Slice| slice.size() <= limits.room_bytes;
         let Some(slice) = read.slice.filter(enough).filter(fits) else {
             return Ok(None);
         };
-        let batches = Batches::read(slice, shares.host.config().sendfile_min_bytes).await?;
+        let batches = Batches::read(slice, shares.host.config().sendfile_min_bytes).await;
+        let batches = batches.map_err(|err| err.unless_repaired(&self.partition))?;
         Ok(Some((batches, read.aborted.unwrap_or_default())))
     }
 

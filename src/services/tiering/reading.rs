@@ -4,7 +4,10 @@ use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use network::clock;
-use protocol::batch::Header;
+use protocol::{
+    batch::{Batch, Header},
+    error::ErrorCode,
+};
 use replication::partition::{Isolation, Partition, Source};
 use storage::aborted::Aborted;
 use tiered::{
@@ -126,6 +129,27 @@ impl Tiering {
             })
         };
         self.blocking(read_local).await
+    }
+
+    /// The remote copy of local batches, for a repair. CORRUPT_MESSAGE if there is no intact one.
+    pub(crate) async fn read_copy(
+        &self,
+        partition: &Partition,
+        offset: i64,
+    ) -> Result<Vec<Batch>, ErrorCode> {
+        let read = async {
+            let (segment, end) = self.segment_at(partition, offset).await?;
+            Ok(self
+                .remote
+                .bucket
+                .read(&segment, offset, end, READ_MAX_BYTES)
+                .await?)
+        };
+        match read.await {
+            Ok(bytes) => Batch::whole(bytes).or(Err(ErrorCode::CorruptMessage)),
+            Err(Error::NoSegment(_) | Error::Damaged(_)) => Err(ErrorCode::CorruptMessage),
+            Err(_) => Err(ErrorCode::KafkaStorageError),
+        }
     }
 
     /// Finds a segment that holds this log's record at `offset`. Also returns the offset up to which the segment matches the log's lineage.

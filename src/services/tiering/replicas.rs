@@ -28,6 +28,7 @@ impl Tiering {
         damage: &str,
     ) -> Result<(), Error> {
         let (name, bucket) = (partition.name(), &self.remote.bucket);
+        partition.log().suspect(segment.start_offset);
         let indexes = IndexFiles {
             offset_index: local.offset_index.clone(),
             time_index: local.time_index.clone(),

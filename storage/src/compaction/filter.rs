@@ -41,6 +41,14 @@ pub(crate) trait Keys {
 pub(crate) struct Time {
     pub(crate) now: i64,
     pub(crate) delete_retention_ms: i64,
+    pub(crate) keeps_tombstones: bool,
+}
+
+impl Time {
+    /// Whether the batch's tombstones or its marker may go.
+    pub(crate) fn is_past_horizon(&self, header: &Header) -> bool {
+        !self.keeps_tombstones && header.delete_horizon().is_some_and(|it| it <= self.now)
+    }
 }
 
 /// What becomes of a batch.
@@ -74,9 +82,7 @@ pub(crate) fn filter(
     counts: &mut Counts,
 ) -> Result<Left, BatchError> {
     let header = batch.header();
-    let past_horizon = header
-        .delete_horizon()
-        .is_some_and(|horizon| horizon <= time.now);
+    let past_horizon = time.is_past_horizon(header);
     // A marker goes some time after the last record of its transaction.
     let all_go = verdict.obsolete && (!header.is_control() || past_horizon);
     if all_go {

@@ -1,5 +1,8 @@
 //! What of a log is to be compacted, and in which portions. Pure.
 
+/// At most so many segments become one, because flushes wait while their files are renamed.
+const GROUP_MAX: usize = 100;
+
 /// What the plan looks at, of one segment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Facts {
@@ -139,17 +142,21 @@ pub(crate) fn groups(segments: &[Portion], room: Room, end: i64) -> Vec<usize> {
     let mut rest = segments;
     while let Some((first, more)) = rest.split_first() {
         let mut sum = *first;
-        let fits = more.iter().enumerate().take_while(|(at, next)| {
-            sum.size += next.size;
-            sum.index_bytes += next.index_bytes;
-            sum.time_index_bytes += next.time_index_bytes;
-            // Offsets in indexes are relative to the segment's.
-            let last = more.get(at + 1).map_or(end, |after| after.base_offset) - 1;
-            sum.size <= room.size
-                && sum.index_bytes <= room.index_bytes
-                && sum.time_index_bytes <= room.index_bytes
-                && i32::try_from(last - first.base_offset).is_ok()
-        });
+        let fits = more
+            .iter()
+            .take(GROUP_MAX - 1)
+            .enumerate()
+            .take_while(|(at, next)| {
+                sum.size += next.size;
+                sum.index_bytes += next.index_bytes;
+                sum.time_index_bytes += next.time_index_bytes;
+                // Offsets in indexes are relative to the segment's.
+                let last = more.get(at + 1).map_or(end, |after| after.base_offset) - 1;
+                sum.size <= room.size
+                    && sum.index_bytes <= room.index_bytes
+                    && sum.time_index_bytes <= room.index_bytes
+                    && i32::try_from(last - first.base_offset).is_ok()
+            });
         let count = 1 + fits.count();
         groups.push(count);
         rest = &rest[count..];

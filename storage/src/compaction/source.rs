@@ -14,6 +14,8 @@ pub(crate) const TOO_LARGE: Error = Error::InvalidRecord {
 pub(crate) struct Source<'a> {
     segment: &'a Segment,
     chunk: usize,
+    /// The offsets that the remaining batches can have.
+    offsets: Range<i64>,
     /// Batches that begin at these offsets have been read, and found right, a moment ago.
     checked: Range<i64>,
     /// Memory for what is read, used again when nobody has batches in it any more: new memory has to be cleared, and
@@ -30,10 +32,16 @@ pub(crate) struct Source<'a> {
 
 impl<'a> Source<'a> {
     /// From the position on, which must be a batch's.
-    pub(crate) fn new(segment: &'a Segment, from: u64, chunk: usize) -> Source<'a> {
+    pub(crate) fn new(
+        segment: &'a Segment,
+        from: u64,
+        offsets: Range<i64>,
+        chunk: usize,
+    ) -> Source<'a> {
         Source {
             segment,
             chunk: chunk.max(HEADER_SIZE),
+            offsets,
             checked: 0..0,
             memory: Bytes::new(),
             filled: 0,
@@ -59,6 +67,10 @@ impl<'a> Source<'a> {
         }
         let header = Header::parse(&self.buffer);
         let header = header.map_err(|_| self.corrupt("not a batch header"))?;
+        if header.base_offset < self.offsets.start || self.offsets.end < header.next_offset() {
+            return Err(self.corrupt("the batch has the offsets of another one"));
+        }
+        self.offsets.start = header.next_offset();
         if self.buffer.len() < header.size {
             // With the header after it, so that batches larger than a chunk are read once too.
             self.fill(self.chunk.max(header.size + HEADER_SIZE))?;
@@ -90,11 +102,8 @@ impl<'a> Source<'a> {
 
     /// For one whose batch cannot be used.
     pub(crate) fn corrupt(&self, reason: &'static str) -> Error {
-        Error::Corrupt {
-            path: self.segment.log.path(&self.segment.place),
-            position: self.position,
-            reason,
-        }
+        self.segment
+            .suspect(self.segment.corrupt(self.position, reason))
     }
 
     fn fill(&mut self, want: usize) -> Result<(), Error> {

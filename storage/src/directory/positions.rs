@@ -160,7 +160,7 @@ impl Volume {
     }
 
     /// How far the log called `name` is compacted.
-    pub(super) fn cleaned_offset(&self, name: &str) -> Option<i64> {
+    pub(crate) fn cleaned_offset(&self, name: &str) -> Option<i64> {
         self.positions().cleaned.get(name)
     }
 

@@ -43,6 +43,7 @@ pub(crate) struct Volume {
     offline: AtomicBool,
     lock: OnceLock<Weak<dyn Lock>>,
     on_offline: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    pub(crate) on_suspect: OnceLock<Box<dyn Fn() + Send + Sync>>,
     cannot_preallocate: Once,
     pub(super) positions: Mutex<Positions>,
     /// Held by whoever writes a checkpoint of them.
@@ -109,6 +110,7 @@ impl Volume {
             offline: AtomicBool::new(false),
             lock: OnceLock::new(),
             on_offline: OnceLock::new(),
+            on_suspect: OnceLock::new(),
             cannot_preallocate: Once::new(),
             positions: Mutex::default(),
             writing: Mutex::default(),

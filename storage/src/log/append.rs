@@ -8,7 +8,7 @@ use std::{
 
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
-use super::{Log, Recent, Tail, Writer, invariants};
+use super::{Log, Recent, Tail, Writer, first_gap, invariants};
 use crate::{
     aborted::Aborted,
     config::Config,
@@ -151,6 +151,9 @@ impl Log {
             .first()
             .map_or(expected, |batch| batch.header().base_offset);
         self.admit(batches.iter().map(Batch::header), Purpose::Follow)?;
+        if first_gap(writer.next_offset, batches).is_some() {
+            self.view_mut().purges.add(expected);
+        }
         let mut rest = &marked[..];
         let mut bytes = batches;
         while let Some((first, _)) = rest.first() {

@@ -1,6 +1,6 @@
 //! Compacting: what of the log is dirty, and a smaller copy in its place. See [`crate::compaction`].
 //!
-//! - Reads never wait for compaction. Appends wait only while a few files are renamed, because the active segment is never compacted.
+//! - Neither reads nor appends wait for compaction, because the active segment is never compacted.
 //! - `cleaner-offset-checkpoint` says how far each log is compacted. If the file is lost, the work is repeated. An offset that is too
 //!   high would let old records outlive their tombstones, so the offset is lowered before a log is truncated.
 
@@ -11,7 +11,7 @@ use std::{
 
 use protocol::batch::{Batch, BatchError, Header, Scanned, Scanner};
 
-use super::Log;
+use super::{Log, swap::Swap};
 use crate::{
     compaction::{
         Compacted, Dirty, Flow, Pace, Settings,
@@ -23,10 +23,8 @@ use crate::{
     },
     config::Config,
     error::Error,
-    files::{Stage, file_name},
     mutex::lock,
     producers::Marker,
-    recovery::SNAPSHOT,
     segment::{Active, Segment},
 };
 
@@ -50,6 +48,8 @@ struct Run<'a> {
     newest: Option<Newest>,
     /// Up to where `keys` knows the log.
     keys_end: i64,
+    /// The end of the last tombstone or marker that the current copy lacks.
+    purged_end: Option<i64>,
     done: Compacted,
 }
 
@@ -95,6 +95,24 @@ impl Log {
         Ok(plan::dirty(cleaned, &facts, bounds))
     }
 
+    /// Closes the active segment if its first record is older than `max.compaction.lag.ms`. Otherwise only the next write would.
+    #[doc(hidden)]
+    pub fn roll_if_overdue(&self, now: i64) -> Result<(), Error> {
+        let config = self.config();
+        if config.max_compaction_lag_ms == i64::MAX {
+            return Ok(());
+        }
+        let mut writer = self.writer()?;
+        let end = writer.next_offset;
+        match writer
+            .active
+            .is_overdue(config.max_compaction_lag_ms, now)?
+        {
+            true => self.roll(&mut writer, end, &config, now),
+            false => Ok(()),
+        }
+    }
+
     /// Compacts what [`Self::dirty`] has found, and notes how far it came. Takes its time: not for a
     /// thread that serves others.
     ///
@@ -122,15 +140,14 @@ impl Log {
             }
             writer.truncations
         };
-        // What is compacted must be on the disk before, and be known to be: see recovery.
-        self.leave_journal_now()?;
-        if self.view().recovery_point < dirty.end {
-            self.flush()?;
+        // A repair since then may have brought back outdated records.
+        let cleaned = self.place.volume.cleaned_offset(&self.name());
+        if 0 < self.repair_count()
+            && cleaned.is_some_and(|it| it.max(self.start_offset()) < dirty.first_dirty)
+        {
+            return Ok(Compacted::default());
         }
-        let volume = &self.place.volume;
-        volume.write_recovery_point(&self.name(), dirty.end)?;
-        // Records below the start are not looked at, and count as compacted. A crash must not bring them back.
-        volume.write_start_offsets()?;
+        self.prepare_swap(dirty.end)?;
         let config = self.config();
         let records = u64::try_from(dirty.end - dirty.first_dirty).unwrap_or(0);
         let mut run = Run {
@@ -140,6 +157,7 @@ impl Log {
             time: Time {
                 now,
                 delete_retention_ms: config.delete_retention_ms,
+                keeps_tombstones: self.keeps_tombstones.load(Ordering::Relaxed),
             },
             config,
             pace,
@@ -152,6 +170,7 @@ impl Log {
             ),
             newest: None,
             keys_end: dirty.first_dirty,
+            purged_end: None,
             done: Compacted::default(),
         };
         match run.go() {
@@ -190,84 +209,6 @@ impl Log {
             return Ok(false);
         }
         self.place.volume.set_cleaned(self, cleaned)?;
-        Ok(true)
-    }
-
-    /// Puts a compacted copy in the place of `sources`. False if they are not what they were when
-    /// it was made.
-    fn swap(
-        &self,
-        sources: &[Arc<Segment>],
-        copy: &Arc<Segment>,
-        truncations: u64,
-        now: i64,
-    ) -> Result<bool, Error> {
-        // Keeps retention and truncation out too.
-        let _alone = self.hold_segments();
-        let unchanged = self.writer()?.truncations == truncations && {
-            let view = self.view();
-            let known = |source: &Arc<Segment>| {
-                let found = view.segments.get(&source.base_offset);
-                found.is_some_and(|found| Arc::ptr_eq(found, source))
-            };
-            sources.iter().all(known)
-        };
-        if !unchanged
-            || self.place.is_abandoned()
-            || self.is_compaction_ended.load(Ordering::Relaxed)
-        {
-            return Ok(false);
-        }
-        copy.rename_to(Stage::Swap)?;
-        // From here on recovery takes the copy, and what it was made from is in the way.
-        self.place.sync_dir()?;
-        let mut writer = self.writer()?;
-        // One of the same name may still wait to be removed, from the compaction before.
-        let mut waiting = std::mem::take(&mut writer.deleted);
-        for (at, segment) in waiting.drain(..) {
-            if sources
-                .iter()
-                .any(|source| source.base_offset == segment.base_offset)
-            {
-                segment.remove()?;
-            } else {
-                writer.deleted.push_back((at, segment));
-            }
-        }
-        for source in sources {
-            source.mark_deleted()?;
-        }
-        copy.rename_to(Stage::Live)?;
-        {
-            let mut view = self.view_mut();
-            for source in sources {
-                view.segments.remove(&source.base_offset);
-            }
-            view.segments.insert(copy.base_offset, Arc::clone(copy));
-            view.assert_invariants();
-            let last = sources.last().map(|it| it.base_offset);
-            let (active, synced) = (writer.active.segment.base_offset, view.recovery_point);
-            debug_assert!(
-                last < Some(active),
-                "compaction replaces segment {last:?}, and {active} is active"
-            );
-            debug_assert!(
-                last <= Some(synced),
-                "compaction replaces segment {last:?}, beyond the recovery point {synced}"
-            );
-        }
-        let at = self.removal_time(now);
-        for source in sources {
-            let base_offset = source.base_offset;
-            if base_offset != copy.base_offset && writer.snapshots.remove(&base_offset) {
-                self.place.remove(&file_name(base_offset, SNAPSHOT))?;
-            }
-            writer.unsynced.retain(|other| !Arc::ptr_eq(other, source));
-            writer.deleted.push_back((at, Arc::clone(source)));
-        }
-        self.list_as_pending(&mut writer);
-        writer.dir_changed = true;
-        writer.changed = true;
         Ok(true)
     }
 }
@@ -340,7 +281,12 @@ impl Run<'_> {
                 self.keys_end = end;
                 continue;
             };
-            let mut source = Source::new(segment, first.position, self.settings.buffer_bytes);
+            let mut source = Source::new(
+                segment,
+                first.position,
+                first.floor..end,
+                self.settings.buffer_bytes,
+            );
             while let Some(batch) = source.next()? {
                 let read = source.take_read();
                 if read > 0 {
@@ -415,29 +361,21 @@ impl Run<'_> {
             Active::create_cleaned(&self.log.place, first.base_offset, &self.config, now)?;
         let segment = Arc::clone(&copy.segment);
         let copied = self.copy(sources, end, &mut copy, transactions);
-        let swapped = match copied {
-            Ok(Ok(())) => {
-                segment.set_size(copy.size);
-                copy.seal()?;
-                segment.sync(true)?;
-                let log = self.log;
-                log.swap(sources, &segment, self.truncations, now)
-            }
-            Ok(Err(Stopped)) => Ok(false),
-            Err(err) => Err(err),
-        };
-        match swapped {
-            Ok(true) => Ok(Ok(())),
-            Ok(false) => {
-                segment.remove()?;
-                Ok(Err(Stopped))
-            }
-            Err(err) => {
-                // The error tells more than what fails after it.
-                let _ = segment.remove();
-                Err(err)
-            }
+        if !matches!(copied, Ok(Ok(()))) {
+            // The error tells more than what fails after it.
+            let removed = segment.remove();
+            return copied.and_then(|stopped| removed.map(|()| stopped));
         }
+        segment.set_size(copy.size);
+        copy.seal()?;
+        segment.sync(true)?;
+        let swap = Swap {
+            sources,
+            copies: &[segment],
+            truncations: self.truncations,
+            purged_end: self.purged_end.take(),
+        };
+        Ok(self.log.swap(&swap, now)?.then_some(()).ok_or(Stopped))
     }
 
     fn copy(
@@ -456,7 +394,8 @@ impl Run<'_> {
             transactions.announce(self.log.aborted(from, segment_end, self.time.now)?);
             // The first pass has been there.
             let checked = self.dirty.first_dirty..self.keys_end;
-            let mut source = Source::new(segment, 0, self.settings.buffer_bytes).trusting(checked);
+            let mut source = Source::new(segment, 0, from..segment_end, self.settings.buffer_bytes)
+                .trusting(checked);
             while let Some(batch) = source.next()? {
                 let read = source.take_read();
                 if read > 0 {
@@ -486,6 +425,9 @@ impl Run<'_> {
                     &mut counts,
                 );
                 let left = left.map_err(|err| source.unreadable(err))?;
+                if counts.kept < counts.read && self.time.is_past_horizon(header) {
+                    self.purged_end = Some(header.next_offset());
+                }
                 self.done.records_read += counts.read;
                 self.done.records_written += counts.kept;
                 self.done.records_without_key += counts.keyless;

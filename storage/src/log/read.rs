@@ -1,6 +1,7 @@
 //! Reads: from an offset to the file range that holds its batches.
 
 use std::{
+    ops::Range,
     os::fd::BorrowedFd,
     sync::{Arc, atomic::Ordering},
 };
@@ -11,7 +12,7 @@ use super::{Log, View, producers::aborted_in};
 use crate::{
     aborted::Aborted,
     error::Error,
-    read::Walk,
+    read::{Expected, Walk},
     segment::{Located, Segment},
     tail_cache::Cached,
 };
@@ -66,6 +67,9 @@ impl Log {
                 return Ok((slice, Vec::new()));
             }
             let segments = self.segments_from(&slice.segment)?;
+            if !segments.iter().any(|it| it.has_aborted()) {
+                return Ok((slice, Vec::new()));
+            }
             // The list ends with the slice, because a million aborted transactions may lie before the last stable offset.
             let next_base = segments.get(1).map(|next| next.base_offset);
             let to = slice.bound()?.or(next_base).map_or(end, |to| to.min(end));
@@ -79,7 +83,7 @@ impl Log {
     pub fn next_batch(&self, offset: i64) -> Result<i64, Error> {
         self.retry_if_gone(|| {
             let plan = self.plan(offset, offset, i64::MAX)?;
-            let next = plan.segment.next_batch(offset, plan.size)?;
+            let next = plan.segment.next_batch(offset, plan.size, &plan.expected)?;
             Ok(next.or(plan.next_base).unwrap_or_else(|| self.end_offset()))
         })
     }
@@ -167,6 +171,10 @@ impl Log {
             segment: Arc::clone(segment),
             size,
             next_base,
+            expected: Expected {
+                end_offset: next_base.unwrap_or(end_offset),
+                epochs: view.epochs.clone(),
+            },
             empty: from >= end,
             first,
             cached: tail.and_then(|tail| tail.cached),
@@ -195,6 +203,7 @@ struct Plan {
     segment: Arc<Segment>,
     size: u64,
     next_base: Option<i64>,
+    expected: Expected,
     /// There is nothing to read below the requested end offset.
     empty: bool,
     first: Option<Located>,
@@ -216,9 +225,11 @@ impl Plan {
             cached: self.cached,
             position: 0,
             size: 0,
-            end_offset,
+            floor: 0,
+            expected: self.expected,
             found: true,
             has_more: false,
+            is_sound: false,
         };
         if self.empty {
             return Ok(slice);
@@ -240,7 +251,7 @@ impl Plan {
                 Err(err) => return Err(err),
             },
         };
-        slice.position = first.position;
+        (slice.position, slice.floor) = (first.position, first.floor);
         let readable = usize::try_from(end.saturating_sub(first.position)).unwrap_or(usize::MAX);
         let has_next_segment = self.next_base.is_some_and(|next| next < end_offset);
         slice.size = if readable == 0 {
@@ -276,10 +287,12 @@ pub struct Slice {
     cached: Option<Cached>,
     position: u64,
     size: usize,
-    /// No valid batch of the slice extends beyond this offset.
-    end_offset: i64,
+    /// The least base offset that the first batch can have.
+    floor: i64,
+    expected: Expected,
     found: bool,
     has_more: bool,
+    is_sound: bool,
 }
 
 impl Slice {
@@ -296,19 +309,24 @@ impl Slice {
         self.size == 0
     }
 
-    /// The slice up to its first corrupt batch header, for a caller that sends the bytes without reading them.
+    /// The slice up to its first corrupt batch, for a caller that sends the bytes without reading them.
     ///
-    /// Clients check the records by their CRC, and Apache Kafka leaves that to them as well. But a corrupt header must not reach them:
-    /// librdkafka takes zeros for a message of an old format, and crashes.
-    ///
-    /// Checking a header costs more than a microsecond, and sending a megabyte costs a hundred. Headers are therefore checked only if the
-    /// batches are large, or have come from the disk since their last check: see [`crate::segment::Segment::unseen`].
+    /// Unless the slice [is checked](Self::is_checked), this reads all of it. Otherwise it reads the headers of large batches only: one
+    /// costs more than a microsecond, and sending a megabyte costs a hundred.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the first batch is damaged.
     pub fn sound(self) -> Result<Slice, Error> {
-        let size = self.valid_size(&[])?;
-        Ok(Slice { size, ..self })
+        let size = if self.is_sound {
+            self.size
+        } else {
+            self.valid_size(&[])?
+        };
+        Ok(Slice {
+            size,
+            is_sound: true,
+            ..self
+        })
     }
 
     /// Reads the bytes up to the first corrupt batch. Blocks if they are not in the page cache.
@@ -321,7 +339,7 @@ impl Slice {
         }
         let file = self.segment.log.get(&self.segment.place)?;
         let mut buffer = BytesMut::zeroed(self.size);
-        let count = self.done(file.read_at(&mut buffer, self.position))?;
+        let count = self.segment.read_at(&file, &mut buffer, self.position)?;
         buffer.truncate(count);
         // A short read means that the log has been truncated since. The bytes that remain are returned unchecked.
         if count == self.size {
@@ -341,6 +359,7 @@ impl Slice {
         let file = self.segment.log.get(&self.segment.place)?;
         let mut buffer = BytesMut::zeroed(self.size);
         if !self.done(file.read_now_at(&mut buffer, self.position))? {
+            self.segment.unchecked.reset(self.segment.size());
             return Ok(None);
         }
         buffer.truncate(self.valid_size(&buffer)?);
@@ -349,56 +368,64 @@ impl Slice {
 
     /// The size of the slice up to its first corrupt batch. `held` has the slice's bytes if they have been read, and is empty otherwise.
     fn valid_size(&self, held: &[u8]) -> Result<usize, Error> {
-        /// Headers that are further apart than this are always checked.
-        const LARGE: u64 = 128 << 10;
-        /// One read of this size covers the headers of several small batches.
-        const CHUNK: usize = 4096;
-        let segment = &self.segment;
-        let (place, log) = (&segment.place, &segment.log);
-        let size = if held.is_empty() {
-            self.size
-        } else {
-            held.len()
-        };
-        let range = self.position..self.position + size as u64;
-        let checks_all = !held.is_empty() || segment.unseen.touches(&range);
-        let chunk = if checks_all { CHUNK } else { 0 };
-        let file = log.get(place)?;
-        let walk = Walk::new(place, log, &file, range.start, range.end, chunk);
-        let mut walk = walk.holding(held);
-        let before = |position: u64| usize::try_from(position - range.start).unwrap_or(size);
-        let mut count = 0;
-        while checks_all || count * LARGE <= walk.position() - range.start {
-            count += 1;
-            let damage = match walk.next() {
-                Ok(None) => {
-                    segment.unseen.see(&range);
-                    return Ok(size);
+        /// The processor's cache still has a read of this size when its CRC is computed.
+        const CHUNK: usize = 128 << 10;
+        if held.is_empty() && self.is_checked() && self.has_valid_headers()? {
+            return Ok(self.size);
+        }
+        let (segment, range) = (&*self.segment, self.range());
+        let mut walk = self.walk(CHUNK)?.holding(held, range.end);
+        let (mut end, mut outcome) = (range.start, Ok(()));
+        while outcome.is_ok() && end < range.end {
+            outcome = match walk.next() {
+                // Clients discard a batch that is cut off.
+                Ok(Some((at, _)))
+                    if !held.is_empty() && range.start < at && range.end < walk.position() =>
+                {
+                    break;
                 }
-                Ok(Some((position, header))) if self.end_offset < header.next_offset() => {
-                    let damage = Error::Corrupt {
-                        path: log.path(place),
-                        position,
-                        reason: "the batch's offsets are not in the log yet",
-                    };
-                    (position, damage)
-                }
-                Ok(Some(_)) => continue,
-                Err(damage @ Error::Corrupt { .. }) => {
-                    if walk.is_cut_off(segment.size())? {
-                        segment.unseen.see(&(range.start..walk.position()));
-                        return Ok(size);
-                    }
-                    (walk.find_damage()?.0, damage)
-                }
-                Err(err) => return Err(err),
-            };
-            return match damage {
-                (begin, _) if range.start < begin => Ok(before(begin)),
-                (_, damage) => Err(damage),
+                Ok(Some((at, header))) => walk
+                    .check(at, &header, &self.expected)
+                    .map(|()| end = walk.position()),
+                Ok(None) => break,
+                Err(err) => Err(err),
             };
         }
-        Ok(size)
+        if held.is_empty() {
+            segment.unchecked.remove(range.start..end);
+        }
+        match outcome {
+            Err(damage @ Error::Corrupt { .. }) => {
+                let size = usize::try_from(end - range.start).ok().filter(|it| 0 < *it);
+                size.ok_or(segment.suspect(damage))
+            }
+            outcome => outcome.map(|()| self.size),
+        }
+    }
+
+    /// librdkafka takes zeros for a message of an old format, and crashes. Another program may have written some into the page cache.
+    fn has_valid_headers(&self) -> Result<bool, Error> {
+        /// The least mean distance of the headers that are read.
+        const LARGE: u64 = 128 << 10;
+        let (mut walk, mut count) = (self.walk(0)?, 0);
+        while walk.position() < self.range().end && count * LARGE <= walk.position() - self.position
+        {
+            count += 1;
+            match walk.next() {
+                Ok(Some((_, header))) if header.next_offset() <= self.expected.end_offset => (),
+                Ok(_) | Err(Error::Corrupt { .. }) => return Ok(false),
+                Err(err) => return Err(err),
+            }
+        }
+        Ok(true)
+    }
+
+    fn walk(&self, chunk: usize) -> Result<Walk<'_>, Error> {
+        Ok(Walk::new(&self.segment, self.position, self.segment.size(), chunk)?.after(self.floor))
+    }
+
+    fn range(&self) -> Range<u64> {
+        self.position..self.position + self.size as u64
     }
 
     fn done<T>(&self, read: std::io::Result<T>) -> Result<T, Error> {
@@ -407,33 +434,33 @@ impl Slice {
 
     /// Whether the range is in the page cache.
     pub fn resident(&self) -> bool {
-        self.size == 0
-            || self
-                .segment
+        let segment = &self.segment;
+        let is_resident = self.size == 0
+            || segment
                 .log
-                .get(&self.segment.place)
-                .is_ok_and(|file| file.resident(self.position, self.size))
+                .get(&segment.place)
+                .is_ok_and(|it| it.resident(self.position, self.size));
+        if !is_resident {
+            segment.unchecked.reset(segment.size());
+        }
+        is_resident
     }
 
-    /// Brings the range into the page cache. It blocks, so it must not run on a thread that serves connections.
+    /// Whether this process has written or checked the batches, and has not seen the page cache lose a part of their segment since.
+    #[doc(hidden)]
+    pub fn is_checked(&self) -> bool {
+        !self.segment.unchecked.touches(&self.range())
+    }
+
+    /// Brings the range into the page cache, and checks it. It blocks, so it must not run on a thread that serves connections.
     pub fn warm(&self) -> Result<(), Error> {
-        const CHUNK: usize = 256 << 10;
-        if self.size == 0 {
+        if self.is_checked() && self.resident() {
             return Ok(());
         }
-        let file = self.segment.log.get(&self.segment.place)?;
-        let mut buffer = vec![0; CHUNK.min(self.size)];
-        let mut done = 0;
-        while done < self.size {
-            let want = buffer.len().min(self.size - done);
-            match self.done(file.read_at(&mut buffer[..want], self.position + done as u64))? {
-                0 => break,
-                count => done += count,
-            }
+        match self.valid_size(&[]) {
+            Ok(_) | Err(Error::Corrupt { .. }) => Ok(()),
+            Err(err) => Err(err),
         }
-        let rest = self.position..self.segment.size();
-        self.segment.unseen.forget(rest);
-        Ok(())
     }
 
     /// Sends the range from its byte `from` on with `sendfile`, as far as the socket takes it now. Fails with `WouldBlock` if the socket

@@ -153,6 +153,15 @@ impl Log {
             return Ok(0);
         }
         let sealed_count = reasons.len().min(allowed).min(segments.len() - 1);
+        for (segment, size) in &segments[..sealed_count] {
+            // A damaged time index must not shorten the retention. The next round has the true timestamp.
+            let indexed = segment.newest()?;
+            segment.reread_newest(*size)?;
+            if indexed.0 < segment.newest()?.0 {
+                self.place.suspect(segment.base_offset);
+                return Ok(0);
+            }
+        }
         if 0 < sealed_count {
             self.ensure_snapshot(segments[sealed_count].0.base_offset, now)?;
         }

@@ -258,7 +258,7 @@ fn cut_point(floor: &Segment, to: i64) -> Result<(u64, i64), Error> {
         }
         Ok(None) => (floor.size(), to),
         // What is damaged goes too: the leader has it.
-        Err(Error::Corrupt { .. }) => floor.whole_start()?,
+        Err(Error::Corrupt { .. }) => floor.damage_start(to)?,
         Err(err) => return Err(err),
     })
 }

@@ -107,8 +107,11 @@ fn finish_swap(place: &Place, names: &[String]) -> Result<(), Error> {
         .filter_map(|name| offset(name))
         .min()
         .unwrap_or(i64::MAX);
+    // In this order, the next start decides the same if the process dies in between.
+    let mut temporary = Vec::from_iter(names.iter().filter(|name| is_temporary(name)));
+    temporary.sort_by_key(|name| (!name.ends_with(SWAP), !name.ends_with(".log.swap"), *name));
     let mut swaps = Vec::new();
-    for name in names.iter().filter(|name| is_temporary(name)) {
+    for name in temporary {
         match offset(name) {
             Some(offset) if name.ends_with(SWAP) && offset < unfinished => swaps.push(name),
             _ => place.remove(name)?,

@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use protocol::batch::Batch;
@@ -85,10 +85,12 @@ fn replay(
         Err(Error::Corrupt { position, .. }) => position,
         Err(err) => return Err(err),
     };
+    segment.was_replayed.store(true, Ordering::Relaxed);
     let mut created = false;
     segment.walk(start, size, 4096, |walk| {
         let pass = |walk: &mut Walk<'_>| {
             let position = walk.pass_damage()?;
+segment.place.suspect(segment.base_offset);
             tracing::warn!(
                 path = %segment.log.path(&segment.place).display(),
                 position,

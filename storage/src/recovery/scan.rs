@@ -13,6 +13,7 @@ use crate::{
     error::Error,
     files::{Place, read_small},
     index::{OffsetEntry, TimeEntry, decode_ascending},
+    read::Walk,
     segment::{Active, NO_TIMESTAMP, Segment},
 };
 
@@ -26,6 +27,8 @@ pub(super) struct Scan<'a> {
     pub(super) start: Start,
     pub(super) now: i64,
     pub(super) epochs: Epochs,
+    /// As the file has them.
+    pub(super) checkpointed: Epochs,
     pub(super) epochs_lost: bool,
     /// The epochs from the first batch scanned on were dropped, to be found again.
     pub(super) epochs_cut: bool,
@@ -152,78 +155,102 @@ impl Scan<'_> {
         let mut leader_epoch = i32::MIN;
         // Where damage begins that stays in the log, and the first offset in it.
         let mut damage: Option<(u64, i64)> = None;
-        segment.walk(active.size, end, chunk, |walk| {
-            loop {
-                let next = match walk.next() {
-                    Ok(Some((at, header))) => {
-                        // Batches of an older epoch, or with offsets that were there before, are leftovers of what was cut
-                        // off once.
-                        let fits = header.base_offset >= end_offset
-                            && (header.leader_epoch >= leader_epoch || !power_lost)
-                            && i32::try_from(header.last_offset() - segment.base_offset).is_ok();
-                        let is_whole = fits && (!check || walk.is_whole(at, header.size)?);
-                        is_whole.then_some((at, header))
+        let mut walk = Walk::new(&segment, active.size, end, chunk)?.after(from_offset);
+        loop {
+            let next = match walk.next() {
+                Ok(Some((at, mut header))) => {
+                    // No CRC covers the epoch and the base offset. The checkpoints know them, except for the last writes before a crash.
+                    let flushed = self.start.recovery_point;
+                    let is_noted =
+                        header.next_offset() <= flushed || !power_lost && walk.position() < end;
+                    if is_noted && walk.has_stray_epoch(at, &header, &self.checkpointed)? {
+                        header.leader_epoch = self
+                            .checkpointed
+                            .at(header.base_offset)
+                            .unwrap_or(header.leader_epoch);
+                        self.place.suspect(segment.base_offset);
                     }
-                    Ok(None) => break,
-                    Err(Error::Corrupt { .. }) => None,
-                    Err(err) => return Err(err),
-                };
-                let Some((at, header)) = next else {
-                    let (position, next) = walk.find_damage()?;
-                    let offset = walk.next_offset().max(from_offset);
-                    let was_flushed = offset < self.start.recovery_point;
-                    let is_torn = match self.start.shutdown {
-                        _ if was_flushed => false,
-                        Shutdown::PowerLost => true,
-                        // Only the last write can be.
-                        Shutdown::Killed => next_base.is_none() && !walk.is_followed(next)?,
-                        // Something was reserved and not written.
-                        Shutdown::Clean => next_base.is_none() && walk.is_blank(position)?,
-                    };
-                    if is_torn {
-                        if let Some((position, offset)) = damage {
-                            self.report(&segment, position..active.size, offset..end_offset);
-                        }
-                        return Ok(end_offset);
+                    let is_raised = end_offset + i64::from(header.last_offset_delta) + 1 == flushed
+                        && self.start.shutdown == Shutdown::Clean
+                        && walk.position() == end
+                        && next_base.is_none()
+                        && end_offset < header.base_offset;
+                    // Batches of an older epoch, or with offsets that were there before, are leftovers of what was cut
+                    // off once.
+                    let fits = header.base_offset >= end_offset
+                        && !is_raised
+                        && !walk.has_raised_offsets(&header)?
+                        && (header.leader_epoch >= leader_epoch || !power_lost)
+                        && i32::try_from(header.last_offset() - segment.base_offset).is_ok();
+                    // A damaged header must not give the log another end.
+                    let is_sparse = header.record_count <= header.last_offset_delta;
+                    let is_whole =
+                        fits && (!check && !is_sparse || walk.is_whole(at, header.size)?);
+                    if !is_whole {
+                        walk.reject(at);
                     }
-                    walk.resume(next)?;
-                    damage.get_or_insert((position, offset));
-                    end_offset = offset;
-                    active.pass(walk.position());
-                    continue;
+                    is_whole.then_some((at, header))
+                }
+                Ok(None) => break,
+                Err(Error::Corrupt { .. }) => None,
+                Err(err) => return Err(err),
+            };
+            let Some((at, header)) = next else {
+                let (position, next) = walk.find_damage()?;
+                let offset = walk.next_offset().max(from_offset);
+                let was_flushed = offset < self.start.recovery_point;
+                let is_torn = match self.start.shutdown {
+                    _ if was_flushed => false,
+                    Shutdown::PowerLost => true,
+                    // Only the last write can be.
+                    Shutdown::Killed => next_base.is_none() && !walk.is_followed(next)?,
+                    // Something was reserved and not written.
+                    Shutdown::Clean => next_base.is_none() && walk.is_blank(position)?,
                 };
-                if let Some((position, offset)) = damage.take() {
-                    self.report(&segment, position..at, offset..header.base_offset);
+                if is_torn {
+                    if let Some((position, offset)) = damage {
+                        self.report(&segment, position..active.size, offset..end_offset);
+                    }
+                    return Ok(end_offset);
                 }
-                // What the checkpoint says of here on may be from a future that the power cut undid.
-                if check && !std::mem::replace(&mut self.epochs_cut, true) {
-                    self.epochs.truncate_from_end(header.base_offset);
-                }
-                // The scan begins a little before what the checkpoint does not know.
-                if self
-                    .epochs
-                    .latest()
-                    .is_none_or(|latest| latest < header.leader_epoch)
-                {
-                    self.epochs.assign(header.leader_epoch, header.base_offset);
-                }
-                active.index(&header, self.config)?;
-                leader_epoch = header.leader_epoch;
-                end_offset = header.next_offset();
+                walk.resume(next)?;
+                damage.get_or_insert((position, offset));
+                end_offset = offset;
+                active.pass(walk.position());
+                continue;
+            };
+            if let Some((position, offset)) = damage.take() {
+                self.report(&segment, position..at, offset..header.base_offset);
             }
-            if let Some((position, offset)) = damage {
-                // How many records were at the end of the log, only the recovery point can tell. No offset is given out
-                // twice.
-                let known = next_base.unwrap_or(self.start.recovery_point);
-                end_offset = known.max(end_offset).max(offset + 1);
-                self.report(&segment, position..end, offset..end_offset);
+            // What the checkpoint says of here on may be from a future that the power cut undid.
+            if check && !std::mem::replace(&mut self.epochs_cut, true) {
+                self.epochs.truncate_from_end(header.base_offset);
             }
-            Ok(end_offset)
-        })
+            // The scan begins a little before what the checkpoint does not know.
+            if self
+                .epochs
+                .latest()
+                .is_none_or(|latest| latest < header.leader_epoch)
+            {
+                self.epochs.assign(header.leader_epoch, header.base_offset);
+            }
+            active.index(&header, self.config)?;
+            leader_epoch = header.leader_epoch;
+            end_offset = header.next_offset();
+        }
+        if let Some((position, offset)) = damage {
+            // How many records were at the end of the log, only the recovery point can tell. No offset is given out
+            // twice.
+            let known = next_base.unwrap_or(self.start.recovery_point);
+            end_offset = known.max(end_offset).max(offset + 1);
+            self.report(&segment, position..end, offset..end_offset);
+        }
+        Ok(end_offset)
     }
 
     fn report(&mut self, segment: &Segment, positions: Range<u64>, offsets: Range<i64>) {
         self.is_damaged = true;
+        self.place.suspect(segment.base_offset);
         tracing::error!(
             path = %segment.log.path(self.place).display(),
             position = positions.start,
@@ -231,8 +258,7 @@ impl Scan<'_> {
             from_offset = offsets.start,
             to_offset = offsets.end,
             "damaged records that no crash can explain. They are kept, and the rest of the log is served. Consumers that \
-             reach from_offset get an error, and can continue at to_offset. To restore the records, stop the \
-             broker and put a good copy of the file in place"
+             reach from_offset get an error until another replica has repaired them, and can continue at to_offset"
         );
     }
 

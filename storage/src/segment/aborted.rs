@@ -1,47 +1,87 @@
 //! The index of aborted transactions: which of them end in the segment.
 
-use std::{io::IoSlice, sync::atomic::Ordering};
+use std::{
+    io::IoSlice,
+    sync::{Arc, atomic::Ordering},
+};
 
 use super::Segment;
 use crate::{
-    aborted::{self, Aborted},
+    aborted::{self, Aborted, CHECKSUM_SIZE, ENTRY_SIZE},
     disk::write_all,
-    error::Error,
+    error::{Error, WRONG_ABORTED},
+    files::{Handle, Open},
     mutex::lock,
 };
 
-impl Segment {
-    /// Aborted transactions whose marker lies in this segment.
-    pub(crate) fn aborted(&self) -> Result<Vec<Aborted>, Error> {
-        if !self.has_txns.load(Ordering::Acquire) {
-            return Ok(Vec::new());
-        }
-        let file = self.txns.get(&self.place)?;
-        let path = self.txns.path(&self.place);
-        let done = file.size().and_then(|size| {
-            let mut bytes = vec![0; usize::try_from(size).unwrap_or(usize::MAX)];
-            let count = file.read_at(&mut bytes, 0)?;
-            bytes.truncate(count);
-            Ok(bytes)
-        });
-        Ok(aborted::decode_all(
-            &self.place.volume.done("read", &path, done)?,
-        ))
+/// The content of a segment's index.
+pub(crate) struct AbortedIndex {
+    /// Up to the first one that is damaged or torn.
+    pub(crate) entries: Vec<Aborted>,
+    pub(crate) fails_checksum: bool,
+    /// Each of `entries` has one.
+    pub(crate) has_checksums: bool,
+    size: usize,
+}
+
+impl AbortedIndex {
+    pub(crate) fn is_whole(&self) -> bool {
+        !self.fails_checksum && self.size == self.entries.len() * ENTRY_SIZE
     }
 
-    /// Cuts the index off where it is damaged. True if that has changed it.
-    pub(crate) fn mend_aborted(&self) -> Result<bool, Error> {
-        if !self.has_txns.load(Ordering::Acquire) {
-            return Ok(false);
+    /// The place of the next entry, and the offset of the last marker. A damaged entry stays, so that readers notice it.
+    fn end(&self) -> (usize, i64) {
+        let count = match self.fails_checksum {
+            true => (self.size / ENTRY_SIZE).max(self.entries.len() + 1),
+            false => self.entries.len(),
+        };
+        (count, self.entries.last().map_or(-1, |it| it.last_offset))
+    }
+}
+
+impl Segment {
+    pub(crate) fn has_aborted(&self) -> bool {
+        self.has_txns.load(Ordering::Acquire)
+    }
+
+    /// Aborted transactions whose marker lies in this segment.
+    pub(crate) fn aborted(&self) -> Result<Vec<Aborted>, Error> {
+        let index = self.read_aborted()?;
+        match index.fails_checksum {
+            true => Err(self.wrong_aborted()),
+            false => Ok(index.entries),
         }
-        let whole = (self.aborted()?.len() * aborted::ENTRY_SIZE) as u64;
-        let path = self.txns.path(&self.place);
-        let size = self.txns.get(&self.place)?.size();
-        let is_damaged = whole < self.place.volume.done("stat", &path, size)?;
-        if is_damaged {
-            self.truncate_aborted(i64::MAX)?;
-        }
-        Ok(is_damaged)
+    }
+
+    pub(crate) fn read_aborted(&self) -> Result<AbortedIndex, Error> {
+        let read = |handle: &Handle, file: Option<Arc<Open>>| {
+            let Some(file) = file else {
+                return Ok(Vec::new());
+            };
+            let done = file.size().and_then(|size| {
+                let mut bytes = vec![0; usize::try_from(size).unwrap_or(usize::MAX)];
+                let count = file.read_at(&mut bytes, 0)?;
+                bytes.truncate(count);
+                Ok(bytes)
+            });
+            handle.done(&self.place, "read", done)
+        };
+        let checksums = read(&self.txn_checksums, self.open_checksums()?)?;
+        let bytes = read(&self.txns, self.open_aborted()?)?;
+        let (mut entries, damaged) = (
+            aborted::decode_all(&bytes),
+            aborted::first_damaged(&bytes, &checksums),
+        );
+        entries.truncate(damaged.unwrap_or(usize::MAX));
+        let known = checksums
+            .chunks_exact(CHECKSUM_SIZE)
+            .take_while(|it| *it != [0; CHECKSUM_SIZE]);
+        Ok(AbortedIndex {
+            has_checksums: entries.len() <= known.count(),
+            fails_checksum: damaged.is_some(),
+            size: bytes.len(),
+            entries,
+        })
     }
 
     /// Adds to `found` the aborted transactions with records in `from..to` whose marker lies in this segment. True if
@@ -52,13 +92,20 @@ impl Segment {
         to: i64,
         found: &mut Vec<Aborted>,
     ) -> Result<bool, Error> {
-        if !self.has_txns.load(Ordering::Acquire) {
+        let Some(file) = self.open_aborted()? else {
             return Ok(false);
-        }
-        let file = self.txns.get(&self.place)?;
-        let done = aborted::within(&**file, from, to, found);
-        let path = self.txns.path(&self.place);
-        self.place.volume.done("read", &path, done)
+        };
+        let checksums = self.open_checksums()?;
+        let done = aborted::within(
+            &**file,
+            checksums.as_deref().map(|it| &**it),
+            from,
+            to,
+            found,
+        );
+        self.txns
+            .done(&self.place, "read", done)?
+            .ok_or_else(|| self.wrong_aborted())
     }
 
     /// Adds an aborted transaction, unless it is there: recovery comes by a second time. True if
@@ -67,60 +114,113 @@ impl Segment {
         let mut end = lock(&self.txns_end);
         let (count, last_offset) = match *end {
             Some(end) => end,
-            None => end_of(&self.aborted()?),
+            None => self.read_aborted()?.end(),
         };
         if last_offset >= entry.last_offset {
             *end = Some((count, last_offset));
             return Ok(false);
         }
         *end = None;
-        let file = self.txns.create(&self.place)?;
-        let position = (count * aborted::ENTRY_SIZE) as u64;
-        let done = write_all(&**file, &mut [IoSlice::new(&entry.encode())], position);
-        let path = self.txns.path(&self.place);
-        self.place.volume.done("write", &path, done)?;
+        let is_new = !self.has_aborted();
+        self.write_aborted(count, &[*entry])?;
         *end = Some((count + 1, entry.last_offset));
-        self.txns_changed.store(true, Ordering::Release);
-        Ok(!self.has_txns.swap(true, Ordering::AcqRel))
+        Ok(is_new)
     }
 
-    /// Writes the aborted transactions of a compacted segment, all at once.
+    /// Writes the aborted transactions of a rewritten segment, all at once.
     pub(crate) fn set_aborted(&self, entries: &[Aborted]) -> Result<(), Error> {
-        if entries.is_empty() {
-            return Ok(());
+        match entries.is_empty() {
+            true => Ok(()),
+            false => self.write_aborted(0, entries),
         }
-        let bytes: Vec<u8> = entries.iter().flat_map(Aborted::encode).collect();
-        let file = self.txns.create(&self.place)?;
-        let done = write_all(&**file, &mut [IoSlice::new(&bytes)], 0);
-        let path = self.txns.path(&self.place);
-        self.place.volume.done("write", &path, done)?;
-        self.txns_changed.store(true, Ordering::Release);
-        self.has_txns.store(true, Ordering::Release);
-        Ok(())
     }
 
     /// Forgets aborted transactions whose marker is at or after `end`.
     pub(crate) fn truncate_aborted(&self, end: i64) -> Result<(), Error> {
-        let known = self.aborted()?;
-        let kept = known.partition_point(|entry| entry.last_offset < end);
-        *lock(&self.txns_end) = Some(end_of(&known[..kept]));
-        let kept = (kept * aborted::ENTRY_SIZE) as u64;
-        if !self.has_txns.load(Ordering::Acquire) {
+        let index = self.read_aborted()?;
+        let kept = index
+            .entries
+            .partition_point(|entry| entry.last_offset < end);
+        if index.fails_checksum && kept == index.entries.len() {
+            *lock(&self.txns_end) = Some(index.end());
+            self.place.suspect(self.base_offset);
             return Ok(());
         }
-        let file = self.txns.get(&self.place)?;
-        let path = self.txns.path(&self.place);
-        // Also where the file ends in what is not an entry.
-        if kept < self.place.volume.done("stat", &path, file.size())? {
-            let done = file.set_size(kept);
-            self.place.volume.done("truncate", &path, done)?;
-            self.txns_changed.store(true, Ordering::Release);
+        self.keep_aborted(&index.entries[..kept])
+    }
+
+    /// Cuts the index off after these entries.
+    pub(crate) fn keep_aborted(&self, entries: &[Aborted]) -> Result<(), Error> {
+        *lock(&self.txns_end) = Some((
+            entries.len(),
+            entries.last().map_or(-1, |it| it.last_offset),
+        ));
+        for (handle, file, entry_size) in [
+            (&self.txn_checksums, self.open_checksums()?, CHECKSUM_SIZE),
+            (&self.txns, self.open_aborted()?, ENTRY_SIZE),
+        ] {
+            let size = (entries.len() * entry_size) as u64;
+            if let Some(file) = file
+                && size < handle.done(&self.place, "stat", file.size())?
+            {
+                // A power cut must not pair an old checksum with a new entry.
+                handle.done(&self.place, "truncate", file.set_size(size))?;
+                handle.done(&self.place, "fsync", file.sync())?;
+            }
         }
         Ok(())
     }
-}
 
-fn end_of(aborted: &[Aborted]) -> (usize, i64) {
-    let last = aborted.last().map_or(-1, |last| last.last_offset);
-    (aborted.len(), last)
+    /// They need no sync, because a missing checksum is harmless.
+    pub(crate) fn write_checksums(&self, at: usize, entries: &[Aborted]) -> Result<(), Error> {
+        let bytes = Vec::from_iter(
+            entries
+                .iter()
+                .flat_map(|it| aborted::checksum(&it.encode())),
+        );
+        self.write_to(&self.txn_checksums, at * CHECKSUM_SIZE, &bytes)?;
+        self.has_txn_checksums.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    fn write_aborted(&self, at: usize, entries: &[Aborted]) -> Result<(), Error> {
+        self.write_to(
+            &self.txns,
+            at * ENTRY_SIZE,
+            &Vec::from_iter(entries.iter().flat_map(Aborted::encode)),
+        )?;
+        self.txns_changed.store(true, Ordering::Release);
+        self.has_txns.store(true, Ordering::Release);
+        self.write_checksums(at, entries)
+    }
+
+    fn write_to(&self, handle: &Handle, position: usize, bytes: &[u8]) -> Result<(), Error> {
+        let file = handle.create(&self.place)?;
+        handle.done(
+            &self.place,
+            "write",
+            write_all(&**file, &mut [IoSlice::new(bytes)], position as u64),
+        )
+    }
+
+    fn open_aborted(&self) -> Result<Option<Arc<Open>>, Error> {
+        self.has_aborted()
+            .then(|| self.txns.get(&self.place))
+            .transpose()
+    }
+
+    fn open_checksums(&self) -> Result<Option<Arc<Open>>, Error> {
+        self.has_txn_checksums
+            .load(Ordering::Acquire)
+            .then(|| self.txn_checksums.get(&self.place))
+            .transpose()
+    }
+
+    fn wrong_aborted(&self) -> Error {
+        self.suspect(Error::Corrupt {
+            path: self.txns.path(&self.place),
+            position: 0,
+            reason: WRONG_ABORTED,
+        })
+    }
 }

@@ -28,6 +28,8 @@ pub(crate) struct Active {
     /// The largest time of the first batch: rolling by age counts from it. Read when first needed.
     first_timestamp: Option<i64>,
     created: i64,
+    /// It had records at that time.
+    is_resumed: bool,
     jitter_ms: i64,
     /// The file is longer than what was written: see `preallocate`.
     preallocated: bool,
@@ -51,10 +53,9 @@ impl Active {
         });
         segment.log.done(place, "create", done)?;
         // The indexes come with their first entries: most partitions are idle.
-        for kind in [Kind::OffsetIndex, Kind::TimeIndex] {
+        for kind in Kind::ALL.into_iter().filter(|it| *it != Kind::Log) {
             place.remove(&file_name(base_offset, kind.suffix()))?;
         }
-        place.remove(&file_name(base_offset, Kind::TxnIndex.suffix()))?;
         if config.preallocate {
             // As Apache Kafka does: the file has its full length, and blocks only where it was written. Where that
             // cannot be had, it grows as it is written.
@@ -89,6 +90,7 @@ impl Active {
             bytes_since_spill: 0,
             first_timestamp: None,
             created: now,
+            is_resumed: 0 < segment.size(),
             jitter_ms: jitter(&segment, config),
             preallocated: false,
             segment,
@@ -120,6 +122,12 @@ impl Active {
         }
         Ok(self.size > 0
             && self.waited(max_timestamp, now)? > config.roll_ms().saturating_sub(self.jitter_ms))
+    }
+
+    /// Whether its first record is older than `lag_ms`. Records that are written with old timestamps do not make every segment overdue.
+    pub(crate) fn is_overdue(&mut self, lag_ms: i64, now: i64) -> Result<bool, Error> {
+        let may_be_old = self.is_resumed || lag_ms < now.saturating_sub(self.created);
+        Ok(0 < self.size && may_be_old && lag_ms < self.waited(now, now)?)
     }
 
     /// How long the segment has been written to, by its records' time if they have one.

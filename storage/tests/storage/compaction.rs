@@ -5,9 +5,12 @@ use std::{
     collections::{BTreeMap, HashMap},
     path::{Path, PathBuf},
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicUsize, Ordering},
+        mpsc,
     },
+    thread,
+    time::Duration,
 };
 
 use protocol::{
@@ -27,6 +30,7 @@ use storage::{
 use crate::{
     common::{NOW, identity, marker, whole_batches},
     faulty::{Fault, FaultyDisk, Random},
+    watched::{Call, watched},
 };
 
 const ROOT: &str = "/data";
@@ -164,6 +168,72 @@ fn content(log: &Log) -> Content {
         };
     }
     content
+}
+
+/// Each rename appends, which would never return if compaction held the writer's lock.
+#[test]
+fn appends_go_on_while_many_segments_are_replaced_and_flushes_wait_for_few() {
+    let (shared, renames) = (Arc::new(OnceLock::<Weak<Log>>::new()), AtomicUsize::new(0));
+    let appender = Arc::clone(&shared);
+    let disk = watched(move |call, path| {
+        let Some(log) = appender.get().and_then(Weak::upgrade) else {
+            return Ok(());
+        };
+        if call == Call::SyncDir {
+            renames.store(0, Ordering::Relaxed);
+        } else if call == Call::Rename && path.extension().is_some_and(|it| it == "log") {
+            assert!(renames.fetch_add(1, Ordering::Relaxed) < 100);
+            let (sender, appended) = mpsc::channel();
+            thread::spawn(move || {
+                sender.send(log.append(&keyed(NOW, &[("k", None)]), 0, NOW).is_ok())
+            });
+            assert_eq!(appended.recv_timeout(Duration::from_secs(20)), Ok(true));
+        }
+        Ok(())
+    });
+    let dir = tempfile::tempdir().unwrap();
+    let directory = open(disk, dir.path());
+    let config = Config {
+        segment_bytes: 1 << 20,
+        segment_ms: 1,
+        ..config()
+    };
+    let log = directory.open_log(NAME, config, NOW).unwrap();
+    for time in (NOW..).step_by(2).take(151) {
+        log.append(&keyed(time, &[("k", Some("v"))]), 0, NOW)
+            .unwrap();
+    }
+    shared.get_or_init(|| Arc::downgrade(&log));
+    compact(&directory, &log, NOW);
+    assert_eq!((log.segment_count(), log.end_offset()), (3, 301));
+}
+
+#[test]
+fn a_rename_that_fails_while_segments_are_replaced_loses_no_record() {
+    let disk = watched(|call, path| {
+        match call == Call::Rename && path.extension().is_some_and(|it| it == "index") {
+            true => Err(std::io::Error::other("planted")),
+            false => Ok(()),
+        }
+    });
+    let dir = tempfile::tempdir().unwrap();
+    let directory = open(disk, dir.path());
+    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    log.append(&keyed(NOW, &[("k", Some("v"))]), 0, NOW)
+        .unwrap();
+    seal(&log, NOW);
+    let (expected, dirty) = (
+        content(&log),
+        log.dirty(None, log.end_offset(), NOW).unwrap(),
+    );
+    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue)
+        .unwrap_err();
+    drop((log, directory));
+    let directory = open(disk::real(), dir.path());
+    assert_eq!(
+        content(&directory.open_log(NAME, config(), NOW).unwrap()),
+        expected
+    );
 }
 
 /// A damaged record in a copy would have a right CRC, and be believed for ever.
@@ -920,7 +990,7 @@ fn readers_go_on_while_segments_are_exchanged() {
             bytes => break whole_batches(bytes.unwrap()),
         }
     };
-    std::thread::scope(|scope| {
+    thread::scope(|scope| {
         let reader = scope.spawn(|| {
             let mut last = 0;
             while last < 499 {

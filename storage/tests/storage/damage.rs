@@ -329,6 +329,23 @@ fn what_a_power_cut_has_torn_is_cut_off_and_kept_beside_the_log() {
     assert_eq!(consume(&log, 0, 1000), ((0..=offset).collect(), None));
 }
 
+/// The batch passes its CRC, and overlaps the flushed one before it.
+#[test]
+fn a_torn_base_offset_takes_no_earlier_batch_along() {
+    let root = tempfile::tempdir().unwrap();
+    let opened = directory(root.path());
+    let log = filled(&opened, small(), 1);
+    opened.flush(&log, COUNT).unwrap();
+    opened.checkpoint().unwrap();
+    log.append(&batch(1, NOW), 0, NOW).unwrap();
+    leave(opened, log, Shutdown::PowerLost);
+    let file = files(root.path()).pop().unwrap();
+    overwrite(&file.path, file.batches[1].1, &[0; 8]);
+    let opened = directory(root.path());
+    let log = opened.open_log(NAME, small(), NOW).unwrap();
+    assert_eq!(consume(&log, 0, 1000), ((0..COUNT).collect(), None));
+}
+
 /// A file system may reserve a whole segment. After a kill it ends in zeros.
 #[test]
 fn zeros_at_the_end_of_a_file_are_no_records() {

@@ -198,7 +198,6 @@ impl FaultyDisk {
     }
 
     /// Another disk with the same content, synced or not.
-    #[allow(dead_code, reason = "the simulations use it")]
     pub(crate) fn copy(&self) -> FaultyDisk {
         FaultyDisk {
             state: Arc::new(Mutex::new(self.state().clone())),

@@ -74,6 +74,8 @@ fn a_log_on_disk_is_kafkas_byte_for_byte() {
                 "00000000000000000000.index",
                 "00000000000000000000.log",
                 "00000000000000000000.timeindex",
+                // The checksums of the next file. Apache Kafka ignores them.
+                "00000000000000000000.txncrc",
                 "00000000000000000000.txnindex",
                 "00000000000000000019.index",
                 "00000000000000000019.log",

@@ -16,6 +16,7 @@ mod log;
 mod model;
 mod readers;
 mod removal;
+mod repair;
 mod retries;
 mod tail;
 mod tiered;

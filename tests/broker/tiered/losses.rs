@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     fs,
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
 
@@ -270,6 +271,53 @@ fn a_segment_that_is_damaged_on_the_leader_is_copied_from_a_follower() {
     cluster.until_offloaded(&t);
     cluster.check(&mut t, 0);
     cluster.until_bucket_has(&[0, 6]);
+}
+
+#[test]
+fn each_field_and_index_of_a_local_segment_is_repaired_from_a_replica_or_from_the_bucket() {
+    let fields = [7, 11, 15, 16, 20, 22, 26, 34, 42, 50, 52, 56, 60, 200];
+    // Both of two replicas are damaged in the same places.
+    for (replicas, victims) in [
+        (&[1][..], &[1][..]),
+        (&[1, 2], &[1]),
+        (&[1, 2], &[2]),
+        (&[1, 2], &[1, 2]),
+    ] {
+        let cluster = Cluster::three(&[]);
+        let mut t = cluster.create_on("t", replicas, &[NO_LOCAL_LIMIT]);
+        t.write_segments(15);
+        cluster.until_bucket_has(&Vec::from_iter((0..15).map(|it| 6 * it)));
+        let targets = fields
+            .map(|it| ("log", 558 + it))
+            .into_iter()
+            .chain([("timeindex", 7)]);
+        let mut originals = Vec::new();
+        for ((suffix, position), base_offset) in targets.zip((0..).step_by(6)) {
+            for path in victims.iter().map(|id| {
+                cluster
+                    .log_dir(*id, &t)
+                    .join(format!("{base_offset:020}.{suffix}"))
+            }) {
+                let bytes = fs::read(&path).unwrap();
+                let file = fs::File::options().write(true).open(&path).unwrap();
+                file.write_all_at(&[bytes[position] ^ 1], position as u64)
+                    .unwrap();
+                originals.push((path, bytes));
+            }
+        }
+        let address = cluster.nodes.addresses(1)[0].to_string();
+        until(|| {
+            run(
+                &["scrub", "--bootstrap-server", &address, "--topic", "t"],
+                "",
+            )
+            .2 == 0
+        });
+        for (path, bytes) in originals {
+            assert!(fs::read(&path).unwrap() == bytes, "{path:?}");
+        }
+        cluster.check(&mut t, 0);
+    }
 }
 
 #[test]

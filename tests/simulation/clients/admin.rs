@@ -1,6 +1,7 @@
 //! The requests of an operator. Each is sent once, and returns `None` unless it is known to have succeeded.
 
 use balancer::status::Call;
+use client::scrub;
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, AlterReplicaLogDirsRequest, BrokerId, DeleteRecordsRequest,
     DeleteTopicsRequest, DescribeQuorumRequest, ElectLeadersRequest,
@@ -91,6 +92,14 @@ impl Client {
                 .partitions[0]
                 .error_code,
         )
+    }
+
+    pub(crate) async fn scrub(
+        &mut self,
+        broker: i32,
+        call: &scrub::Call,
+    ) -> Option<scrub::Progress> {
+        scrub::Progress::of(&self.call(broker, 2, &call.request()).await?)?.ok()
     }
 
     pub(crate) async fn call_balancer(&mut self, call: &Call) -> Option<()> {

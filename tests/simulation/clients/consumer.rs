@@ -60,7 +60,9 @@ async fn fetch(client: &mut Client, partition: Partition, mut offset: i64) -> Op
             Some(_) => break,
             None => {
                 let (records, next_offset) = read_committed(data);
-                let records = records.into_iter().filter(|(at, _)| offset <= *at);
+                let records = records
+                    .into_iter()
+                    .filter(|(at, value)| offset <= *at && !value.is_empty());
                 return Some(Read {
                     began,
                     offsets: offset..next_offset.unwrap_or(offset),

@@ -101,11 +101,20 @@ pub(super) async fn run(mut client: Client, mut pace: Pace, bursts: Range<u32>) 
 pub(crate) async fn write_once(client: &mut Client, partition: Partition) -> Option<i64> {
     let records = client.judge.send(partition, None, None, 1);
     let batch = build(Builder::new(), records.clone(), clock::now());
+    let offset = produce(client, partition, batch).await;
+    offset.inspect(|_| client.judge.acknowledge(records, offset))
+}
+
+/// One attempt. Returns the base offset.
+pub(crate) async fn produce(
+    client: &mut Client,
+    partition: Partition,
+    batch: Bytes,
+) -> Option<i64> {
     let request = produce_request(partition.topic, partition.index, batch);
     let response = client.call(client.leader(partition)?, 11, &request).await?;
     let response = &response.responses[0].partition_responses[0];
-    let offset = (response.error_code == 0).then_some(response.base_offset);
-    offset.inspect(|_| client.judge.acknowledge(records, offset))
+    (response.error_code == 0).then_some(response.base_offset)
 }
 
 impl Producer {

@@ -239,7 +239,7 @@ impl File for OpenFile {
     }
 
     fn resident(&self, _position: u64, _size: usize) -> bool {
-        random::chance(90)
+        !self.volume.state().evicted.remove(&self.inode) && random::chance(90)
     }
 
     fn send(&self, socket: BorrowedFd<'_>, position: u64, size: usize) -> io::Result<usize> {

@@ -9,7 +9,10 @@ use bytes::Bytes;
 use protocol::batch::{Batch, Header};
 use tracing::info;
 
-use super::{Exception, History, Judge, RecordId, has_own_key, members::Members};
+use super::{
+    Exception, History, Judge, RecordId, has_own_key,
+    members::{Event, Members},
+};
 use crate::{
     clients::{GROUPS, consumer::id_of},
     common::values,
@@ -28,6 +31,8 @@ pub(crate) struct Copies {
     members: Members,
     /// What each replica had when it last left the ISR and the ELR.
     at_leaving: BTreeMap<(String, i32), BTreeSet<BatchId>>,
+    /// How far DeleteRecords was acknowledged when each replica last joined the ELR.
+    deleted_before_elr: BTreeMap<(String, i32), i64>,
 }
 
 impl Copies {
@@ -37,14 +42,37 @@ impl Copies {
             destroyed: BTreeMap::new(),
             members: Members::new(),
             at_leaving: BTreeMap::new(),
+            deleted_before_elr: BTreeMap::new(),
         }
     }
 
-    pub(crate) fn follow_metadata(&mut self, nodes: &BTreeMap<i32, Node>) {
-        for (partition, id) in nodes.values().flat_map(|it| self.members.follow(it)) {
-            let held = batches(&nodes[&id], |it| it == partition);
-            self.at_leaving
-                .insert((partition, id), held.into_keys().collect());
+    pub(crate) fn follow_metadata(&mut self, judge: &Judge, nodes: &BTreeMap<i32, Node>) {
+        for (partition, id, event) in nodes.values().flat_map(|it| self.members.follow(it)) {
+            let mut history = judge.history();
+            let deletion = history
+                .deletions
+                .iter_mut()
+                .find(|(it, _)| it.to_string() == partition)
+                .map(|(_, it)| it);
+            match event {
+                Event::Left => {
+                    let held = batches(&nodes[&id], |it| it == partition);
+                    self.at_leaving
+                        .insert((partition, id), held.into_keys().collect());
+                }
+                Event::JoinedElr => {
+                    _ = self
+                        .deleted_before_elr
+                        .insert((partition, id), deletion.map_or(0, |it| it.acknowledged))
+                }
+                Event::ElectedFromElr => {
+                    let known = self.deleted_before_elr[&(partition, id)];
+                    if let Some(deletion) = deletion.filter(|it| known < it.acknowledged) {
+                        deletion.acknowledged = known;
+                        history.count(Exception::MissedDeletion);
+                    }
+                }
+            }
         }
     }
 
@@ -70,7 +98,7 @@ impl Copies {
         is_snapshot: bool,
         fault: impl FnOnce(),
     ) {
-        self.follow_metadata(nodes);
+        self.follow_metadata(judge, nodes);
         let mut gone = batches(victim, is_partition);
         fault();
         let left = batches(victim, is_partition);
@@ -136,12 +164,16 @@ pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Opt
     let offsets = offsets.unwrap_or(0..ends.min().unwrap_or(0));
     // Each replica compacts at its own time. No internal topic fills a segment in a run.
     let is_compacted = partition.starts_with(COMPACTED);
-    let must_stay = |it: &Batch| {
-        !is_compacted || !it.header().is_transactional() && records(it).any(has_own_key)
-    };
     let identities = |log: &BTreeMap<BatchId, Batch>| {
-        let headers = log.values().filter(|it| must_stay(it)).map(Batch::header);
-        let headers = headers.filter(|it| offsets.contains(&it.last_offset()));
+        let batches = log
+            .values()
+            .filter(|it| offsets.contains(&it.header().last_offset()));
+        let batches = if is_compacted {
+            lasting(batches)
+        } else {
+            batches.collect()
+        };
+        let headers = batches.into_iter().map(Batch::header);
         BTreeSet::from_iter(headers.map(|it| {
             (
                 it.base_offset,
@@ -158,6 +190,30 @@ pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Opt
             );
         }
     }
+}
+
+/// The committed batches that no compaction may remove: those with a key that is neither written again nor deleted.
+fn lasting<'a>(batches: impl DoubleEndedIterator<Item = &'a Batch>) -> Vec<&'a Batch> {
+    let (mut commits, mut later_keys) = (BTreeMap::new(), BTreeSet::new());
+    let lasts = |batch: &&Batch| {
+        let header = batch.header();
+        let Some(first) = batch.records(1 << 20).unwrap().next().map(Result::unwrap) else {
+            return false;
+        };
+        if header.is_control() {
+            commits.insert(header.producer_id, first.key.unwrap()[3] == 1);
+            return false;
+        }
+        match first.value.as_ref().is_none_or(Bytes::is_empty) {
+            true => later_keys.insert(first.key) && first.value.is_some(),
+            false => {
+                records(batch).any(has_own_key)
+                    && (!header.is_transactional()
+                        || commits.get(&header.producer_id) == Some(&true))
+            }
+        }
+    };
+    batches.rev().filter(lasts).collect()
 }
 
 /// The batches of each log, up to its first damaged or missing one.
@@ -185,6 +241,7 @@ fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, B
 fn records(batch: &Batch) -> impl Iterator<Item = RecordId> {
     values(batch.bytes().clone())
         .into_iter()
+        .filter(|(_, value)| !value.is_empty())
         .map(|(_, value)| id_of(&value))
 }
 

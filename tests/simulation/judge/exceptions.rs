@@ -12,15 +12,18 @@ pub(crate) enum Exception {
     CoordinatorState,
     /// A partition has waited for the operator, after the disk of one of its replicas was replaced. This excuses no loss.
     ForcedElection,
+    /// The new leader has been in the ELR since before a DeleteRecords was acknowledged. This excuses no loss.
+    MissedDeletion,
 }
 
 impl Exception {
-    pub(super) const ALL: [Self; 5] = [
+    pub(super) const ALL: [Self; 6] = [
         Self::EveryDisk,
         Self::OutsideIsr,
         Self::Snapshot,
         Self::CoordinatorState,
         Self::ForcedElection,
+        Self::MissedDeletion,
     ];
 
     pub(super) fn sentence(self) -> &'static str {
@@ -36,6 +39,9 @@ impl Exception {
             }
             Self::CoordinatorState => {
                 "If every disk loses one of these, an offset can go back, and a transaction can tear or hang"
+            }
+            Self::MissedDeletion => {
+                "An eligible leader replica that was down during DeleteRecords brings those records back if it is elected"
             }
             Self::ForcedElection => {
                 "A partition can wait for an operator if a replica that may have had more is empty or restored"

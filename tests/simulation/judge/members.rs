@@ -19,6 +19,14 @@ pub(super) struct Members {
     current: BTreeMap<String, BTreeSet<i32>>,
 }
 
+/// What has happened to a replica.
+pub(super) enum Event {
+    /// It is in neither the ISR nor the ELR any more.
+    Left,
+    JoinedElr,
+    ElectedFromElr,
+}
+
 impl Members {
     pub(super) fn new() -> Self {
         Self {
@@ -41,13 +49,13 @@ impl Members {
             .is_some_and(|it| it.iter().eq([&id]))
     }
 
-    /// Reads what the node has appended. Returns the replicas that have left.
-    pub(super) fn follow(&mut self, node: &Node) -> Vec<(String, i32)> {
+    /// Reads what the node has appended. Each event comes with its partition and its broker.
+    pub(super) fn follow(&mut self, node: &Node) -> Vec<(String, i32, Event)> {
         if node.process().is_none() {
             self.positions.remove(&node.id);
             return Vec::new();
         }
-        let (position, mut left) = (self.positions.entry(node.id).or_default(), Vec::new());
+        let (position, mut events) = (self.positions.entry(node.id).or_default(), Vec::new());
         let mut rest = Bytes::from(node.disks.0[0].metadata_from(*position));
         while let Ok(header) = Header::parse(&rest)
             && header.size <= rest.len()
@@ -65,6 +73,20 @@ impl Members {
             for topic in self.image.topics_changed_since(&before) {
                 for (index, it) in &topic.partitions {
                     let name = format!("{}-{index}", topic.name);
+                    let was_eligible = |id: &i32| {
+                        before
+                            .partition(&topic.name, *index)
+                            .is_some_and(|it| it.eligible_leader_replicas.contains(id))
+                    };
+                    let joined = it
+                        .eligible_leader_replicas
+                        .iter()
+                        .filter(|id| !was_eligible(id));
+                    events.extend(joined.map(|id| (name.clone(), *id, Event::JoinedElr)));
+                    events.extend(
+                        was_eligible(&it.leader)
+                            .then(|| (name.clone(), it.leader, Event::ElectedFromElr)),
+                    );
                     let now = BTreeSet::from_iter(
                         it.isr.iter().chain(&it.eligible_leader_replicas).copied(),
                     );
@@ -72,10 +94,14 @@ impl Members {
                         .current
                         .insert(name.clone(), now.clone())
                         .unwrap_or_default();
-                    left.extend(before.difference(&now).map(|id| (name.clone(), *id)));
+                    events.extend(
+                        before
+                            .difference(&now)
+                            .map(|id| (name.clone(), *id, Event::Left)),
+                    );
                 }
             }
         }
-        left
+        events
     }
 }

@@ -4,6 +4,7 @@ use maud::html;
 
 use super::{
     disk::Disk,
+    scrub,
     survey::{Broker, Quorum, Survey},
 };
 use crate::{
@@ -47,6 +48,12 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
     if let Some(broker) = broker {
         findings.extend(last_words(id, broker, survey.now));
         findings.extend(broker.hung_directories.iter().map(|path| hang(id, path)));
+        findings.extend(
+            broker
+                .scrubs
+                .iter()
+                .filter_map(|it| scrub::finding_of(id, it)),
+        );
         findings.extend(Disk::all(id, broker).filter_map(|disk| disk.finding()));
         if let Some(status) = &broker.status {
             if broker.lacks_directories && !broker.is_kafka() {

@@ -7,7 +7,7 @@ use security::acl::Operation;
 
 use super::{
     disk::{self, Disk},
-    findings,
+    findings, scrub,
     survey::{Broker, Quorum, Survey},
 };
 use crate::{
@@ -88,6 +88,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         @if let Some(broker) = broker.filter(|_| status.is_some()) {
             (ui::card("Disks", disk::table(&cx, Disk::all(id, broker).collect())))
             @if let Some(filling) = filling { (ui::card("What fills the disks", filling)) }
+            @if !broker.scrubs.is_empty() { (scrub::card(&broker.scrubs)) }
             @if !broker.is_kafka() { (charts(broker)) }
         } @else if let Some((broker, state)) = broker.and_then(|it| Some((it, it.last_state.as_ref()?))) {
             (ui::card("Last state", last_state(&cx, state)))

@@ -22,7 +22,7 @@ use crate::{
         Refusal,
         history::{History, Line, Lines, Subject},
         last_state::{LastState, LastStates},
-        status::{APACHE_KAFKA, FullDirectories, HungDirectories, NodeStatus, Status},
+        status::{APACHE_KAFKA, FullDirectories, HungDirectories, NodeStatus, Scrubs, Status},
     },
 };
 
@@ -53,6 +53,7 @@ pub(crate) struct Broker {
     pub(crate) last_state: Option<LastState>,
     pub(crate) full_directories: Vec<String>,
     pub(crate) hung_directories: Vec<String>,
+    pub(crate) scrubs: Vec<client::scrub::Status>,
     /// It has not said whether a directory is full, or whether one hangs.
     pub(crate) lacks_directories: bool,
 }
@@ -90,10 +91,11 @@ impl Survey {
         let history = History {
             subject: Subject::Node,
         };
-        let (statuses, full, hung, histories, quorum, last_states) = tokio::join!(
+        let (statuses, full, hung, scrubs, histories, quorum, last_states) = tokio::join!(
             cx.query_all(&Status),
             cx.query_all(&FullDirectories),
             cx.query_all(&HungDirectories),
+            cx.query_all(&Scrubs),
             cx.query_all(&history),
             Quorum::describe(cx),
             last_states(cx)
@@ -103,6 +105,7 @@ impl Survey {
         let mut refusals = BTreeMap::from_iter(statuses.missing);
         let mut full = BTreeMap::from_iter(full.reports);
         let mut hung = BTreeMap::from_iter(hung.reports);
+        let mut scrubs = BTreeMap::from_iter(scrubs.reports);
         let mut histories = BTreeMap::from_iter(histories.reports);
         let brokers = image.brokers.iter().map(|(id, registered)| {
             let states = last_states.iter().filter(|it| it.node == *id);
@@ -124,6 +127,7 @@ impl Survey {
                 lacks_directories: !(full.contains_key(id) && hung.contains_key(id)),
                 status: statuses_by_id.remove(id),
                 hung_directories: hung.remove(id).unwrap_or_default(),
+                scrubs: scrubs.remove(id).unwrap_or_default(),
                 lines,
                 full_directories: full.remove(id).unwrap_or_default(),
             };

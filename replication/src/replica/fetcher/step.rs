@@ -14,11 +14,11 @@ use kafka_protocol::{
 };
 use network::{peer, peer::Peer, task};
 use protocol::{error::ErrorCode, extensions::tag};
-use storage::producers::Producers;
+use storage::{log::first_gap, producers::Producers};
 
 use super::Fetcher;
 use crate::{
-    partition::{Error as PartitionError, Partition},
+    partition::{Error as PartitionError, LeaderPurge, Partition},
     replica::{
         answer::{Answer, FetchError},
         fetchers::Lane,
@@ -66,6 +66,24 @@ impl Fetcher {
             }
             answer => answer?,
         };
+        if let Answer::Records(batches, leader) = &answer
+            && let Some(gap) = first_gap(asked.position.offset, batches)
+            && partition.log().config().compact
+            && let Some(field) = self
+                .request_field(peer, partition, asked, tag::PURGES)
+                .await?
+            && let Some(purge) =
+                LeaderPurge::decode(&field).filter(|it| partition.would_miss(*it, gap))
+        {
+            // These batches may be from before the purge.
+            let position = partition.append_fetched(&asked, &[], *leader, now)?;
+            if partition.log().start_offset() == position.offset {
+                partition.note_copied_after(purge);
+                return Ok(position);
+            }
+            partition.request_copy(purge);
+            return Err(FetchError::Later("it has removed tombstones that this replica may lack, which first copies its records anew".to_owned()));
+        }
         let has_records = answer.has_records();
         if has_records && !partition.log().knows_producers() {
             // This reads the log from its last producer snapshot on.
@@ -92,13 +110,27 @@ impl Fetcher {
         }
     }
 
-    /// The leader's producer state. `None` if the leader does not send it, as Apache Kafka and earlier releases.
     async fn producer_state(
         &self,
         peer: &mut Peer,
         partition: &Partition,
         wanted: Wanted,
     ) -> Result<Option<Producers>, FetchError> {
+        let snapshot = self
+            .request_field(peer, partition, wanted, tag::PRODUCER_STATE)
+            .await?;
+        let decoded = snapshot.map(|it| Producers::decode(&it)).transpose();
+        decoded.map_err(|why| FetchError::Unusable(why.to_owned()))
+    }
+
+    /// A tagged field of OffsetForLeaderEpoch. `None` if the leader does not send it, as Apache Kafka and earlier releases.
+    async fn request_field(
+        &self,
+        peer: &mut Peer,
+        partition: &Partition,
+        wanted: Wanted,
+        tag: i32,
+    ) -> Result<Option<Bytes>, FetchError> {
         // Earlier versions have no tagged fields.
         let version = peer.version::<OffsetForLeaderEpochRequest>(OFFSET_FOR_LEADER_EPOCH);
         if version.ok() != Some(OFFSET_FOR_LEADER_EPOCH) {
@@ -115,7 +147,7 @@ impl Fetcher {
         let request = OffsetForLeaderEpochRequest::default()
             .with_replica_id(BrokerId(settings.node_id))
             .with_topics(vec![topic])
-            .with_unknown_tagged_field(tag::PRODUCER_STATE, Bytes::new());
+            .with_unknown_tagged_field(tag, Bytes::new());
         let response = peer.call(OFFSET_FOR_LEADER_EPOCH, &request, settings.patience);
         let response = response
             .await
@@ -124,9 +156,7 @@ impl Fetcher {
         if let Some(code) = results.find_map(|it| ErrorCode::try_from_code(it.error_code)) {
             return Err(FetchError::Later(format!("OffsetForLeaderEpoch: {code:?}")));
         }
-        let snapshot = response.unknown_tagged_fields.get(&tag::PRODUCER_STATE);
-        let decoded = snapshot.map(|it| Producers::decode(it)).transpose();
-        decoded.map_err(|why| FetchError::Unusable(why.to_owned()))
+        Ok(response.unknown_tagged_fields.get(&tag).cloned())
     }
 
     async fn list_offset(

@@ -120,8 +120,8 @@ impl<M: Machine> Runtime<M> {
         Ok(())
     }
 
-    /// Replays the partition from its first record to its last, and skips damaged batches. Apache Kafka serves no group of a partition that
-    /// has one.
+    /// Replays the partition from its first record to its last, and skips damaged batches that cannot be repaired. Apache Kafka serves
+    /// no group of a partition that has one.
     fn load(&self, shard: &Shard<M>) -> Result<Loaded<M>, LoadError> {
         let log = shard.partition.log();
         let end = log.end_offset();
@@ -132,7 +132,7 @@ impl<M: Machine> Runtime<M> {
         while offset < end {
             let read = log.read(offset, LOAD_BYTES, true, end);
             let mut bytes = match read.and_then(|slice| slice.read()) {
-                Err(damage @ Error::Corrupt { .. }) => {
+                Err(damage @ Error::Corrupt { .. }) if !shard.partition.awaits_repair(&damage) => {
                     offset = skip_damage(shard, &log, offset, &damage)?;
                     continue;
                 }

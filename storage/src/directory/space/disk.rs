@@ -163,6 +163,10 @@ impl Disk for Spaces {
         self.disk.open_to_read(path)
     }
 
+    fn read_past_cache(&self, path: &Path, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        self.disk.read_past_cache(path, buffer, position)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         self.disk.list(dir)
     }

@@ -1,0 +1,35 @@
+//! What a node's scrub has checked, found and repaired (pure).
+
+use client::scrub::Status;
+use maud::{Markup, html};
+
+use crate::{
+    pages::words::{counted, finding, node},
+    ui::{self, Finding, Level, fmt},
+};
+
+/// The node's page names more.
+const NAMED_MAX: usize = 3;
+
+pub(super) fn finding_of(id: i32, status: &Status) -> Option<Finding> {
+    let sentence = html! {
+        (node(id)) " has " (counted(status.damaged_count, "damaged segment", "damaged segments")) "."
+        @for file in status.damaged.iter().take(NAMED_MAX) { " " (file) "." }
+    };
+    (0 < status.damaged_count).then(|| finding(Level::Critical, sentence))
+}
+
+pub(super) fn card(statuses: &[Status]) -> Markup {
+    let of = |status: &Status| {
+        html! {
+            (ui::facts(&[
+                ("Directory", html! { code { (status.directory) } }),
+                ("Last full pass", status.last_pass_ms.map_or(html! { "none yet" }, fmt::time)),
+                ("Checked since the start", html! { (fmt::bytes(status.checked_bytes)) }),
+                ("Damaged files", html! { (status.found) " found, " (status.repaired) " repaired" }),
+            ]))
+            @for file in &status.damaged { p { (file) "." } }
+        }
+    };
+    ui::card("Scrub", html! { @for status in statuses { (of(status)) } })
+}

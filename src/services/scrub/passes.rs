@@ -1,0 +1,103 @@
+//! The slow passes over all logs of a directory.
+
+use std::{
+    sync::Arc,
+    thread,
+    time::{Duration, Instant},
+};
+
+use network::clock;
+use storage::compaction::Flow;
+
+use super::{Scrubber, id_of};
+
+/// The time before the first pass, the least time between two, and the most work that a crash can undo.
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// The pause after a pass is so many times as long as the pass, so that an idle node stays idle.
+const PAUSE_FACTOR: i64 = 1000;
+const PAUSE_MAX_MS: i64 = 86_400_000;
+
+/// An active segment is checked if it has had no write for so long. Reading past the page cache would force its writes out.
+const QUIET_MS: i64 = 3_600_000;
+
+/// Opening the files of a segment counts as reading so many bytes.
+const SEGMENT_COST: usize = 64 << 10;
+
+/// A stop waits for the rate limit for at most so long.
+const SLEEP_MAX: Duration = Duration::from_millis(50);
+
+impl Scrubber {
+    pub(super) async fn run_passes(self: &Arc<Self>) {
+        while let Some(()) = self.host.until_stop(tokio::time::sleep(MINUTE)).await {
+            // A longer wait means that the clock was set back.
+            let wait_ms = self.state().note.next_pass_ms.saturating_sub(clock::now());
+            if !(1..=PAUSE_MAX_MS).contains(&wait_ms) && self.pace(0) == Flow::Continue {
+                self.blocking(Self::pass).await;
+            }
+        }
+    }
+
+    fn pass(&self) {
+        let (began, resumed) = (Instant::now(), self.state().note.position);
+        let (first, mut saved) = (resumed.unwrap_or_default(), began);
+        for partition in self
+            .partitions()
+            .into_iter()
+            .filter(|it| first <= id_of(it, i64::MAX))
+        {
+            let mut offset = if id_of(&partition, first.2) == first {
+                first.2
+            } else {
+                0
+            };
+            // A log that grows faster than it is checked must not hold up the others.
+            let end = partition.log().end_offset();
+            while let Some(base_offset) = partition
+                .log()
+                .next_segment(offset..end, clock::now() - QUIET_MS)
+            {
+                self.state().note.position = Some(id_of(&partition, base_offset));
+                if MINUTE < saved.elapsed() {
+                    self.save();
+                    saved = Instant::now();
+                }
+                // An error is logged, and the next pass tries again.
+                let _ = self.check(&partition, base_offset, &mut |bytes| self.pace(bytes));
+                if self.pace(SEGMENT_COST) == Flow::Stop {
+                    return self.save();
+                }
+                offset = base_offset + 1;
+            }
+        }
+        let (now, pause_ms) = (
+            clock::now(),
+            clock::millis(began.elapsed()).saturating_mul(PAUSE_FACTOR),
+        );
+        let mut state = self.state();
+        (state.note.position, state.note.last_pass_ms) = (None, Some(now));
+        state.note.next_pass_ms = now + pause_ms.min(PAUSE_MAX_MS);
+        drop(state);
+        // Repeating a short pass after a restart costs less than a sync after each.
+        if resumed.is_some() || Duration::from_secs(1) < began.elapsed() {
+            self.save();
+        }
+    }
+
+    /// Sleeps for as long as so many bytes take at the rate, which may change meanwhile.
+    fn pace(&self, bytes: usize) -> Flow {
+        let began = Instant::now();
+        loop {
+            let rate = self.host.config().scrub_bytes_per_second();
+            if rate == 0 || self.flow() == Flow::Stop {
+                return Flow::Stop;
+            }
+            match Duration::from_secs_f64(bytes as f64 / rate as f64)
+                .saturating_sub(began.elapsed())
+            {
+                Duration::ZERO => return Flow::Continue,
+                left => thread::sleep(left.min(SLEEP_MAX)),
+            }
+        }
+    }
+}

@@ -1,0 +1,28 @@
+//! A directory's part in the scrub: the signal that a reader has met damage, and the note that outlasts a restart.
+
+use super::Directory;
+use crate::{error::Error, files::read_small};
+
+const NOTE: &str = ".sordini_scrub";
+
+#[doc(hidden)]
+impl Directory {
+    /// Has `wake` called whenever a log gets a [suspect](crate::log::Log::take_suspects). Only the first caller is served.
+    pub fn when_suspected(&self, wake: impl Fn() + Send + Sync + 'static) {
+        let _ = self.volume.on_suspect.set(Box::new(wake));
+    }
+
+    pub fn wake_repairs(&self) {
+        self.volume.on_suspect.get().inspect(|wake| wake());
+    }
+
+    /// `None` if there is none that can be read.
+    pub fn scrub_note(&self) -> Option<Vec<u8>> {
+        read_small(&*self.volume.disk, &self.path().join(NOTE)).ok()?
+    }
+
+    /// Replaces the note, durably. A failure takes the directory offline.
+    pub fn set_scrub_note(&self, note: &[u8]) -> Result<(), Error> {
+        self.volume.replace(&self.path().join(NOTE), note)
+    }
+}

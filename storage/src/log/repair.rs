@@ -1,0 +1,252 @@
+//! Rewrites a damaged segment with new indexes, and with the damaged batches from another replica.
+//!
+//! - Nothing changes until every batch of the copy has passed its checks, and the copy is on the disk.
+//! - Two logs with the same leader epoch at an offset have the same history up to there. Other batches are refused.
+//! - Replicas compact at their own times. A part of one log within another could bring back a deleted key, so a compacted log that
+//!   differs in the damaged range is [copied anew](Log::copy_anew) as a whole.
+
+mod anew;
+mod copy;
+
+use std::{slice, sync::atomic::Ordering};
+
+use protocol::batch::{Batch, Header};
+
+use self::copy::Copy;
+use super::{Findings, Log, first_gap};
+use crate::{
+    compaction::Pace,
+    error::Error,
+    read::{Damage, Part, Walk},
+};
+
+/// Another copy of a log's records.
+#[doc(hidden)]
+pub trait Replica {
+    /// Committed batches with valid CRCs, from the one with this offset on.
+    ///
+    /// # Errors
+    /// [`Unrepaired::NoCopy`] if it lacks them too, or [`Unrepaired::Unavailable`].
+    fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired>;
+
+    fn is_in_sync(&self) -> bool;
+}
+
+/// Why a repair has changed nothing.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+pub enum Unrepaired {
+    #[error("no other replica has these records intact")]
+    NoCopy,
+    #[error("another replica may have these records, but cannot serve them now")]
+    Unavailable,
+    #[error("the other replicas have compacted these records differently")]
+    Compacted,
+    /// Or the caller has stopped the repair.
+    #[error("the segment has changed since it was checked")]
+    Stale,
+    #[error(transparent)]
+    Storage(#[from] Error),
+}
+
+/// What takes the place of a [`Damage`].
+enum Patch<'a> {
+    /// Its records are deleted.
+    Nothing,
+    From(&'a dyn Replica),
+    /// The same batch, with this header.
+    Header(Header),
+}
+
+#[doc(hidden)]
+impl Log {
+    /// Waits for the disk, for the replicas and for a compaction in progress.
+    pub fn repair(
+        &self,
+        findings: &Findings,
+        replicas: &[&dyn Replica],
+        now: i64,
+        pace: Pace<'_>,
+    ) -> Result<(), Unrepaired> {
+        let (segment, sources) = (&findings.segment, slice::from_ref(&findings.segment));
+        if !self.still_has(sources, findings.truncations) {
+            return Err(Unrepaired::Stale);
+        }
+        let patches = findings.damages.iter().map(|it| {
+            Ok((
+                it.positions.clone(),
+                self.find_patch(findings, it, replicas)?,
+            ))
+        });
+        let mut patches = match patches.collect::<Result<Vec<_>, _>>() {
+            Err(Unrepaired::Compacted) => return self.copy_from_any(replicas, now, pace),
+            patches => patches?.into_iter(),
+        };
+        let _no_compaction = self.keep_from_compaction();
+        self.close_segment(segment.base_offset, now)?;
+        let (_, size, expected) = self
+            .segment_at(segment.base_offset)
+            .ok_or(Unrepaired::Stale)?;
+        let mut copy = Copy::begin(
+            self,
+            sources,
+            expected.end_offset,
+            self.aborts_from(segment, now)?,
+            now,
+            pace,
+        )?;
+        let mut walk = Walk::past_cache(segment, size);
+        while let Some(part) = walk.next_part(&expected)? {
+            let (at, header) = match part {
+                Part::Intact(at, header) => (at, header),
+                Part::Damaged(damage) => match patches
+                    .find(|(it, _)| *it == damage.positions)
+                    .ok_or(Unrepaired::Stale)?
+                    .1
+                {
+                    Patch::Header(header) => (damage.positions.start, header),
+                    Patch::From(replica) => {
+                        self.fetch_patch(findings, &damage, replica, |it| {
+                            copy.push(it.header(), it)
+                        })?;
+                        continue;
+                    }
+                    Patch::Nothing => continue,
+                },
+            };
+            let batch = Batch::parse(walk.batch(at, header.size)?.to_vec().into());
+            copy.push(&header, &batch.or(Err(Unrepaired::Stale))?)?;
+        }
+        if let (Some((_, Patch::From(replica))), Some(lost_end)) = (
+            patches.find(|(it, _)| it.is_empty()),
+            findings.damages.last(),
+        ) {
+            self.fetch_patch(findings, lost_end, replica, |it| copy.push(it.header(), it))?;
+        }
+        copy.finish(findings.truncations, None)?;
+        let has_missed_marker = self
+            .producer_state(now)?
+            .has_ended_in(&copy.aborts.producers, expected.end_offset);
+        if (has_missed_marker || segment.was_replayed.load(Ordering::Relaxed))
+            && findings.damages.iter().any(|it| it.header.is_none())
+        {
+            // The producer state may lack what the damaged batches say.
+            self.forget_producers(&mut *self.writer()?, segment.base_offset)?;
+            self.load_producers(now)?;
+        }
+        Ok(())
+    }
+
+    /// How often segments were repaired since the log was opened.
+    pub fn repair_count(&self) -> u64 {
+        self.repair_count.load(Ordering::Relaxed)
+    }
+
+    /// Rolls the log unless its active segment begins after `offset`.
+    fn close_segment(&self, offset: i64, now: i64) -> Result<(), Error> {
+        let mut writer = self.writer()?;
+        let end = writer.next_offset;
+        match writer.active.segment.base_offset <= offset {
+            true => self.roll(&mut writer, end, &self.config(), now),
+            false => Ok(()),
+        }
+    }
+
+    fn find_patch<'a>(
+        &self,
+        findings: &Findings,
+        damage: &Damage,
+        replicas: &[&'a dyn Replica],
+    ) -> Result<Patch<'a>, Unrepaired> {
+        if damage.offsets.end <= self.start_offset() {
+            return Ok(Patch::Nothing);
+        }
+        if let Some(header) = damage.header {
+            let leader_epoch = self.true_epoch(findings, &header, replicas)?;
+            return Ok(Patch::Header(Header {
+                leader_epoch,
+                ..header
+            }));
+        }
+        let mut reason = Unrepaired::NoCopy;
+        for replica in replicas {
+            match self.fetch_patch(findings, damage, *replica, |_| Ok(())) {
+                Ok(()) => return Ok(Patch::From(*replica)),
+                Err(Unrepaired::NoCopy) => (),
+                Err(_) if matches!(reason, Unrepaired::Compacted) => (),
+                Err(other) => reason = other,
+            }
+        }
+        Err(reason)
+    }
+
+    /// The batch and the checkpoint name different epochs. The checkpoint is right unless a replica in sync agrees with the batch.
+    fn true_epoch(
+        &self,
+        findings: &Findings,
+        own: &Header,
+        replicas: &[&dyn Replica],
+    ) -> Result<i32, Unrepaired> {
+        let (epoch, offset) = (own.leader_epoch, own.base_offset);
+        for replica in replicas.iter().filter(|it| it.is_in_sync()) {
+            let batches = match replica.fetch(offset.max(self.start_offset())) {
+                Err(Unrepaired::NoCopy) => continue,
+                batches => batches?,
+            };
+            if batches
+                .first()
+                .map(Batch::header)
+                .is_some_and(|it| (it.leader_epoch, it.base_offset) == (epoch, offset))
+            {
+                self.correct_epochs(
+                    offset..own.next_offset(),
+                    &[(epoch, offset)],
+                    findings.truncations,
+                )?;
+            }
+            break;
+        }
+        Ok(self.epoch_at(own.last_offset()).unwrap_or(epoch))
+    }
+
+    /// Passes the replica's batches at the damaged offsets to `take`. Fails unless they are those that this log had.
+    fn fetch_patch(
+        &self,
+        findings: &Findings,
+        damage: &Damage,
+        replica: &dyn Replica,
+        mut take: impl FnMut(&Batch) -> Result<(), Unrepaired>,
+    ) -> Result<(), Unrepaired> {
+        let (mut floor, end) = (damage.offsets.start, damage.offsets.end);
+        let (mut offset, mut size, mut is_compacted) =
+            (floor.max(self.start_offset()), 0, self.config().compact);
+        while offset < end {
+            let mut batches = replica.fetch(offset)?;
+            let next = batches.last().map(|it| it.header().next_offset());
+            let next = next
+                .filter(|it| offset < *it)
+                .ok_or(Unrepaired::Unavailable)?;
+            batches.retain(|it| it.header().base_offset < end);
+            is_compacted |= first_gap(offset, &batches).is_some();
+            for batch in &batches {
+                let header = batch.header();
+                let epoch = findings.expected.epochs.at(header.last_offset());
+                if header.base_offset < floor
+                    || !epoch.map_or(replica.is_in_sync(), |it| it == header.leader_epoch)
+                {
+                    return Err(Unrepaired::NoCopy);
+                }
+                take(batch)?;
+                (floor, size) = (header.next_offset(), size + header.size as u64);
+            }
+            offset = next;
+        }
+        let has_same_size =
+            0 < size && floor <= end && damage.positions.start + size == damage.positions.end;
+        match has_same_size || !is_compacted && floor == end {
+            true => Ok(()),
+            false if self.config().compact => Err(Unrepaired::Compacted),
+            false => Err(Unrepaired::NoCopy),
+        }
+    }
+}

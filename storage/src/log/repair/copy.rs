@@ -1,0 +1,179 @@
+//! The new segments of a repair, while they are written.
+
+use std::{
+    io::IoSlice,
+    mem,
+    sync::{Arc, atomic::Ordering},
+};
+
+use protocol::batch::{Batch, HEADER_SIZE, Header};
+
+use super::Unrepaired;
+use crate::{
+    aborted::Aborts,
+    compaction::{Flow, Pace},
+    directory::space::Purpose,
+    error::Error,
+    log::{Log, scrub::STEP_BYTES, swap::Swap},
+    segment::{Active, Segment},
+};
+
+/// Positions in an index have 31 bits.
+const SEGMENT_BYTES_MAX: u64 = i32::MAX as u64;
+
+/// It has a segment for each source, so that the producer snapshots stay valid. Its files are removed unless it is finished.
+pub(super) struct Copy<'a, 'b> {
+    log: &'a Log,
+    sources: &'a [Arc<Segment>],
+    /// The sources whose copies have not begun.
+    ahead: &'a [Arc<Segment>],
+    /// Ends with that of `active`.
+    segments: Vec<Arc<Segment>>,
+    active: Active,
+    next_offset: i64,
+    end_offset: i64,
+    /// The batches for the next write.
+    headers: Vec<Header>,
+    bytes: Vec<u8>,
+    pub(super) aborts: Aborts,
+    now: i64,
+    pace: Pace<'b>,
+}
+
+impl<'a, 'b> Copy<'a, 'b> {
+    /// `sources` are closed, and end at `end_offset`. The caller keeps compaction off, whose copies have the same names.
+    pub(super) fn begin(
+        log: &'a Log,
+        sources: &'a [Arc<Segment>],
+        end_offset: i64,
+        aborts: Aborts,
+        now: i64,
+        pace: Pace<'b>,
+    ) -> Result<Self, Unrepaired> {
+        let (first, ahead) = sources.split_first().ok_or(Unrepaired::Stale)?;
+        check_room(log, first.size())?;
+        log.prepare_swap(end_offset)?;
+        let active = Active::create_cleaned(&log.place, first.base_offset, &log.config(), now)?;
+        Ok(Self {
+            log,
+            sources,
+            ahead,
+            segments: vec![Arc::clone(&active.segment)],
+            active,
+            next_offset: first.base_offset,
+            end_offset,
+            headers: Vec::new(),
+            bytes: Vec::new(),
+            aborts,
+            now,
+            pace,
+        })
+    }
+
+    /// Appends the batch with the base offset and the leader epoch of `header`.
+    pub(super) fn push(&mut self, header: &Header, batch: &Batch) -> Result<(), Unrepaired> {
+        self.advance_to(header.last_offset())?;
+        if header.base_offset < self.next_offset || self.end_offset < header.next_offset() {
+            return Err(Unrepaired::NoCopy);
+        }
+        if SEGMENT_BYTES_MAX < self.active.size + (self.bytes.len() + header.size) as u64 {
+            self.roll(header.base_offset)?;
+        }
+        self.aborts.add(header, || Ok(batch.bytes()))?;
+        self.next_offset = header.next_offset();
+        self.headers.push(*header);
+        self.bytes
+            .extend(batch.stamped(header.base_offset, header.leader_epoch));
+        self.bytes.extend_from_slice(&batch.bytes()[HEADER_SIZE..]);
+        match STEP_BYTES <= self.bytes.len() {
+            true => self.write(),
+            false => Ok(()),
+        }
+    }
+
+    /// Replaces the sources. The arguments are those of [`Swap`].
+    pub(super) fn finish(
+        &mut self,
+        truncations: u64,
+        purged_end: Option<i64>,
+    ) -> Result<(), Unrepaired> {
+        self.advance_to(i64::MAX)?;
+        self.seal()?;
+        let (sources, copies) = (self.sources, &mem::take(&mut self.segments));
+        if !self.log.swap(
+            &Swap {
+                sources,
+                copies,
+                truncations,
+                purged_end,
+            },
+            self.now,
+        )? {
+            return Err(Unrepaired::Stale);
+        }
+        self.log.repair_count.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn advance_to(&mut self, offset: i64) -> Result<(), Unrepaired> {
+        while let [next, ahead @ ..] = self.ahead
+            && next.base_offset <= offset
+        {
+            self.ahead = ahead;
+            self.roll(next.base_offset)?;
+        }
+        Ok(())
+    }
+
+    fn roll(&mut self, base_offset: i64) -> Result<(), Unrepaired> {
+        self.seal()?;
+        self.active =
+            Active::create_cleaned(&self.log.place, base_offset, &self.log.config(), self.now)?;
+        self.segments.push(Arc::clone(&self.active.segment));
+        self.next_offset = base_offset;
+        Ok(())
+    }
+
+    fn seal(&mut self) -> Result<(), Unrepaired> {
+        self.write()?;
+        self.active.segment.set_aborted(&self.aborts.take())?;
+        self.active.segment.set_size(self.active.size);
+        self.active.seal()?;
+        Ok(self.active.segment.sync(true)?)
+    }
+
+    fn write(&mut self) -> Result<(), Unrepaired> {
+        check_room(self.log, self.bytes.len() as u64)?;
+        if (self.pace)(self.bytes.len()) == Flow::Stop || self.log.place.is_abandoned() {
+            return Err(Unrepaired::Stale);
+        }
+        self.active.append(
+            &mut [IoSlice::new(&self.bytes)],
+            self.headers.drain(..),
+            &self.log.config(),
+        )?;
+        self.bytes.clear();
+        // Otherwise the sync at the end would hold up those of other logs.
+        self.active.segment.start_writeback();
+        Ok(())
+    }
+}
+
+impl Drop for Copy<'_, '_> {
+    fn drop(&mut self) {
+        // After a failure, the next start removes them.
+        let _ = self.segments.iter().try_for_each(|it| it.remove());
+    }
+}
+
+fn check_room(log: &Log, size: u64) -> Result<(), Error> {
+    let volume = &log.place.volume;
+    match volume
+        .file_system
+        .as_ref()
+        .is_none_or(|it| it.fits(Purpose::Move, size))
+    {
+        true => Ok(()),
+        false => Err(Error::no_room(&volume.root)),
+    }
+}

@@ -1,0 +1,151 @@
+//! Checks every field of a batch that has come from the disk.
+//!
+//! The CRC covers all but the base offset, the length and the leader epoch. A wrong length fails the CRC too. A wrong base offset makes the
+//! batch overlap a neighbour, unless it stays within a gap that compaction has left. A wrong epoch contradicts the log's checkpoint.
+
+use std::ops::Range;
+
+use protocol::batch::Header;
+
+use super::Walk;
+use crate::{
+    epochs::Epochs,
+    error::{Error, WRONG_EPOCH},
+};
+
+/// What a log knows of a segment's batches without reading them.
+#[derive(Debug, Clone)]
+pub(crate) struct Expected {
+    /// No batch extends beyond it.
+    pub(crate) end_offset: i64,
+    pub(crate) epochs: Epochs,
+}
+
+/// The bytes between two intact batches.
+#[derive(Debug, Clone)]
+pub(crate) struct Damage {
+    pub(crate) positions: Range<u64>,
+    pub(crate) offsets: Range<i64>,
+    /// Set if they are one batch, of which only the leader epoch is in doubt.
+    pub(crate) header: Option<Header>,
+}
+
+/// A part of a segment's file.
+pub(crate) enum Part {
+    Intact(u64, Header),
+    Damaged(Damage),
+}
+
+impl Walk<'_> {
+    /// Checks the batch that [`Self::next`] has just returned.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`]
+    pub(crate) fn check(
+        &mut self,
+        at: u64,
+        header: &Header,
+        expected: &Expected,
+    ) -> Result<(), Error> {
+        let reason = if !self.is_whole(at, header.size)? {
+            "the batch's CRC is wrong"
+        } else if expected.end_offset < header.next_offset() || self.has_raised_offsets(header)? {
+            "the batch has the offsets of another one"
+        } else if self.has_stray_epoch(at, header, &expected.epochs)? {
+            WRONG_EPOCH
+        } else {
+            return Ok(());
+        };
+        Err(self.segment.corrupt(at, reason))
+    }
+
+    /// The next batch if it passes every check, or else all bytes up to one that does.
+    pub(crate) fn next_part(&mut self, expected: &Expected) -> Result<Option<Part>, Error> {
+        let (start, first_offset, before) = (self.position, self.next_offset(), self.last);
+        let mut end_offset = expected.end_offset;
+        while self.position < self.end {
+            let at = self.position;
+            let checked = self
+                .next()
+                .and_then(|it| it.map_or(Ok(()), |(_, header)| self.check(at, &header, expected)));
+            let header = self.last.map(|(_, it)| it);
+            match (checked, header) {
+                (Ok(()), Some(header)) if at == start => return Ok(Some(Part::Intact(at, header))),
+                (
+                    Err(Error::Corrupt {
+                        reason: WRONG_EPOCH,
+                        ..
+                    }),
+                    Some(it),
+                ) if at == start => {
+                    let (positions, offsets) =
+                        (at..self.position, it.base_offset..it.next_offset());
+                    return Ok(Some(Part::Damaged(Damage {
+                        positions,
+                        offsets,
+                        header,
+                    })));
+                }
+                (
+                    Ok(())
+                    | Err(Error::Corrupt {
+                        reason: WRONG_EPOCH,
+                        ..
+                    }),
+                    Some(header),
+                ) => {
+                    (self.position, self.last, end_offset) = (at, before, header.base_offset);
+                    break;
+                }
+                (Ok(()) | Err(Error::Corrupt { .. }), _) => self.last = before,
+                (Err(err), _) => return Err(err),
+            }
+            // A search could take a record's value for a batch, so the length counts if a header follows it.
+            if self.position == at || self.header_at(self.position)?.is_none() {
+                self.resume(at + 1)?;
+            }
+        }
+        let (positions, offsets) = (start..self.position, first_offset..end_offset);
+        Ok((!positions.is_empty()).then_some(Part::Damaged(Damage {
+            positions,
+            offsets,
+            header: None,
+        })))
+    }
+
+    /// Whether the last batch overlaps the next one, and would fit before it.
+    pub(crate) fn has_raised_offsets(&mut self, last: &Header) -> Result<bool, Error> {
+        if last.base_offset <= self.floor {
+            return Ok(false);
+        }
+        let overlap = self.floor + i64::from(last.last_offset_delta) + 1..last.next_offset();
+        match self.header_at(self.position)? {
+            Some(next) if overlap.contains(&next.base_offset) => {
+                self.is_whole(self.position, next.size)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Whether the last batch contradicts `epochs`, and neither neighbour does. If one does too, the checkpoint is wrong.
+    pub(crate) fn has_stray_epoch(
+        &mut self,
+        at: u64,
+        last: &Header,
+        epochs: &Epochs,
+    ) -> Result<bool, Error> {
+        if !epochs.contradict(last)
+            || self
+                .header_at(self.position)?
+                .is_some_and(|it| epochs.contradict(&it))
+        {
+            return Ok(false);
+        }
+        let mut before = None;
+        let mut walk = self.segment.walk_to(self.floor - 1, at)?;
+        while let Some((_, header)) = walk.next_whole()? {
+            before = Some(header);
+        }
+        Ok(before.is_none_or(|it| !epochs.contradict(&it)))
+    }
+}

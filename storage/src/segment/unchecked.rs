@@ -1,0 +1,57 @@
+//! The parts of a segment's file that may have come from the disk since their batches were last checked.
+//!
+//! Bytes that this process has written or checked stay as they are while the page cache has them.
+
+use std::{ops::Range, sync::Mutex};
+
+use crate::mutex::lock;
+
+/// Each consumer of a backlog splits one range. Further consumers check some batches twice.
+const RANGES_MAX: usize = 32;
+
+/// Ranges of positions, in no order.
+#[derive(Debug, Default)]
+pub(crate) struct Unchecked(Mutex<Vec<Range<u64>>>);
+
+impl Unchecked {
+    /// The first `size` bytes are unchecked again.
+    pub(crate) fn reset(&self, size: u64) {
+        *lock(&self.0) = Vec::from_iter((0 < size).then_some(0..size));
+    }
+
+    pub(crate) fn touches(&self, range: &Range<u64>) -> bool {
+        lock(&self.0)
+            .iter()
+            .any(|it| it.start < range.end && range.start < it.end)
+    }
+
+    pub(crate) fn remove(&self, checked: Range<u64>) {
+        let mut ranges = lock(&self.0);
+        let parts = ranges.iter().flat_map(|it| {
+            [
+                it.start..it.end.min(checked.start),
+                it.start.max(checked.end)..it.end,
+            ]
+        });
+        let left = Vec::from_iter(parts.filter(|it| !it.is_empty()));
+        if left.len() <= RANGES_MAX && !checked.is_empty() {
+            *ranges = left;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_checked_ranges_are_removed_and_their_number_is_bounded() {
+        let unchecked = Unchecked::default();
+        unchecked.reset(1000);
+        (0..100).for_each(|it| unchecked.remove(10 * it..10 * it + 5));
+        assert!(!unchecked.touches(&(10..15)) && unchecked.touches(&(10..16)));
+        assert!(unchecked.touches(&(900..905)));
+        unchecked.remove(0..1000);
+        assert!(!unchecked.touches(&(0..2000)));
+    }
+}

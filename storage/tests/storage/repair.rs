@@ -1,0 +1,500 @@
+//! Flipped bits in every kind of file: no reader gets a changed record, the scrub finds them, and a repair makes the log whole.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, IoSlice},
+    path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use protocol::batch::{Batch, Builder, HEADER_SIZE, Header};
+use storage::{
+    compaction::{Flow, Settings},
+    config::Config,
+    directory::Directory,
+    disk::{Mode, write_all},
+    error::Error,
+    log::{Log, Replica, Unrepaired},
+};
+
+use crate::{
+    common::{NOW, identity, marker, small, whole_batches},
+    faulty::{Fault, FaultyDisk},
+    watched::{Call, watched},
+};
+
+const ROOT: &str = "/data";
+const NAME: &str = "t-0";
+
+/// One replica's disk, with its open log.
+struct Node {
+    disk: FaultyDisk,
+    directory: Directory,
+    log: Arc<Log>,
+}
+
+#[test]
+fn a_flip_in_any_field_of_a_batch_hides_only_that_batch_and_is_repaired() {
+    let good = Node::filled(small());
+    let (segments, batches) = (good.files("log"), read(&good.log));
+    for path in [&segments[1], segments.last().unwrap()] {
+        let headers = headers(&good.bytes(path));
+        for (position, header) in [0, 3, 4, headers.len() - 1].map(|at| headers[at]) {
+            let bytes = (0..=HEADER_SIZE).chain([header.size - 1]);
+            // Near misses matter where no CRC helps.
+            let flips = bytes.map(|at| (at, at % 8)).chain(
+                [7, 11, 15, 26]
+                    .into_iter()
+                    .flat_map(|at| [0, 1, 2].map(|bit| (at, bit))),
+            );
+            for (at, bit) in flips {
+                let case = format!(
+                    "{path:?}, offset {}, byte {at}, bit {bit}",
+                    header.base_offset
+                );
+                let node = good.with_flip(path, position + at, bit);
+                let mut others = batches.clone();
+                others.remove(&header.base_offset);
+                assert_eq!(read(&node.log), others, "{case}");
+                assert!(!node.log.take_suspects().is_empty(), "{case}");
+                let is_epoch = (12..16).contains(&at);
+                assert_eq!(scrub(&node.log, &[]).is_ok(), is_epoch, "{case}");
+                assert_eq!(
+                    scrub(&node.log, &[&good]).expect(&case),
+                    usize::from(!is_epoch),
+                    "{case}"
+                );
+                node.check_equals(&good, &case);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_flip_in_any_other_file_changes_no_read_and_is_repaired() {
+    let good = Node::filled(small());
+    let batches = read(&good.log);
+    for (suffix, at) in [
+        ("index", 1),
+        ("timeindex", 1),
+        ("txnindex", 1),
+        ("txncrc", 1),
+        ("snapshot", 1),
+        ("checkpoint", 0),
+    ] {
+        let path = &good.files(suffix)[at];
+        for position in 0..good.bytes(path).len().min(68) {
+            let case = format!("{path:?}, byte {position}");
+            // The start checks some files, so the flip comes both before and after it.
+            let running = good.restarted(|_| ());
+            flip(&running.disk, path, position, 0);
+            let nodes = [good.with_flip(path, position, 0), running];
+            for node in &nodes[..if suffix == "checkpoint" { 1 } else { 2 }] {
+                assert!(
+                    read(&node.log).iter().all(|(at, it)| batches[at] == *it),
+                    "{case}"
+                );
+                scrub(&node.log, &[&good]).expect(&case);
+                node.check_equals(&good, &case);
+                // An entry can stay true if it names the next batch, or another record of the same one. Apache Kafka 3 writes such entries.
+                let is_even = good.bytes(path)[position].is_multiple_of(2);
+                let may_stay = suffix == "index" && position % 8 == 3 && is_even
+                    || suffix == "timeindex" && position % 12 == 11 && !is_even;
+                if !may_stay && !["snapshot", "checkpoint"].contains(&suffix) {
+                    assert_eq!(node.bytes(path), good.bytes(path), "{case}");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_transaction_index_without_checksums_is_compared_with_the_batches() {
+    let good = Node::filled(small());
+    let (index, checksums) = (&good.files("txnindex")[1], &good.files("txncrc")[1]);
+    for position in [None, Some(9), Some(17)] {
+        let node = good.restarted(|disk| disk.disk().remove_file(checksums).unwrap());
+        position.inspect(|it| flip(&node.disk, index, *it, 0));
+        assert_eq!(scrub(&node.log, &[]).unwrap(), position.iter().count());
+        assert_eq!(node.bytes(checksums), good.bytes(checksums));
+    }
+}
+
+#[test]
+fn a_damaged_time_index_does_not_shorten_the_retention() {
+    let good = Node::filled(small());
+    let path = &good.files("timeindex")[0];
+    let node = good.with_flip(path, good.bytes(path).len() - 10, 0);
+    for _ in 0..2 {
+        assert_eq!(node.log.retain(node.log.end_offset(), NOW).unwrap(), 0);
+    }
+}
+
+#[test]
+fn a_segment_that_has_lost_its_end_is_repaired_and_shortens_no_other_replica() {
+    let good = Node::filled(small());
+    let path = &good.files("log")[1];
+    let headers = headers(&good.bytes(path));
+    for (size, _) in [headers[0], headers[20]] {
+        let short = good.restarted(|disk| {
+            disk.disk()
+                .open(path, Mode::Open)
+                .unwrap()
+                .set_size(size as u64)
+                .unwrap()
+        });
+        let other = good.with_flip(path, headers[30].0 + 30, 0);
+        assert!(matches!(
+            scrub(&other.log, &[&short]),
+            Err(Unrepaired::NoCopy)
+        ));
+        scrub(&short.log, &[&good]).unwrap();
+        short.check_equals(&good, "");
+    }
+}
+
+#[test]
+fn batches_of_another_history_repair_nothing() {
+    let (good, other) = (
+        Node::filled(small()),
+        Node::open(FaultyDisk::new(0, ROOT.as_ref()), small()),
+    );
+    fill(&other.log, 7);
+    let node = good.with_flip(&good.files("log")[1], 70, 0);
+    assert!(matches!(
+        scrub(&node.log, &[&other]),
+        Err(Unrepaired::NoCopy)
+    ));
+}
+
+#[test]
+fn compacted_logs_that_differ_repair_each_other() {
+    for rounds in [[0, 1], [1, 0], [0, 4], [4, 0]] {
+        let goods = rounds.map(|count| Node::filled(compacted()).compact(count));
+        let node = goods[0].with_flip(&goods[0].files("log")[0], 30, 0);
+        let last = goods[1].files("log").pop().unwrap();
+        let other = goods[1].with_flip(&last, 30, 0);
+        scrub(&node.log, &[&other]).unwrap_err();
+        scrub(&other.log, &[&node]).unwrap();
+        scrub(&node.log, &[&other]).unwrap();
+        for node in [node, other] {
+            assert_eq!(content(&node.log), content(&goods[0].log), "{rounds:?}");
+            assert_eq!(
+                content(&node.compact(4).log),
+                content(&goods[0].log),
+                "{rounds:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_crash_at_any_step_of_a_repair_leaves_the_old_log_or_the_new_one() {
+    for (config, rounds) in [(small(), 0), (compacted(), 4)] {
+        let (good, other) = (
+            Node::filled(config.clone()),
+            Node::filled(config.clone()).compact(rounds),
+        );
+        for step in 0.. {
+            let node = good.with_flip(&good.files("log")[0], 70, 0);
+            let before = read(&node.log);
+            node.disk.fail_in(
+                step / 3,
+                if step % 3 == 2 {
+                    Fault::SyncFails
+                } else {
+                    Fault::Die
+                },
+            );
+            if scrub(&node.log, &[&other]).is_ok() && step % 3 == 0 {
+                assert!(30 < step);
+                break;
+            }
+            node.disk.kill();
+            let disk = node.disk.copy();
+            if step % 3 == 0 {
+                disk.restart()
+            } else {
+                disk.lose_power()
+            }
+            let node = Node::open(disk, config.clone());
+            assert!(
+                [before, read(&other.log)].contains(&read(&node.log)),
+                "step {step}"
+            );
+            scrub(&node.log, &[&other]).unwrap();
+            assert_eq!(read(&node.log), read(&other.log), "step {step}");
+        }
+    }
+}
+
+#[test]
+fn a_sector_that_the_scrub_cannot_read_is_repaired_and_its_directory_stays_online() {
+    static IS_BAD: AtomicBool = AtomicBool::new(false);
+    let disk = watched(|call, path| match call {
+        Call::Read
+            if IS_BAD.load(Ordering::Relaxed) && path.ends_with("00000000000000000000.log") =>
+        {
+            Err(io::Error::from_raw_os_error(nix::libc::EIO))
+        }
+        _ => Ok(()),
+    });
+    let (root, good) = (tempfile::tempdir().unwrap(), Node::filled(small()));
+    let directory = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
+    let log = directory.open_log(NAME, small(), NOW).unwrap();
+    fill(&log, 0);
+    IS_BAD.store(true, Ordering::Relaxed);
+    assert_eq!(scrub(&log, &[&good]).unwrap(), 1);
+    IS_BAD.store(false, Ordering::Relaxed);
+    assert_eq!(read(&log), read(&good.log));
+}
+
+impl Node {
+    fn open(disk: FaultyDisk, config: Config) -> Self {
+        let directory = Directory::open(disk.disk(), ROOT.as_ref(), &identity(), 64, NOW).unwrap();
+        let log = directory.open_log(NAME, config, NOW).unwrap();
+        Self {
+            disk,
+            directory,
+            log,
+        }
+    }
+
+    /// Its files are as a clean stop leaves them.
+    fn filled(config: Config) -> Self {
+        let node = Self::open(FaultyDisk::new(0, ROOT.as_ref()), config);
+        fill(&node.log, 0);
+        node.compact(0)
+    }
+
+    /// The later rounds remove tombstones and markers.
+    fn compact(self, rounds: i64) -> Self {
+        let settings = Settings {
+            map_bytes: 1 << 16,
+            map_load_factor: 0.9,
+            buffer_bytes: 1 << 12,
+            decompressed_max: 1 << 16,
+        };
+        for now in NOW..NOW + rounds {
+            let dirty = self
+                .log
+                .dirty(
+                    self.directory.cleaned_offset(NAME),
+                    self.log.end_offset(),
+                    now,
+                )
+                .unwrap();
+            self.log
+                .compact(&dirty, &settings, now, &mut |_| Flow::Continue)
+                .unwrap();
+        }
+        assert_eq!(scrub(&self.log, &[]).unwrap(), 0);
+        self.directory.close(0).unwrap();
+        self
+    }
+
+    /// Another node, which starts on a changed copy of the disk.
+    fn restarted(&self, change: impl FnOnce(&FaultyDisk)) -> Self {
+        let disk = self.disk.copy();
+        disk.restart();
+        change(&disk);
+        Self::open(disk, Config::clone(&self.log.config()))
+    }
+
+    fn with_flip(&self, path: &Path, position: usize, bit: usize) -> Self {
+        self.restarted(|disk| flip(disk, path, position, bit))
+    }
+
+    fn files(&self, suffix: &str) -> Vec<PathBuf> {
+        let names = self
+            .disk
+            .disk()
+            .list(&self.log.dir())
+            .unwrap()
+            .into_iter()
+            .map(|it| it.name);
+        let mut paths = Vec::from_iter(
+            names
+                .filter(|it| it.rsplit(['.', '-']).next() == Some(suffix))
+                .map(|it| self.log.dir().join(it)),
+        );
+        paths.sort();
+        paths
+    }
+
+    fn bytes(&self, path: &Path) -> Vec<u8> {
+        let file = self.disk.disk().open(path, Mode::Open).unwrap();
+        let mut bytes = vec![0; file.size().unwrap().try_into().unwrap()];
+        file.read_at(&mut bytes, 0).unwrap();
+        bytes
+    }
+
+    #[track_caller]
+    fn check_equals(&self, good: &Self, case: &str) {
+        let state = |it: &Self| {
+            (
+                it.log.end_offset(),
+                it.log.epochs(),
+                it.log.aborted(0, i64::MAX, NOW).unwrap(),
+            )
+        };
+        assert_eq!(state(self), state(good), "{case}");
+        assert!(
+            good.files("log")
+                .iter()
+                .all(|it| self.bytes(it) == good.bytes(it)),
+            "{case}"
+        );
+        assert_eq!(scrub(&self.log, &[]).expect(case), 0, "{case}");
+    }
+}
+
+impl Replica for Node {
+    fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired> {
+        let bytes = self
+            .log
+            .read(offset, 500, true, i64::MAX)
+            .and_then(|it| it.read());
+        bytes.map(whole_batches).or(Err(Unrepaired::NoCopy))
+    }
+
+    fn is_in_sync(&self) -> bool {
+        true
+    }
+}
+
+fn compacted() -> Config {
+    Config {
+        compact: true,
+        delete_retention_ms: 0,
+        ..small()
+    }
+}
+
+/// Three segments with several epochs, tombstones, and transactions that span segments. Every other one is aborted.
+fn fill(log: &Log, first_epoch: i32) {
+    for at in 0..52 {
+        let append = |batch: Batch| log.append(&batch, first_epoch + 2 * (at / 9), NOW).unwrap();
+        let (mut plain, mut transactional) = (
+            Builder::new(),
+            Builder::new().producer(1, 0, at).transactional(),
+        );
+        for key in [at / 2, at % 5 + 100]
+            .into_iter()
+            .take(1 + usize::from(at % 3 == 0))
+        {
+            plain.push(
+                NOW + i64::from(at),
+                Some(&key.to_be_bytes()),
+                (at % 4 != 1).then_some(b"v"),
+                &[],
+            );
+        }
+        transactional.push(NOW, Some(&(at + 200).to_be_bytes()), Some(b"v"), &[]);
+        append(plain.build().unwrap());
+        append(transactional.build().unwrap());
+        if at % 2 == 1 {
+            append(marker(1, 0, 0, at % 4 == 1));
+        }
+    }
+    assert_eq!(log.segment_count(), 3);
+}
+
+fn flip(disk: &FaultyDisk, path: &Path, position: usize, bit: usize) {
+    let (file, mut byte) = (disk.disk().open(path, Mode::Open).unwrap(), [0]);
+    assert_eq!(file.read_at(&mut byte, position as u64).unwrap(), 1);
+    write_all(
+        &*file,
+        &mut [IoSlice::new(&[byte[0] ^ 1 << bit])],
+        position as u64,
+    )
+    .unwrap();
+    file.sync().unwrap();
+}
+
+fn headers(bytes: &[u8]) -> Vec<(usize, Header)> {
+    let at = |position| Some((position, Header::parse(&bytes[position..]).ok()?));
+    std::iter::successors(at(0), |(position, it)| at(position + it.size)).collect()
+}
+
+/// Checks and repairs all segments. Returns how many needed a repair.
+fn scrub(log: &Log, replicas: &[&dyn Replica]) -> Result<usize, Unrepaired> {
+    let (mut offset, mut count) = (0, 0);
+    while let Some(base_offset) = log.next_segment(offset..i64::MAX, i64::MAX) {
+        let findings = log
+            .check(base_offset, NOW, &mut |_| Flow::Continue)?
+            .unwrap();
+        if findings.damaged_file.is_some() {
+            log.repair(&findings, replicas, NOW, &mut |_| Flow::Continue)?;
+            count += 1;
+        }
+        offset = base_offset + 1;
+    }
+    Ok(count)
+}
+
+/// The batches that `sendfile` would give a consumer which skips damage as the log advises, and whether each is aborted.
+fn batches(log: &Log) -> Vec<(Batch, bool)> {
+    let (mut all, mut offset) = (Vec::new(), 0);
+    while offset < log.end_offset() {
+        match log
+            .read_committed(offset, 700, true, i64::MAX, NOW)
+            .and_then(|(slice, aborted)| Ok((slice.sound()?, aborted)))
+        {
+            Err(Error::Corrupt { .. }) => offset = log.next_batch(offset).unwrap(),
+            read => {
+                let (slice, aborted) = read.unwrap();
+                let mut bytes = vec![0; slice.size()];
+                assert_ne!(slice.copy(0, &mut bytes).unwrap(), 0, "nothing at {offset}");
+                for batch in whole_batches(bytes.into()) {
+                    let Header {
+                        producer_id,
+                        base_offset,
+                        ..
+                    } = *batch.header();
+                    let is_aborted = aborted.iter().any(|it| {
+                        it.producer_id == producer_id
+                            && (it.first_offset..it.last_offset).contains(&base_offset)
+                    });
+                    offset = batch.header().next_offset();
+                    all.push((batch, is_aborted));
+                }
+            }
+        }
+    }
+    all
+}
+
+/// The leader epoch and the CRC of each batch, and whether it is aborted.
+fn read(log: &Log) -> BTreeMap<i64, (i32, u32, bool)> {
+    batches(log)
+        .into_iter()
+        .map(|(it, is_aborted)| {
+            (
+                it.header().base_offset,
+                (it.header().leader_epoch, it.header().crc, is_aborted),
+            )
+        })
+        .collect()
+}
+
+/// The offset of each key's committed value.
+fn content(log: &Log) -> BTreeMap<Vec<u8>, i64> {
+    let mut content = BTreeMap::new();
+    for (batch, _) in batches(log)
+        .iter()
+        .filter(|(it, is_aborted)| !is_aborted && !it.header().is_control())
+    {
+        for record in batch.records(1 << 16).unwrap().map(Result::unwrap) {
+            let key = record.key.unwrap().to_vec();
+            match record.value {
+                Some(_) => content.insert(key, record.offset),
+                None => content.remove(&key),
+            };
+        }
+    }
+    content
+}

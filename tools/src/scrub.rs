@@ -1,0 +1,89 @@
+//! `sordini scrub`: has the brokers check and repair all replicas of a topic now.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use clap::Args;
+use client::{
+    refused,
+    scrub::{Call, Progress},
+};
+
+use crate::{Connection, Failure, console::Console, required};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+pub struct Options {
+    #[command(flatten)]
+    connection: Connection,
+    /// The topic to check
+    #[arg(long)]
+    topic: Option<String>,
+}
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    options.connection.servers()?;
+    let topic = required(options.topic.as_ref(), "topic")?.clone();
+    let mut client = options.connection.open("sordini-scrub", console).await?;
+    let metadata = client.metadata(Some(&[&topic])).await?;
+    let mut replicas: BTreeMap<i32, usize> = BTreeMap::new();
+    for described in &metadata.topics {
+        refused(described.error_code, None)?;
+        for id in described.partitions.iter().flat_map(|it| &it.replica_nodes) {
+            *replicas.entry(id.0).or_default() += 1;
+        }
+    }
+    let active = Vec::from_iter(
+        metadata
+            .brokers
+            .iter()
+            .map(|it| it.node_id.0)
+            .filter(|id| replicas.contains_key(id)),
+    );
+    let (mut call, mut shown, mut brokers) = (
+        Call {
+            topic,
+            begins: true,
+        },
+        None,
+        BTreeMap::new(),
+    );
+    loop {
+        for &id in &active {
+            brokers.insert(id, client.scrub(id, &call).await?.unwrap_or_default());
+        }
+        if !brokers.values().any(|it| it.is_running) {
+            break;
+        }
+        let sum = |part: fn(&Progress) -> u64| brokers.values().map(part).sum::<u64>();
+        let total = sum(|it| it.total_bytes);
+        let percent = (100 * sum(|it| it.checked_bytes) / total.max(1)).min(100);
+        if shown.replace(percent) != Some(percent) {
+            console.line(&format!("{percent}% of {total} bytes"))?;
+            console.flush()?;
+        }
+        call.begins = false;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let mut is_whole = true;
+    for (id, count) in replicas {
+        let Progress {
+            checked_logs,
+            checked_bytes,
+            found,
+            damaged,
+            ..
+        } = brokers.remove(&id).unwrap_or_default();
+        console.line(&format!("Broker {id}: {checked_logs} of {count} replicas checked, {checked_bytes} bytes. Damaged files found: {found}."))?;
+        for file in &damaged {
+            console.line(&format!("  {file}"))?;
+        }
+        is_whole &= count <= checked_logs && damaged.is_empty();
+    }
+    match is_whole {
+        true => console.line("All replicas are intact now."),
+        false => Err(Failure::refused(
+            "Some replicas are damaged, or were not checked. A broker checks none if it is away, has restarted or runs Apache Kafka.",
+        )),
+    }
+}
