@@ -119,7 +119,10 @@ fn a_damaged_batch_is_told_of_once_and_where_to_go_on() {
         client.fetch("damaged", 0, 1);
     }
     let mut said = all_lines();
+    // The repair logs its start and its failure, once each.
     said.retain(|line| line.contains("damaged-0"));
+    assert!(said.len() <= 3, "{said:#?}");
+    said.retain(|line| !line.contains("is damaged from offset"));
     let [line] = &said[..] else {
         panic!("{said:#?}");
     };
@@ -149,7 +152,8 @@ fn damage_that_a_start_finds_is_told_of_with_its_offsets() {
     let damaged = file.and_then(|file| file.write_all_at(&[0; 30], position));
     damaged.expect("a log");
     let broker = broker.restart(&[]);
-    let said = said_with("kept-0");
+    let mut said = said_with("kept-0");
+    said.retain(|line| !line.contains("is damaged from offset"));
     let errors: Vec<&String> = said.iter().filter(|line| line.contains("ERROR")).collect();
     assert!(
         matches!(&*errors, [line] if line.contains("from_offset=1 to_offset=2")),
