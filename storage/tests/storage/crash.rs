@@ -603,6 +603,13 @@ impl Life {
         assert_eq!(next, end);
         for (offset, bytes) in &model.batches {
             let found = read.get(offset);
+            // A batch that has come back need not end where its unflushed replacement does.
+            let is_undone = |(at, it)| model.undone.get(at) == Some(it);
+            let is_covered = read.range(..offset).next_back().is_some_and(is_undone);
+            if left == Left::PowerLost && model.flushed <= *offset && found.is_none() && is_covered
+            {
+                continue;
+            }
             if Header::parse(bytes).unwrap().last_offset() >= start
                 && (found.is_none() || found != model.undone.get(offset))
             {
