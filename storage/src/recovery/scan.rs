@@ -209,7 +209,7 @@ impl Scan<'_> {
                 };
                 if is_torn {
                     if let Some((position, offset)) = damage {
-                        self.report(&segment, position..active.size, offset..end_offset);
+                        self.keep_damage(&segment, position..active.size, offset..end_offset);
                     }
                     return Ok(end_offset);
                 }
@@ -220,7 +220,7 @@ impl Scan<'_> {
                 continue;
             };
             if let Some((position, offset)) = damage.take() {
-                self.report(&segment, position..at, offset..header.base_offset);
+                self.keep_damage(&segment, position..at, offset..header.base_offset);
             }
             // What the checkpoint says of here on may be from a future that the power cut undid.
             if check && !std::mem::replace(&mut self.epochs_cut, true) {
@@ -243,14 +243,20 @@ impl Scan<'_> {
             // twice.
             let known = next_base.unwrap_or(self.start.recovery_point);
             end_offset = known.max(end_offset).max(offset + 1);
-            self.report(&segment, position..end, offset..end_offset);
+            self.keep_damage(&segment, position..end, offset..end_offset);
         }
         Ok(end_offset)
     }
 
-    fn report(&mut self, segment: &Segment, positions: Range<u64>, offsets: Range<i64>) {
+    fn keep_damage(&mut self, segment: &Segment, positions: Range<u64>, offsets: Range<i64>) {
         self.is_damaged = true;
         self.place.suspect(segment.base_offset);
+        // Only the checkpoint knows the epochs that begin in the damage. A repair takes no batch of another epoch.
+        for &(epoch, first) in self.checkpointed.entries() {
+            if offsets.contains(&first) && self.epochs.latest() < Some(epoch) {
+                self.epochs.assign(epoch, first);
+            }
+        }
         tracing::error!(
             path = %segment.log.path(self.place).display(),
             position = positions.start,

@@ -157,6 +157,26 @@ fn a_segment_that_has_lost_its_end_is_repaired_and_shortens_no_other_replica() {
 }
 
 #[test]
+fn a_start_after_a_kill_keeps_the_leader_epoch_of_a_damaged_batch() {
+    let good = Node::open(FaultyDisk::new(0, ROOT.as_ref()), small());
+    fill(&good.log, 0);
+    for path in good.files("log") {
+        for (position, header) in headers(&good.bytes(&path)) {
+            if good
+                .log
+                .epochs()
+                .contains(&(header.leader_epoch, header.base_offset))
+            {
+                let node = good.with_flip(&path, position + HEADER_SIZE, 0);
+                let case = format!("offset {}", header.base_offset);
+                assert_eq!(scrub(&node.log, &[&good]).expect(&case), 1);
+                node.check_equals(&good, &case);
+            }
+        }
+    }
+}
+
+#[test]
 fn batches_of_another_history_repair_nothing() {
     let (good, other) = (
         Node::filled(small()),
