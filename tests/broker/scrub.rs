@@ -34,10 +34,10 @@ fn one_command_repairs_a_follower_and_names_a_broker_that_it_could_not_check() {
 
     second.stop();
     until_shown(&first.console(), "/topics", "under-replicated");
-    let (output, _, code) = scrub(&first, "t");
+    let (output, errors, code) = scrub(&first, "t");
     assert!(
         output.contains("Broker 2: 0 of 1 replicas checked") && code == 1,
-        "{output}"
+        "{output}{errors}"
     );
     assert_eq!(scrub(&first, "unknown").2, 1);
 }

@@ -33,7 +33,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             *replicas.entry(id.0).or_default() += 1;
         }
     }
-    let active = Vec::from_iter(
+    let mut active = Vec::from_iter(
         metadata
             .brokers
             .iter()
@@ -50,8 +50,17 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     );
     loop {
         for &id in &active {
-            brokers.insert(id, client.scrub(id, &call).await?.unwrap_or_default());
+            match client.scrub(id, &call).await {
+                Ok(progress) => _ = brokers.insert(id, progress.unwrap_or_default()),
+                Err(err @ client::Error::Refused(_)) => return Err(err.into()),
+                // Metadata lists a broker for some seconds after it has stopped. The other brokers' results still count.
+                Err(err) => {
+                    console.line(&format!("Broker {id} does not respond: {err}"))?;
+                    brokers.remove(&id);
+                }
+            }
         }
+        active.retain(|id| brokers.contains_key(id));
         if !brokers.values().any(|it| it.is_running) {
             break;
         }
