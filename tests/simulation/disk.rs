@@ -126,6 +126,18 @@ impl Volume {
         Some(content.data(content.find(path).ok()?).bytes.clone())
     }
 
+    /// As the directory's checkpoint has it.
+    pub(crate) fn log_start_offset(&self, partition: &str) -> Option<i64> {
+        let checkpoint = self.bytes(&self.log_dir.join("log-start-offset-checkpoint"))?;
+        let (topic, index) = partition.rsplit_once('-')?;
+        let (text, name) = (
+            String::from_utf8_lossy(&checkpoint),
+            format!("{topic} {index} "),
+        );
+        text.lines()
+            .find_map(|it| it.strip_prefix(&name)?.parse().ok())
+    }
+
     /// Flips a bit on the device, and takes the file out of the page cache.
     pub(crate) fn flip(&self, path: &Path, position: usize, bit: usize) {
         let mut state = self.state();

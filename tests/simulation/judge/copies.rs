@@ -223,9 +223,18 @@ fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, B
     for (name, segments) in logs {
         let mut next_offset = segments.first().map_or(0, |(base_offset, _)| *base_offset);
         let mut rest = Bytes::from(Vec::from_iter(segments.into_iter().map(|(_, it)| it)).concat());
+        // A repair leaves out damaged batches whose records are deleted.
+        let start_offset = || {
+            node.disks
+                .0
+                .iter()
+                .find_map(|it| it.log_start_offset(&name))
+        };
         while let Ok(header) = Header::parse(&rest)
             && header.size <= rest.len()
-            && (header.base_offset <= next_offset || name.starts_with(COMPACTED))
+            && (header.base_offset <= next_offset
+                || Some(header.base_offset) <= start_offset()
+                || name.starts_with(COMPACTED))
             && let Ok(batch) = Batch::parse(rest.split_to(header.size))
         {
             next_offset = header.next_offset();
