@@ -29,6 +29,36 @@ const METADATA: usize = 0;
 const SECOND: usize = 1;
 
 #[test]
+fn synced_records_are_served_from_a_full_disk_after_an_early_power_cut() {
+    simulate(|| {
+        // A power cut keeps some of what was not synced.
+        for _ in 0..8 {
+            let mut cluster = Cluster::start(Roles::combined(&[1]));
+            connect(1).create_topic_replicated(
+                "t",
+                &[1],
+                &[("flush.messages", "1"), ("retention.ms", "-1")],
+            );
+            simulator::pause(Duration::from_secs(2));
+            let end = 20;
+            for _ in 0..end {
+                connect(1).produce("t", 0, batch(&["synced"]));
+            }
+            let node = cluster.nodes.get_mut(&1).unwrap();
+            node.power_off();
+            node.disks.0[0].remount();
+            node.disks.0[0].state().free_bytes = 0;
+            node.start();
+            until_equal(
+                || connect(1).fetch("t", 0, 0).responses[0].partitions[0].high_watermark,
+                end,
+            );
+            node.kill();
+        }
+    });
+}
+
+#[test]
 fn other_replicas_take_over_from_a_hung_directory_in_time() {
     simulate(|| {
         let cluster = Cluster::start_with(THREE, 2, |_| Vec::new());

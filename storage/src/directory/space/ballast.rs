@@ -1,6 +1,6 @@
 //! The ballast: a file in each log directory that holds space for the time when another program has filled the disk.
 //!
-//! Its blocks are allocated and never written, so it costs no IO. It is given up in small pieces, each for a write that has just
+//! Its blocks are allocated and never written, so it costs one sync. It is given up in small pieces, each for a write that has just
 //! failed: a program that keeps writing would take all of it at once. Apache Kafka ignores the file.
 
 use std::{
@@ -122,10 +122,16 @@ impl Ballast {
     }
 
     fn allocate(&self, share: &mut Share, size: u64) -> io::Result<()> {
-        self.disk.open(&share.path, Mode::Create)?.allocate(size)?;
+        let file = self.disk.open(&share.path, Mode::Create)?;
+        file.allocate(size)?;
         self.size
             .fetch_add(size.saturating_sub(share.size), Relaxed);
         share.size = share.size.max(size);
+        if let Some(dir) = share.path.parent().filter(|_| !share.is_allocated) {
+            // The journal's replay after a power cut may need the room.
+            file.sync()?;
+            self.disk.sync_dir(dir)?;
+        }
         share.is_allocated = true;
         Ok(())
     }
