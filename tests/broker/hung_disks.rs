@@ -206,7 +206,8 @@ fn other_replicas_take_over_from_a_hung_directory_and_the_healthy_one_goes_on() 
     let refusal = produce_code(&mut client, "hung-leader");
     assert_eq!(refusal, Some(ErrorCode::KafkaStorageError));
     client.create_topic_replicated("new", &[1, 2, 3], &[]);
-    assert_eq!(produce_code(&mut client, "new"), None);
+    // The controller may respond before this broker has applied its records.
+    until(|| produce_code(&mut client, "new").is_none());
 
     let path = nodes.home(1).join(SECOND).display().to_string();
     let log = nodes.log(1);
