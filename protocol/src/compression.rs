@@ -11,6 +11,8 @@
 //! produces as much as is asked for, with a fixed amount of memory of its own (zstd: its window; snappy: its block).
 //! That amount is at most [`memory::decompression_max`].
 
+mod lz4_frame;
+
 use std::{
     fmt,
     io::{self, Read, Write},
@@ -109,7 +111,7 @@ pub fn decompress(
 
 /// `bytes` compressed at `level`, or at Kafka's default for the codec.
 ///
-/// Levels: gzip 1 to 9 (default 6), lz4 1 to 17 (default 9), zstd up to 22 (default 3); others are
+/// Levels: gzip 2 to 9 (default 6), lz4 1 to 17 (default 9), zstd up to 22 (default 3); others are
 /// taken as the nearest, and -1 is gzip's default. Snappy has none.
 pub fn compress(codec: Compression, level: Option<i32>, bytes: &[u8]) -> Vec<u8> {
     let mut compressed = Vec::new();
@@ -144,7 +146,8 @@ pub(crate) fn encode(
         Compression::Gzip => {
             let level = match level.unwrap_or(-1) {
                 -1 => flate2::Compression::default(),
-                level => flate2::Compression::new(level.clamp(1, 9).unsigned_abs()),
+                // Level 1 of zlib-rs compresses far less than zlib's, and lets random data grow.
+                level => flate2::Compression::new(level.clamp(2, 9).unsigned_abs()),
             };
             let mut encoder = flate2::write::GzEncoder::new(out, level);
             io::copy(bytes, &mut encoder)?;
@@ -170,10 +173,21 @@ pub(crate) fn encode(
         }
         Compression::Zstd => {
             let level = level.unwrap_or(3).clamp(-131_072, 22);
-            zstd::stream::copy_encode(bytes, out, level)
+            // With all of its input at hand, zstd needs no window, and sizes its tables to the input.
+            let mut first = Vec::new();
+            match bytes
+                .take(ZSTD_AT_ONCE_MAX as u64)
+                .read_to_end(&mut first)?
+            {
+                ..ZSTD_AT_ONCE_MAX => out.write_all(&zstd::bulk::compress(&first, level)?),
+                _ => zstd::stream::copy_encode(first.chain(bytes), out, level),
+            }
         }
     }
 }
+
+/// Fewer bytes than this are compressed in one call.
+const ZSTD_AT_ONCE_MAX: usize = 1 << 20;
 
 /// Decompresses as it is read.
 pub struct Reader<'a>(Codec<'a>);
@@ -182,7 +196,7 @@ enum Codec<'a> {
     None(&'a [u8]),
     Gzip(MultiGzDecoder<&'a [u8]>),
     Snappy(snappy::Reader<'a>),
-    Lz4(lz4::Decoder<&'a [u8]>),
+    Lz4(lz4_frame::Reader<'a>),
     /// With the bytes that may still come out.
     Zstd(zstd::stream::read::Decoder<'static, &'a [u8]>, usize),
 }
@@ -198,10 +212,7 @@ impl<'a> Reader<'a> {
             Compression::None => Codec::None(bytes),
             Compression::Gzip => Codec::Gzip(MultiGzDecoder::new(bytes)),
             Compression::Snappy => Codec::Snappy(snappy::Reader::new(bytes, memory_max)),
-            Compression::Lz4 => {
-                refuse_dependent_blocks(bytes)?;
-                Codec::Lz4(lz4::Decoder::new(bytes)?)
-            }
+            Compression::Lz4 => Codec::Lz4(lz4_frame::Reader::new(bytes)?),
             Compression::Zstd => {
                 let mut decoder = zstd::stream::read::Decoder::with_buffer(bytes)?;
                 decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
@@ -252,14 +263,6 @@ fn zstd_window(mut frames: &[u8]) -> u64 {
         frames = size.and_then(|size| frames.get(size..)).unwrap_or_default();
     }
     largest
-}
-
-/// Looks at the frame's flags: magic (4 bytes), then version (2 bits), block independence (1).
-fn refuse_dependent_blocks(frame: &[u8]) -> io::Result<()> {
-    match frame {
-        [0x04, 0x22, 0x4d, 0x18, flags, ..] if flags & 0xe0 == 0x60 => Ok(()),
-        _ => Err(io::ErrorKind::InvalidData.into()),
-    }
 }
 
 /// Snappy as the Java client frames it (xerial's `SnappyOutputStream`): a header of 16 bytes, then
@@ -371,7 +374,7 @@ mod tests {
     #[test]
     fn every_codec_gives_back_what_it_took() {
         for codec in Compression::ALL {
-            for size in [0, 1, 1000, 200_000] {
+            for size in [0, 1, 1000, 200_000, ZSTD_AT_ONCE_MAX + 1] {
                 let plain = text(size);
                 for level in [None, Some(-1), Some(1), Some(5), Some(9), Some(17)] {
                     let compressed = compress(codec, level, &plain);

@@ -11,7 +11,7 @@ use bytes::BufMut;
 pub(crate) struct Malformed;
 
 /// Takes an unsigned varint (1 to 5 bytes) from `next`, which yields one byte at a time.
-#[inline]
+#[inline(always)]
 pub(crate) fn unsigned<E: From<Malformed>>(
     mut next: impl FnMut() -> Result<u8, E>,
 ) -> Result<u32, E> {
@@ -31,7 +31,7 @@ pub(crate) fn unsigned<E: From<Malformed>>(
 }
 
 /// Takes an unsigned varlong (1 to 10 bytes) from `next`.
-#[inline]
+#[inline(always)]
 pub(crate) fn unsigned_long<E: From<Malformed>>(
     mut next: impl FnMut() -> Result<u8, E>,
 ) -> Result<u64, E> {

@@ -21,7 +21,23 @@ pub(crate) struct Seen {
 }
 
 /// `size_max`: the most bytes that a record may take, its size not counted.
+#[inline]
 pub(crate) fn record(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError> {
+    // Nearly every record lies in memory whole. Its walk then keeps the position in a register.
+    let mut buffered = InMemory::new(source.buffered());
+    match (fields(&mut buffered, size_max), buffered.at) {
+        (Ok(seen), size) => source.skip(size).map(|()| seen),
+        (Err(_), _) => split_or_invalid_record(source, size_max),
+    }
+}
+
+#[cold]
+fn split_or_invalid_record(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError> {
+    fields(source, size_max)
+}
+
+#[inline(always)]
+fn fields(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError> {
     let head = head(source, size_max)?;
     let has_key = field(source)?;
     tail(source, &head)?;
@@ -40,7 +56,7 @@ pub(crate) struct Head {
     pub(crate) end: usize,
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn head(source: &mut impl Source, size_max: usize) -> Result<Head, BatchError> {
     let size = size(source, size_max)?;
     let end = source.position().saturating_add(size);
@@ -53,7 +69,7 @@ pub(crate) fn head(source: &mut impl Source, size_max: usize) -> Result<Head, Ba
 }
 
 /// Skips what follows a record's key. Returns whether the record has a value.
-#[inline]
+#[inline(always)]
 pub(crate) fn tail(source: &mut impl Source, head: &Head) -> Result<bool, BatchError> {
     let has_value = field(source)?;
     let headers = varint::signed(source.unsigned()?);
@@ -115,7 +131,7 @@ pub(crate) fn find(
 }
 
 /// Reads the size in front of a record.
-#[inline]
+#[inline(always)]
 fn size(source: &mut impl Source, size_max: usize) -> Result<usize, BatchError> {
     let size = varint::signed(source.unsigned()?);
     let Ok(size) = usize::try_from(size) else {
@@ -131,7 +147,7 @@ fn size(source: &mut impl Source, size_max: usize) -> Result<usize, BatchError> 
 }
 
 /// Skips bytes with their size in front; false if they are null.
-#[inline]
+#[inline(always)]
 fn field(source: &mut impl Source) -> Result<bool, BatchError> {
     let size = varint::signed(source.unsigned()?);
     match usize::try_from(size) {
@@ -150,11 +166,13 @@ pub(crate) trait Source {
     fn skip(&mut self, count: usize) -> Result<(), BatchError>;
     /// The next `count` bytes, in one piece.
     fn take(&mut self, count: usize) -> Result<&[u8], BatchError>;
+    /// The next bytes, as far as they are in memory.
+    fn buffered(&self) -> &[u8];
     /// Bytes taken and skipped so far.
     fn position(&self) -> usize;
     fn at_end(&mut self) -> Result<bool, BatchError>;
 
-    #[inline]
+    #[inline(always)]
     fn unsigned(&mut self) -> Result<u32, BatchError> {
         varint::unsigned(|| self.byte())
     }
@@ -194,6 +212,11 @@ impl Source for InMemory<'_> {
         Ok(&self.bytes[self.at - count..self.at])
     }
 
+    #[inline]
+    fn buffered(&self) -> &[u8] {
+        &self.bytes[self.at..]
+    }
+
     fn position(&self) -> usize {
         self.at
     }
@@ -208,7 +231,7 @@ pub(crate) struct Streamed<'a> {
     reader: Reader<'a>,
     limit: usize,
     /// What has been decompressed and not yet taken is `window[at..filled]`.
-    window: Box<[u8; Streamed::WINDOW]>,
+    window: Box<[u8]>,
     at: usize,
     filled: usize,
     /// Bytes that went through the window before its present contents.
@@ -218,7 +241,9 @@ pub(crate) struct Streamed<'a> {
 }
 
 impl<'a> Streamed<'a> {
-    const WINDOW: usize = 16 * 1024;
+    const WINDOW_MIN: usize = 4 << 10;
+    /// lz4 then decompresses a block without a copy, and gzip copies less into its own window.
+    const WINDOW_MAX: usize = 64 << 10;
 
     pub(crate) fn new(
         codec: Compression,
@@ -226,7 +251,11 @@ impl<'a> Streamed<'a> {
         limit: usize,
     ) -> Result<Streamed<'a>, BatchError> {
         let reader = Reader::new(codec, bytes).map_err(|_| BatchError::Decompress(codec))?;
-        let window = Box::new([0; Streamed::WINDOW]);
+        let size = bytes
+            .len()
+            .saturating_mul(8)
+            .clamp(Self::WINDOW_MIN, Self::WINDOW_MAX);
+        let window = vec![0; size].into();
         Ok(Streamed {
             codec,
             reader,
@@ -240,6 +269,7 @@ impl<'a> Streamed<'a> {
     }
 
     /// Decompresses the next piece into the used-up window; it stays empty at the end.
+    #[inline(never)]
     fn refill(&mut self) -> Result<(), BatchError> {
         self.passed += self.filled;
         self.at = 0;
@@ -266,6 +296,7 @@ impl Source for Streamed<'_> {
         Ok(byte)
     }
 
+    #[inline]
     fn skip(&mut self, mut count: usize) -> Result<(), BatchError> {
         while count > self.filled - self.at {
             count -= self.filled - self.at;
@@ -294,6 +325,11 @@ impl Source for Streamed<'_> {
             self.at = end;
         }
         Ok(&self.joined)
+    }
+
+    #[inline]
+    fn buffered(&self) -> &[u8] {
+        &self.window[self.at..self.filled]
     }
 
     fn position(&self) -> usize {
