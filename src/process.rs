@@ -13,7 +13,6 @@ pub mod resident;
 #[doc(hidden)]
 pub mod systemd;
 pub mod workers;
-pub(crate) mod yield_budget;
 
 // A panic ends one connection, and must not spread by poisoning.
 pub(crate) use network::mutex::lock;

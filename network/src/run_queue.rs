@@ -8,37 +8,36 @@
 //! waits for the disk. Sockets, timers and threads remain tokio's. At most one runner for each core runs on a worker, and further ones
 //! on blocking threads. A disk that hangs therefore cannot take all workers, if tasks outside of the queue use [`may_block`].
 //!
+//! A small request does not wait behind large ones. A task whose recent turns were long lets those with short turns go first, and a short
+//! turn gets a runner of its own while all others are in long ones. [`yield_if_due`] ends a long turn, as between two requests.
+//!
 //! The queue holds the connections of broker listeners, the replica fetchers, the writers of transaction markers and the ends of group
 //! commits. It is saturated when it has not been idle for a millisecond. The runtime of a program that embeds the broker has no queue, and
 //! runs them as ordinary tokio tasks.
 
+mod state;
+mod turn;
+
 use std::{
-    cell::{Cell, OnceCell},
-    collections::VecDeque,
-    future::poll_fn,
+    cell::OnceCell,
+    pin::Pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock},
-    task::Poll,
     time::{Duration, Instant},
 };
 
 use async_task::{Runnable, Task};
 use tokio::{runtime::Handle, task::JoinHandle};
 
+#[doc(hidden)]
+pub use self::turn::yield_if_due;
+use self::{
+    state::{State, Step},
+    turn::{History, Turn, wake_self},
+};
 use crate::mutex::lock;
-
-/// A queue that has not been idle for this long is saturated. Runners without progress for this long count as blocked.
-const DELAY_MAX: Duration = Duration::from_millis(1);
-
-/// The same, once two runners for each core have started. Every further one may get stuck too, and take a thread with it.
-const CROWDED_DELAY_MAX: Duration = Duration::from_millis(20);
-
-/// A shorter time without runners does not count as idle: it takes about as long to poll the sockets.
-const IDLE_MIN: Duration = Duration::from_micros(50);
 
 thread_local! {
     static CURRENT: OnceCell<Arc<RunQueue>> = const { OnceCell::new() };
-    /// The thread is polling a task of the queue.
-    static IS_POLLING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Like [`tokio::spawn`], for a task that serves or fetches records. It uses the run queue of the current thread, if there is one.
@@ -47,7 +46,7 @@ thread_local! {
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
     match CURRENT.with(|queue| queue.get().cloned()) {
         // tokio's task only waits for the end. Aborting it drops the other one.
-        Some(queue) => tokio::spawn(queue.spawn(task)),
+        Some(queue) => tokio::spawn(queue.spawn(Box::pin(task))),
         None => tokio::spawn(task),
     }
 }
@@ -56,7 +55,7 @@ pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> 
 #[doc(hidden)]
 pub fn spawn_detached(task: impl Future<Output = ()> + Send + 'static) {
     match CURRENT.with(|queue| queue.get().cloned()) {
-        Some(queue) => queue.spawn(task).detach(),
+        Some(queue) => queue.spawn(Box::pin(task)).detach(),
         None => drop(tokio::spawn(task)),
     }
 }
@@ -72,7 +71,7 @@ pub fn hand_over() {
 /// Runs `work`, which may wait for a disk. A task of the queue just calls it. Any other task first gives its worker to another thread.
 #[doc(hidden)]
 pub fn may_block<T>(work: impl FnOnce() -> T) -> T {
-    match IS_POLLING.get() || CURRENT.with(|queue| queue.get().is_none()) {
+    match turn::BEGAN.get().is_some() || CURRENT.with(|queue| queue.get().is_none()) {
         true => work(),
         false => tokio::task::block_in_place(work),
     }
@@ -113,16 +112,21 @@ impl RunQueue {
         std::mem::take(&mut self.state().longest_delay)
     }
 
-    fn spawn(self: Arc<Self>, task: impl Future<Output = ()> + Send + 'static) -> Task<()> {
+    fn spawn(self: Arc<Self>, task: Pin<Box<dyn Future<Output = ()> + Send>>) -> Task<()> {
         self.runtime.get_or_init(Handle::current);
         let builder = async_task::Builder::new().propagate_panic(true);
-        let (runnable, task) = builder.spawn(|()| task, move |runnable| self.push(runnable));
+        let history = Arc::new(History::default());
+        let recorded = Arc::clone(&history);
+        let (runnable, task) = builder.spawn(
+            |()| async move { recorded.record(task).await },
+            move |runnable| self.push(runnable, history.expected()),
+        );
         runnable.schedule();
         task
     }
 
-    fn push(self: &Arc<Self>, task: Runnable) {
-        if self.state().push(task, Instant::now()) {
+    fn push(self: &Arc<Self>, task: Runnable, turn: Turn) {
+        if self.state().push(task, turn, Instant::now()) {
             self.start_runner();
         }
     }
@@ -141,18 +145,29 @@ impl RunQueue {
     }
 
     async fn run(self: Arc<Self>) {
+        let mut long_turn = None;
         loop {
-            let step = self.state().step(Instant::now());
+            let (step, mut now) = {
+                let (mut state, now) = (self.state(), Instant::now());
+                (state.step(long_turn.take(), now), now)
+            };
             match step {
-                Step::Poll(task) => {
-                    IS_POLLING.set(true);
+                Step::Poll(task, turn) => {
+                    if turn == Turn::Long {
+                        long_turn = Some(now);
+                        // tokio then wakes another worker, which waits for the sockets meanwhile.
+                        wake_self().await;
+                        now = Instant::now();
+                    }
+                    turn::BEGAN.set(Some(now));
                     task.run();
-                    IS_POLLING.set(false);
+                    turn::BEGAN.set(None);
                     tokio::task::consume_budget().await;
                 }
                 Step::Split => {
                     self.start_runner();
-                    change_worker().await;
+                    // tokio keeps a new task for the worker that has spawned it, but offers a task that wakes itself to the others.
+                    wake_self().await;
                 }
                 Step::Exit => return,
             }
@@ -162,102 +177,6 @@ impl RunQueue {
     fn state(&self) -> MutexGuard<'_, State<Runnable>> {
         // No task runs under the lock.
         lock(&self.state)
-    }
-}
-
-/// tokio keeps a new task for the worker that has spawned it, but offers a task that wakes itself to the other workers.
-async fn change_worker() {
-    let mut has_yielded = false;
-    poll_fn(|cx| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        cx.waker().wake_by_ref();
-        Poll::Pending
-    })
-    .await;
-}
-
-/// What a runner does next.
-#[derive(Debug, PartialEq, Eq)]
-enum Step<T> {
-    Poll(T),
-    /// Start another runner.
-    Split,
-    Exit,
-}
-
-/// The decisions of the queue. Each one that asks for a runner has counted it already.
-#[derive(Debug)]
-struct State<T> {
-    /// Oldest first, each with the time when it became ready.
-    ready: VecDeque<(T, Instant)>,
-    runners: usize,
-    cores: usize,
-    /// When a runner last started, took a task or exited.
-    progress_at: Instant,
-    /// No runner has made progress since another one exited or announced that it blocks.
-    may_be_blocked: bool,
-    /// When the queue was last idle.
-    busy_since: Instant,
-    longest_delay: Duration,
-}
-
-impl<T> State<T> {
-    fn new(cores: usize, now: Instant) -> Self {
-        Self {
-            ready: VecDeque::new(),
-            runners: 0,
-            cores,
-            progress_at: now,
-            may_be_blocked: false,
-            busy_since: now,
-            longest_delay: Duration::ZERO,
-        }
-    }
-
-    /// Returns whether to start a runner.
-    fn push(&mut self, task: T, now: Instant) -> bool {
-        if self.runners == 0 && IDLE_MIN <= now - self.progress_at {
-            self.busy_since = now;
-        }
-        self.ready.push_back((task, now));
-        self.needs_runner(now)
-    }
-
-    fn needs_runner(&mut self, now: Instant) -> bool {
-        let delay_max = match self.runners < 2 * self.cores {
-            true => DELAY_MAX,
-            false => CROWDED_DELAY_MAX,
-        };
-        let is_blocked = self.may_be_blocked || delay_max <= now - self.progress_at;
-        let is_needed = !self.ready.is_empty() && (self.runners == 0 || is_blocked);
-        if is_needed {
-            self.runners += 1;
-            (self.progress_at, self.may_be_blocked) = (now, false);
-        }
-        is_needed
-    }
-
-    /// Whether there is a core for each runner that has been counted.
-    fn has_spare_core(&self) -> bool {
-        self.runners <= self.cores
-    }
-
-    fn step(&mut self, now: Instant) -> Step<T> {
-        (self.progress_at, self.may_be_blocked) = (now, false);
-        let is_saturated = DELAY_MAX <= now - self.busy_since;
-        if is_saturated && 1 < self.ready.len() && self.runners < self.cores {
-            self.runners += 1;
-            return Step::Split;
-        }
-        let Some((task, ready_at)) = self.ready.pop_front() else {
-            self.runners -= 1;
-            self.may_be_blocked = true;
-            return Step::Exit;
-        };
-        self.longest_delay = self.longest_delay.max(now - ready_at);
-        Step::Poll(task)
     }
 }
 
@@ -271,67 +190,6 @@ mod tests {
     };
 
     use super::*;
-
-    /// A queue for two cores, and the time in microseconds.
-    fn state() -> (State<char>, impl Fn(u64) -> Instant) {
-        let start = Instant::now();
-        let at = move |micros| start + Duration::from_micros(micros);
-        (State::new(2, start), at)
-    }
-
-    #[test]
-    fn one_runner_polls_short_tasks_in_their_order() {
-        let (mut state, at) = state();
-        assert!(state.push('a', at(5000)));
-        assert!(!state.push('b', at(5000)));
-        assert_eq!(state.step(at(5010)), Step::Poll('a'));
-        assert!(!state.push('c', at(5100)));
-        assert_eq!(state.step(at(5200)), Step::Poll('b'));
-        assert_eq!(state.step(at(5250)), Step::Poll('c'));
-        assert_eq!(state.step(at(5300)), Step::Exit);
-        assert_eq!(state.longest_delay, Duration::from_micros(200));
-        assert!(state.push('d', at(5301)), "the runner has exited");
-    }
-
-    #[test]
-    fn tasks_behind_a_blocked_runner_get_another_one() {
-        let (mut state, at) = state();
-        state.push('a', at(0));
-        assert_eq!(state.step(at(0)), Step::Poll('a'));
-        assert!(!state.needs_runner(at(5000)), "no task waits");
-        assert!(state.push('b', at(5000)));
-        assert!(!state.push('c', at(5001)), "a runner is on its way");
-        assert_eq!(state.step(at(5002)), Step::Poll('b'));
-        assert!(!state.needs_runner(at(6001)));
-        assert!(state.needs_runner(at(6002)), "also beyond the cores");
-    }
-
-    #[test]
-    fn a_fast_client_does_not_wait_for_a_runner_that_stays_blocked() {
-        let (mut state, at) = state();
-        state.push('a', at(0));
-        assert_eq!(state.step(at(0)), Step::Poll('a'));
-        for micros in [5000, 5100, 5200] {
-            assert!(state.push('b', at(micros)), "at {micros} µs");
-            assert_eq!(state.step(at(micros + 10)), Step::Poll('b'));
-            assert_eq!(state.step(at(micros + 20)), Step::Exit);
-        }
-    }
-
-    #[test]
-    fn a_saturated_queue_uses_all_cores() {
-        for (pause, expected) in [(49, Step::Split), (50, Step::Poll('b'))] {
-            let (mut state, at) = state();
-            state.push('a', at(0));
-            state.step(at(0));
-            assert_eq!(state.step(at(990)), Step::Exit);
-            for task in ['b', 'c', 'd'] {
-                state.push(task, at(990 + pause));
-            }
-            assert_eq!(state.step(at(1050)), expected, "after {pause} µs");
-            assert!(matches!(state.step(at(1060)), Step::Poll(_)));
-        }
-    }
 
     /// Two workers with a queue that nobody checks.
     fn runtime() -> (Runtime, Arc<RunQueue>) {
@@ -403,6 +261,24 @@ mod tests {
             queue.check();
             std::thread::yield_now();
         }
+    }
+
+    #[test]
+    fn a_task_that_never_waits_yields_after_a_long_turn() {
+        let (runtime, _) = runtime();
+        let busy = async {
+            let began = Instant::now();
+            let mut endless = std::pin::pin!(async {
+                while began.elapsed() < Duration::from_secs(60) {
+                    yield_if_due().await;
+                }
+            });
+            let turn = std::future::poll_fn(|cx| endless.as_mut().poll(cx).is_pending().into());
+            assert!(turn.await);
+        };
+        runtime
+            .block_on(runtime.spawn(async { spawn(busy).await.unwrap() }))
+            .unwrap();
     }
 
     #[test]

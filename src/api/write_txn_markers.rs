@@ -14,6 +14,7 @@ use kafka_protocol::messages::{
         WritableTxnMarkerPartitionResult, WritableTxnMarkerResult, WritableTxnMarkerTopicResult,
     },
 };
+use network::run_queue::yield_if_due;
 use protocol::{error::ErrorCode, messages::WriteTxnMarkersRequest};
 use replication::partition::{Appended, Partition, committing::GroupCommit, marker::Marker};
 use security::acl::{Operation, access::Forbidden};
@@ -21,7 +22,6 @@ use security::acl::{Operation, access::Forbidden};
 use super::common::merge::merged;
 use crate::{
     broker::Broker,
-    process::yield_budget::YieldBudget,
     request::{Context, Error},
     services::coordinators::markers,
 };
@@ -46,7 +46,6 @@ pub(crate) async fn handle(
         true => Ok(()),
         false => ctx.access.cluster(Operation::CLUSTER_ACTION),
     };
-    let mut budget = YieldBudget::default();
     let mut writes = Vec::new();
     for marker in &req.markers {
         let written = Marker {
@@ -71,7 +70,7 @@ pub(crate) async fn handle(
                     _ => Err(Error::Nonsense("a marker without an epoch")),
                 };
                 outcomes.push((index, outcome));
-                budget.step().await;
+                yield_if_due().await;
             }
             writes.push(Write {
                 producer_id: ProducerId(marker.producer_id),
@@ -92,13 +91,13 @@ pub(crate) async fn handle(
     flushes.wait().await;
     let mut results = Vec::with_capacity(writes.len());
     for write in writes {
-        results.push(write.answer(deadline, &mut budget).await);
+        results.push(write.answer(deadline).await);
     }
     WriteTxnMarkersResponse::default().with_markers(each_once(results))
 }
 
 impl Write {
-    async fn answer(self, deadline: Instant, budget: &mut YieldBudget) -> WritableTxnMarkerResult {
+    async fn answer(self, deadline: Instant) -> WritableTxnMarkerResult {
         let mut partitions = Vec::with_capacity(self.outcomes.len());
         for (index, outcome) in self.outcomes {
             partitions.push(
@@ -106,7 +105,7 @@ impl Write {
                     .with_partition_index(index)
                     .with_error_code(code(outcome, deadline).await),
             );
-            budget.step().await;
+            yield_if_due().await;
         }
         let topic = WritableTxnMarkerTopicResult::default()
             .with_name(self.topic)
@@ -182,12 +181,12 @@ mod tests {
         let running = crate::start(config.expect("a configuration"))
             .await
             .expect("a broker");
-        let budget = Arc::new(AtomicUsize::new(0));
+        let turns = Arc::new(AtomicUsize::new(0));
         let others = tokio::spawn({
-            let budget = Arc::clone(&budget);
+            let turns = Arc::clone(&turns);
             async move {
                 loop {
-                    budget.fetch_add(1, Relaxed);
+                    turns.fetch_add(1, Relaxed);
                     tokio::task::yield_now().await;
                 }
             }
@@ -219,12 +218,12 @@ mod tests {
         let request = WriteTxnMarkersRequest {
             markers: vec![marker],
         };
-        let before = budget.load(Relaxed);
+        let before = turns.load(Relaxed);
         let answer = handle(running.broker(), &ctx, request).await;
-        let budget = budget.load(Relaxed) - before;
+        let turns = turns.load(Relaxed) - before;
         let partitions = &answer.markers[0].topics[0].partitions;
         assert_eq!(partitions.len(), 6_400);
-        assert!(100 <= budget, "{budget}");
+        assert!(50 <= turns, "{turns}");
         others.abort();
         running.stop().await;
     }

@@ -33,7 +33,7 @@ use std::{
 use config::Sasl;
 use controller::quorum::voters::Voters;
 use kafka_protocol::{messages::RequestKind, protocol::StrBytes};
-use network::{clock, stream::Stream};
+use network::{clock, run_queue::yield_if_due, stream::Stream};
 use protocol::{
     ApiKey,
     error::DecodeError,
@@ -417,6 +417,7 @@ impl Connection {
                 Close::Protocol(err.to_string())
             })?;
             let Some(frame) = next else { break };
+            yield_if_due().await;
             self.serve_frame(frame).await?;
         }
         Ok(())

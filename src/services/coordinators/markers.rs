@@ -16,6 +16,7 @@ use coordinator::{
     },
 };
 use network::clock;
+use network::run_queue::yield_if_due;
 use protocol::{error::ErrorCode, topic_name};
 use replication::partition::{
     Appended, Error as PartitionError, Partition, committing::GroupCommit, marker::Marker,
@@ -27,7 +28,7 @@ use super::{
     remote,
     runtime::{Job, Runtime},
 };
-use crate::{host::Host, process::yield_budget::YieldBudget, request::Error};
+use crate::{host::Host, request::Error};
 
 const LOG: &str = "sordini::coordinator::transaction::markers";
 
@@ -76,7 +77,6 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
         .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (Arc::clone(topic), *index)));
     let mut left: Vec<(Arc<str>, i32)> = targets.collect();
     let mut warn_at = Instant::now();
-    let mut budget = YieldBudget::default();
     loop {
         let mut written = Vec::with_capacity(left.len());
         let mut failed = Vec::new();
@@ -98,7 +98,7 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
                     Consequence::Retry => failed.push((topic, index, err)),
                 },
             }
-            budget.step().await;
+            yield_if_due().await;
         }
         let deadline = std::time::Instant::now() + host.config().groups.offsets_commit_timeout;
         GroupCommit::begin(

@@ -1,0 +1,242 @@
+//! The decisions of the run queue: which task runs next, and when another runner starts.
+
+use std::{
+    collections::VecDeque,
+    time::{Duration, Instant},
+};
+
+use super::turn::Turn;
+
+/// A queue that has not been idle for this long is saturated. Runners without progress for this long count as blocked.
+const DELAY_MAX: Duration = Duration::from_millis(1);
+
+/// The same, once two runners for each core have started. Every further one may get stuck too, and take a thread with it.
+const CROWDED_DELAY_MAX: Duration = Duration::from_millis(20);
+
+/// A shorter time without runners does not count as idle: it takes about as long to poll the sockets.
+const IDLE_MIN: Duration = Duration::from_micros(50);
+
+/// So many short turns may overtake each long one. Followers and consumers have long turns, and must keep up with many small producers.
+const OVERTAKES_MAX: usize = 16;
+
+/// What a runner does next.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Step<T> {
+    Poll(T, Turn),
+    /// Start another runner.
+    Split,
+    Exit,
+}
+
+/// Each decision that asks for a runner has counted it already.
+#[derive(Debug)]
+pub(super) struct State<T> {
+    /// The ready tasks by their expected turns: oldest first, each with the time when it became ready.
+    short: VecDeque<(T, Instant)>,
+    long: VecDeque<(T, Instant)>,
+    /// The short turns that have overtaken the first of `long`.
+    overtakes: usize,
+    /// When each long turn in progress began.
+    long_turns: Vec<Instant>,
+    runners: usize,
+    cores: usize,
+    /// When a runner last started, took a task or exited.
+    progress_at: Instant,
+    /// No runner has made progress since another one exited or announced that it blocks.
+    pub(super) may_be_blocked: bool,
+    /// When the queue was last idle.
+    busy_since: Instant,
+    pub(super) longest_delay: Duration,
+}
+
+impl<T> State<T> {
+    pub(super) fn new(cores: usize, now: Instant) -> Self {
+        Self {
+            short: VecDeque::new(),
+            long: VecDeque::new(),
+            overtakes: 0,
+            long_turns: Vec::new(),
+            runners: 0,
+            cores,
+            progress_at: now,
+            may_be_blocked: false,
+            busy_since: now,
+            longest_delay: Duration::ZERO,
+        }
+    }
+
+    /// Returns whether to start a runner.
+    pub(super) fn push(&mut self, task: T, turn: Turn, now: Instant) -> bool {
+        if self.runners == 0 && IDLE_MIN <= now - self.progress_at {
+            self.busy_since = now;
+        }
+        match turn {
+            Turn::Short => self.short.push_back((task, now)),
+            Turn::Long => self.long.push_back((task, now)),
+        }
+        self.needs_runner(now)
+    }
+
+    pub(super) fn needs_runner(&mut self, now: Instant) -> bool {
+        let delay_max = match self.runners < 2 * self.cores {
+            true => DELAY_MAX,
+            false => CROWDED_DELAY_MAX,
+        };
+        let is_blocked = self.may_be_blocked || delay_max <= now - self.progress_at;
+        let has_work = !self.short.is_empty() || self.next_long(now).is_some();
+        let is_needed = has_work && (self.runners == self.long_turns.len() || is_blocked);
+        if is_needed {
+            self.runners += 1;
+            (self.progress_at, self.may_be_blocked) = (now, false);
+        }
+        is_needed
+    }
+
+    /// Whether there is a core for each runner that has been counted.
+    pub(super) fn has_spare_core(&self) -> bool {
+        self.runners <= self.cores
+    }
+
+    /// If the runner's last step was a long turn, `ended` is the time of that step.
+    pub(super) fn step(&mut self, ended: Option<Instant>, now: Instant) -> Step<T> {
+        if let Some(at) = self.long_turns.iter().position(|it| Some(*it) == ended) {
+            self.long_turns.swap_remove(at);
+        }
+        (self.progress_at, self.may_be_blocked) = (now, false);
+        let is_saturated = DELAY_MAX <= now - self.busy_since;
+        if is_saturated && 1 < self.short.len() + self.long.len() && self.runners < self.cores {
+            self.runners += 1;
+            return Step::Split;
+        }
+        let turn = match (self.short.front(), self.next_long(now)) {
+            (_, None) => Turn::Short,
+            (Some((_, short)), Some(long)) if *short < long => Turn::Short,
+            (Some(_), Some(_)) if self.overtakes < OVERTAKES_MAX => {
+                self.overtakes += 1;
+                Turn::Short
+            }
+            (_, Some(_)) => {
+                self.overtakes = 0;
+                self.long_turns.push(now);
+                Turn::Long
+            }
+        };
+        let next = match turn {
+            Turn::Short => self.short.pop_front(),
+            Turn::Long => self.long.pop_front(),
+        };
+        let Some((task, ready_at)) = next else {
+            self.runners -= 1;
+            self.may_be_blocked = true;
+            return Step::Exit;
+        };
+        self.longest_delay = self.longest_delay.max(now - ready_at);
+        Step::Poll(task, turn)
+    }
+
+    /// When the next task with a long turn became ready, if a core is free for it. With more long turns than cores, the kernel would
+    /// make short ones wait for their time slices. A turn that lasts very long may be waiting for a disk, and does not count.
+    fn next_long(&self, now: Instant) -> Option<Instant> {
+        let (_, ready_at) = self.long.front()?;
+        let computing = self
+            .long_turns
+            .iter()
+            .filter(|it| now - **it < CROWDED_DELAY_MAX);
+        (computing.count() < self.cores).then_some(*ready_at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Turn::*, *};
+
+    /// A queue for two cores, and the time in microseconds.
+    fn state() -> (State<char>, impl Fn(u64) -> Instant) {
+        let start = Instant::now();
+        let at = move |micros| start + Duration::from_micros(micros);
+        (State::new(2, start), at)
+    }
+
+    #[test]
+    fn one_runner_polls_short_tasks_in_their_order() {
+        let (mut state, at) = state();
+        assert!(state.push('a', Short, at(5000)));
+        assert!(!state.push('b', Short, at(5000)));
+        assert_eq!(state.step(None, at(5010)), Step::Poll('a', Short));
+        assert!(!state.push('c', Short, at(5100)));
+        assert_eq!(state.step(None, at(5200)), Step::Poll('b', Short));
+        assert_eq!(state.step(None, at(5250)), Step::Poll('c', Short));
+        assert_eq!(state.step(None, at(5300)), Step::Exit);
+        assert_eq!(state.longest_delay, Duration::from_micros(200));
+        assert!(state.push('d', Short, at(5301)), "the runner has exited");
+    }
+
+    #[test]
+    fn tasks_behind_a_blocked_runner_get_another_one() {
+        let (mut state, at) = state();
+        state.push('a', Short, at(0));
+        assert_eq!(state.step(None, at(0)), Step::Poll('a', Short));
+        assert!(!state.needs_runner(at(5000)), "no task waits");
+        assert!(state.push('b', Short, at(5000)));
+        assert!(!state.push('c', Short, at(5001)), "a runner is on its way");
+        assert_eq!(state.step(None, at(5002)), Step::Poll('b', Short));
+        assert!(!state.needs_runner(at(6001)));
+        assert!(state.needs_runner(at(6002)), "also beyond the cores");
+    }
+
+    #[test]
+    fn a_fast_client_does_not_wait_for_a_runner_that_stays_blocked() {
+        let (mut state, at) = state();
+        state.push('a', Short, at(0));
+        assert_eq!(state.step(None, at(0)), Step::Poll('a', Short));
+        for micros in [5000, 5100, 5200] {
+            assert!(state.push('b', Short, at(micros)), "at {micros} µs");
+            assert_eq!(state.step(None, at(micros + 10)), Step::Poll('b', Short));
+            assert_eq!(state.step(None, at(micros + 20)), Step::Exit);
+        }
+    }
+
+    #[test]
+    fn a_saturated_queue_uses_all_cores() {
+        for (pause, expected) in [(49, Step::Split), (50, Step::Poll('b', Short))] {
+            let (mut state, at) = state();
+            state.push('a', Short, at(0));
+            state.step(None, at(0));
+            assert_eq!(state.step(None, at(990)), Step::Exit);
+            for task in ['b', 'c', 'd'] {
+                state.push(task, Short, at(990 + pause));
+            }
+            assert_eq!(state.step(None, at(1050)), expected, "after {pause} µs");
+            assert!(matches!(state.step(None, at(1060)), Step::Poll(_, Short)));
+        }
+    }
+
+    #[test]
+    fn a_short_turn_runs_beside_one_long_turn_for_each_core() {
+        let (mut state, at) = state();
+        for task in ['a', 'b'] {
+            assert!(state.push(task, Long, at(0)));
+            assert_eq!(state.step(None, at(0)), Step::Poll(task, Long));
+        }
+        assert!(!state.push('c', Long, at(10)));
+        assert!(state.push('d', Short, at(20)));
+        assert_eq!(state.step(None, at(30)), Step::Poll('d', Short));
+        assert_eq!(state.step(None, at(40)), Step::Exit);
+        assert_eq!(state.step(Some(at(0)), at(5000)), Step::Poll('c', Long));
+
+        assert!(!state.push('a', Long, at(19_999)));
+        assert!(state.needs_runner(at(20_000)), "the disk of b may hang");
+        assert_eq!(state.step(None, at(20_000)), Step::Poll('a', Long));
+    }
+
+    #[test]
+    fn only_a_few_short_turns_overtake_a_long_one() {
+        let (mut state, at) = state();
+        state.push('a', Long, at(0));
+        for _ in 0..100 {
+            state.push('b', Short, at(1));
+        }
+        let place = (0..=100).position(|_| state.step(None, at(2)) == Step::Poll('a', Long));
+        assert_eq!(place, Some(OVERTAKES_MAX));
+    }
+}
