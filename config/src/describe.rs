@@ -68,6 +68,15 @@ impl Config {
         describe_resource(&self.settings, table::TOPIC, Source::Topic, overrides)
     }
 
+    /// The entries of [`Self::describe_topic`] for the keys in `overrides`. The others are the same for all topics.
+    #[doc(hidden)]
+    pub fn describe_topic_overrides(&self, overrides: &BTreeMap<String, String>) -> Vec<Entry> {
+        let keys = overrides
+            .keys()
+            .filter_map(|name| table::find(table::TOPIC, name));
+        describe_resource(&self.settings, keys, Source::Topic, overrides)
+    }
+
     pub fn describe_group(&self, overrides: &BTreeMap<String, String>) -> Vec<Entry> {
         describe_resource(&self.settings, table::GROUP, Source::Group, overrides)
     }
@@ -124,7 +133,7 @@ impl Config {
 
 fn describe_resource(
     settings: &Settings,
-    keys: &'static [Key],
+    keys: impl IntoIterator<Item = &'static Key>,
     own: Source,
     overrides: &BTreeMap<String, String>,
 ) -> Vec<Entry> {
@@ -173,7 +182,7 @@ fn describe_resource(
             || overrides.contains_key(key.name)
             || ours.is_some_and(|it| settings.is_set(it.name))
     };
-    keys.iter().filter(is_shown).map(describe).collect()
+    keys.into_iter().filter(is_shown).map(describe).collect()
 }
 
 fn broker_entry(settings: &Settings, name: &str, key: Option<&'static Key>) -> Entry {

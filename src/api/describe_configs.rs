@@ -11,7 +11,7 @@
 
 use std::{
     collections::{BTreeMap, HashSet},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use cluster::{ClusterImage, ResourceKind};
@@ -30,6 +30,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use network::run_queue::yield_if_due;
 use security::acl::Operation;
 
 use super::common::{
@@ -49,6 +50,7 @@ pub(crate) async fn handle(
 ) -> DescribeConfigsResponse {
     let (image, config) = (broker.image(), Arc::clone(&broker.config()));
     let (mut named, mut room) = (HashSet::new(), Room::default());
+    let defaults = OnceLock::new();
     let mut results = Vec::with_capacity(req.resources.len());
     for resource in &req.resources {
         let result = DescribeConfigsResult::default()
@@ -66,15 +68,33 @@ pub(crate) async fn handle(
             );
             continue;
         }
+        let describe_topic = |overrides: &BTreeMap<_, _>| match is_new {
+            true => with_overrides(
+                defaults.get_or_init(|| topic_defaults(&config, &req)),
+                config.describe_topic_overrides(overrides),
+            ),
+            false => results_of(config.describe_topic(overrides)),
+        };
         results.push(
-            match describe(broker.node_id(), &image, &config, ctx, resource) {
+            match describe(
+                broker.node_id(),
+                &image,
+                &config,
+                ctx,
+                resource,
+                describe_topic,
+            ) {
                 Ok(configs) => {
                     let mut result = result.with_configs(configs);
                     if !is_new {
                         // Of everything, as everything has been made.
                         room.take(&result, ctx.version);
                     }
-                    narrow(&mut result.configs, resource, &req);
+                    narrow(
+                        &mut result.configs,
+                        resource.configuration_keys.as_deref().unwrap_or_default(),
+                        &req,
+                    );
                     result
                 }
                 Err(err) => {
@@ -89,18 +109,41 @@ pub(crate) async fn handle(
             },
         );
         // A resource takes up to some milliseconds, and all topics of a cluster may be asked for.
-        tokio::task::yield_now().await;
+        yield_if_due().await;
     }
     DescribeConfigsResponse::default().with_results(results)
+}
+
+/// The configs of a topic without overrides, in the order of their names. All topics of a request share them.
+fn topic_defaults(
+    config: &Config,
+    req: &DescribeConfigsRequest,
+) -> Vec<DescribeConfigsResourceResult> {
+    let mut configs = results_of(config.describe_topic(&BTreeMap::new()));
+    narrow(&mut configs, &[], req);
+    configs
+}
+
+fn with_overrides(
+    defaults: &[DescribeConfigsResourceResult],
+    overrides: Vec<Entry>,
+) -> Vec<DescribeConfigsResourceResult> {
+    let mut configs = defaults.to_vec();
+    for config in overrides.into_iter().map(result) {
+        match configs.binary_search_by(|it| it.name.cmp(&config.name)) {
+            Ok(at) => configs[at] = config,
+            Err(at) => configs.insert(at, config),
+        }
+    }
+    configs
 }
 
 /// Leaves what was asked for.
 fn narrow(
     configs: &mut Vec<DescribeConfigsResourceResult>,
-    resource: &DescribeConfigsResource,
+    asked: &[StrBytes],
     req: &DescribeConfigsRequest,
 ) {
-    let asked = resource.configuration_keys.as_deref().unwrap_or_default();
     if !asked.is_empty() {
         configs.retain(|config| asked.contains(&config.name));
     }
@@ -141,6 +184,7 @@ fn describe(
     config: &Config,
     ctx: &Context,
     resource: &DescribeConfigsResource,
+    describe_topic: impl Fn(&BTreeMap<String, String>) -> Vec<DescribeConfigsResourceResult>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
     let name = &*resource.resource_name;
     config_resource::allow(
@@ -158,7 +202,7 @@ fn describe(
                 return Err(Refusal::new(Reason::InvalidTopic, why).into());
             }
             image.topic(name).ok_or(Error::UnknownTopicOrPartition)?;
-            config.describe_topic(overrides(ResourceKind::Topic))
+            return Ok(describe_topic(overrides(ResourceKind::Topic)));
         }
         BROKER if name.is_empty() => config.describe_broker_defaults(),
         BROKER => {
@@ -180,7 +224,7 @@ fn describe(
         GROUP => config.describe_group(overrides(ResourceKind::Group)),
         _ => return Err(Error::UnknownResourceType),
     };
-    Ok(entries.into_iter().map(result).collect())
+    Ok(results_of(entries))
 }
 
 fn check_is_this_broker(node_id: i32, name: &str, expected: &str) -> Result<(), Error> {
@@ -197,6 +241,10 @@ fn check_is_this_broker(node_id: i32, name: &str, expected: &str) -> Result<(), 
 
 fn invalid(why: &str) -> Error {
     Refusal::invalid_request(why).into()
+}
+
+fn results_of(entries: Vec<Entry>) -> Vec<DescribeConfigsResourceResult> {
+    entries.into_iter().map(result).collect()
 }
 
 fn result(entry: Entry) -> DescribeConfigsResourceResult {

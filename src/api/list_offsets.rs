@@ -22,14 +22,18 @@
 //! timeout (v10, KIP-1075), or else after `remote.list.offsets.request.timeout.ms`. The look-ups by time of one request run side by
 //! side, `remote.log.reader.threads` at a time.
 
-use std::{collections::HashSet, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+};
 
+use foldhash::fast::RandomState;
 use kafka_protocol::messages::{
     ListOffsetsRequest, ListOffsetsResponse,
     list_offsets_request::ListOffsetsPartition,
     list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
 };
-use network::task;
+use network::{run_queue::yield_if_due, task};
 use replication::partition::{Isolation, Partition};
 use security::acl::Operation;
 use storage::log::TimestampOffset;
@@ -60,14 +64,30 @@ const NOT_AVAILABLE: i16 = 5;
 /// First version that tells the leader epoch of what was found.
 const LEADER_EPOCHS: i16 = 4;
 
-/// A look-up by time that may wait for the bucket.
-struct RemoteLookup {
+/// A change to a blocking thread costs more than a look-up in the page cache, and a long task there keeps a core from small requests.
+const LOOKUPS_PER_TASK: usize = 128;
+
+/// One partition of the request.
+struct Lookup {
     /// The positions of its topic and its partition in the response.
     place: (usize, usize),
     partition: Arc<Partition>,
-    wanted: ListOffsetsPartition,
-    timeout_ms: i32,
+    timestamp: i64,
+    isolation: Isolation,
+    version: i16,
+    leader_epoch: i32,
+    now: i64,
 }
+
+/// Where the result of a look-up is.
+enum Source {
+    Memory,
+    Disk,
+    /// With the timeout in ms.
+    Tiers(i32),
+}
+
+type Found = Result<Option<TimestampOffset>, Error>;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -79,95 +99,88 @@ pub(crate) async fn handle(
         READ_COMMITTED => Isolation::ReadCommitted,
         _ => Isolation::ReadUncommitted,
     };
-    let (mut seen, mut remote) = (HashSet::new(), Vec::new());
+    let mut seen: HashMap<_, HashSet<i32, RandomState>> = HashMap::new();
+    let (mut local, mut remote) = (Vec::new(), Vec::new());
     let mut topics = Vec::with_capacity(req.topics.len());
-    for topic in req.topics {
+    for topic in req
+        .topics
+        .into_iter()
+        .filter(|it| !it.partitions.is_empty())
+    {
+        let authorized = ctx.access.topic(Operation::DESCRIBE, &topic.name);
+        let hosted = broker.partitions().topic(&topic.name);
+        let seen = seen.entry(topic.name.clone()).or_default();
+        seen.reserve(topic.partitions.len());
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for wanted in topic.partitions {
-            let index = wanted.partition_index;
-            let found = if seen.insert((topic.name.clone(), wanted.partition_index)) {
-                match broker.partition_for(
-                    ctx,
-                    Operation::DESCRIBE,
-                    &topic.name,
-                    wanted.partition_index,
-                ) {
-                    Ok(partition) => {
-                        match remote_timeout_ms(broker, &partition, &wanted, req.timeout_ms) {
-                            Some(timeout_ms) if may_need_bucket(&partition, &wanted) => {
-                                let place = (topics.len(), partitions.len());
-                                remote.push(RemoteLookup {
-                                    place,
-                                    partition,
-                                    wanted,
-                                    timeout_ms,
-                                });
-                                // This stays only if the look-up's task is cancelled.
-                                Err(Error::ShuttingDown)
-                            }
-                            Some(timeout_ms) => {
-                                let finding = find(broker, &partition, ctx, &wanted, isolation);
-                                ctx.within(timeout_ms, finding).await.flatten()
-                            }
-                            None => find(broker, &partition, ctx, &wanted, isolation).await,
-                        }
-                    }
-                    Err(err) => Err(err),
-                }
-            } else {
-                Err(Error::DuplicatePartition)
+        for wanted in &topic.partitions {
+            let (index, place) = (wanted.partition_index, (topics.len(), partitions.len()));
+            let partition = match (authorized, &hosted) {
+                _ if !seen.insert(index) => Err(Error::DuplicatePartition),
+                (Err(forbidden), _) => Err(forbidden.into()),
+                (Ok(()), None) => Err(Error::UnknownTopicOrPartition),
+                (Ok(()), Some(hosted)) => hosted.get(index).map_err(Error::from),
             };
+            if isolation == Isolation::ReadCommitted {
+                producer_state::load(partition.iter(), ctx.now).await;
+            }
+            let lookup = partition.and_then(|it| Lookup::new(it, place, ctx, wanted, isolation));
+            let found = lookup.and_then(|lookup| {
+                match lookup.source(broker, req.timeout_ms) {
+                    Source::Memory => return lookup.find_locally(),
+                    Source::Disk => local.push(lookup),
+                    Source::Tiers(timeout_ms) => remote.push((lookup, timeout_ms)),
+                }
+                // This stays only if the look-up's task is cancelled.
+                Err(Error::ShuttingDown)
+            });
             partitions.push(respond(ctx.version, index, found));
         }
-        if !partitions.is_empty() {
-            topics.push(
-                ListOffsetsTopicResponse::default()
-                    .with_name(topic.name)
-                    .with_partitions(partitions),
-            );
-        }
+        topics.push(
+            ListOffsetsTopicResponse::default()
+                .with_name(topic.name)
+                .with_partitions(partitions),
+        );
+        yield_if_due().await;
     }
-    if !remote.is_empty() {
-        find_remote(broker, ctx, isolation, remote, &mut topics).await;
+    let mut put = |((topic, partition), found): ((usize, usize), Found)| {
+        let response: &mut ListOffsetsPartitionResponse = &mut topics[topic].partitions[partition];
+        *response = respond(ctx.version, response.partition_index, found);
+    };
+    while !local.is_empty() {
+        let local = local.split_off(local.len().saturating_sub(LOOKUPS_PER_TASK));
+        let found = task::spawn_blocking(move || {
+            Vec::from_iter(local.iter().map(|it| (it.place, it.find_locally())))
+        });
+        found.await.into_iter().flatten().for_each(&mut put);
+    }
+    if let Some(tiering) = broker.tiering().filter(|_| !remote.is_empty()) {
+        find_in_tiers(tiering, ctx, remote, put).await;
     }
     ListOffsetsResponse::default().with_topics(topics)
 }
 
-fn may_need_bucket(partition: &Partition, wanted: &ListOffsetsPartition) -> bool {
-    let log = partition.log();
-    0 <= wanted.timestamp && log.start_offset() < log.local_start_offset()
-}
-
-/// Puts the results of the look-ups into `topics`. It starts no more tasks than there are readers, so that a large request takes turns
-/// with fetches.
-async fn find_remote(
-    broker: &Arc<Broker>,
+/// Starts no more tasks than there are readers, so that a large request takes turns with fetches.
+async fn find_in_tiers(
+    tiering: &Tiering,
     ctx: &Context,
-    isolation: Isolation,
-    lookups: Vec<RemoteLookup>,
-    topics: &mut [ListOffsetsTopicResponse],
+    mut lookups: Vec<(Lookup, i32)>,
+    mut put: impl FnMut(((usize, usize), Found)),
 ) {
-    let readers = broker
-        .tiering()
-        .map_or(1, |tiering| tiering.setting(|it| it.reader_threads).max(1));
+    let readers = tiering.setting(|it| it.reader_threads).max(1);
+    // A bucket that is away must not use up the time of those that do not need it.
+    lookups.sort_by_cached_key(|(it, _)| it.may_need_bucket());
     let (mut lookups, mut running) = (lookups.into_iter(), JoinSet::new());
     loop {
-        for lookup in lookups.by_ref().take(readers - running.len()) {
-            let (broker, ctx) = (Arc::clone(broker), ctx.clone());
+        for (lookup, timeout_ms) in lookups.by_ref().take(readers - running.len()) {
+            let (tiering, ctx) = (tiering.clone(), ctx.clone());
             running.spawn(async move {
-                let finding = find(&broker, &lookup.partition, &ctx, &lookup.wanted, isolation);
-                let found = ctx.within(lookup.timeout_ms, finding).await.flatten();
-                (
-                    lookup.place,
-                    respond(ctx.version, lookup.wanted.partition_index, found),
-                )
+                let found = ctx.within(timeout_ms, lookup.find_in_tiers(&tiering)).await;
+                (lookup.place, found.flatten())
             });
         }
-        let Some(done) = running.join_next().await else {
-            return;
-        };
-        if let Ok(((topic, partition), response)) = done {
-            topics[topic].partitions[partition] = response;
+        match running.join_next().await {
+            Some(done) => done.into_iter().for_each(&mut put),
+            None => return,
         }
     }
 }
@@ -184,103 +197,125 @@ fn known_since(timestamp: i64) -> i16 {
     }
 }
 
-/// `None` for a look-up that needs no remote storage.
-fn remote_timeout_ms(
-    broker: &Arc<Broker>,
-    partition: &Partition,
-    wanted: &ListOffsetsPartition,
-    requested_ms: i32,
-) -> Option<i32> {
-    if !matches!(
-        wanted.timestamp,
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD | 0..
-    ) {
-        return None;
-    }
-    let tiering = tiering_of(broker, partition)?;
-    let default = tiering.setting(|it| it.list_offsets_timeout);
-    Some(match requested_ms {
-        1.. => requested_ms,
-        _ => i32::try_from(default.as_millis()).unwrap_or(i32::MAX),
-    })
-}
-
-fn tiering_of(broker: &Arc<Broker>, partition: &Partition) -> Option<Tiering> {
-    broker
-        .tiering()
-        .filter(|_| partition.log().config().tiering.is_some())
-        .cloned()
-}
-
-async fn find(
-    broker: &Arc<Broker>,
-    partition: &Arc<Partition>,
-    ctx: &Context,
-    wanted: &ListOffsetsPartition,
-    isolation: Isolation,
-) -> Result<Option<TimestampOffset>, Error> {
-    if ctx.version < known_since(wanted.timestamp) {
-        return Err(Error::UnsupportedTimestamp);
-    }
-    let epoch = partition
-        .check_epoch(wanted.current_leader_epoch)
-        .map_err(Error::Partition)?;
-    let log = partition.log();
-    if isolation == Isolation::ReadCommitted {
-        producer_state::load(std::iter::once(partition), ctx.now).await;
-    }
-    let end = partition
-        .end_for(isolation, ctx.now)
-        .map_err(Error::Partition)?;
-    let check_end = || match ctx.version {
-        _ if isolation == Isolation::LogEnd || partition.knows_end() => Ok(()),
-        NOT_AVAILABLE.. => Err(Error::OffsetNotAvailable),
-        _ => Err(Error::LeaderNotAvailable),
-    };
-    let position = |offset, leader_epoch| TimestampOffset {
-        timestamp: -1,
-        offset,
-        leader_epoch,
-    };
-    let at = |offset| position(offset, log.epoch_at(offset).or(Some(epoch)));
-    let found = match wanted.timestamp {
-        LATEST => return check_end().map(|()| Some(position(end, Some(epoch)))),
-        EARLIEST => return Ok(Some(at(log.start_offset()))),
-        EARLIEST_LOCAL => return Ok(Some(at(log.local_start_offset()))),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
-            let Some(tiering) = tiering_of(broker, partition) else {
-                return Ok(None);
-            };
-            let uncopied = tiering.first_uncopied(partition).await?;
-            let offset = match wanted.timestamp {
-                LATEST_TIERED => uncopied.map(|offset| offset - 1),
-                _ => uncopied.or(Some(log.start_offset())),
-            };
-            let is_visible = |offset: &i64| *offset < end || isolation == Isolation::LogEnd;
-            return Ok(offset.filter(is_visible).map(at));
+impl Lookup {
+    fn new(
+        partition: Arc<Partition>,
+        place: (usize, usize),
+        ctx: &Context,
+        wanted: &ListOffsetsPartition,
+        isolation: Isolation,
+    ) -> Result<Self, Error> {
+        if ctx.version < known_since(wanted.timestamp) {
+            return Err(Error::UnsupportedTimestamp);
         }
-        MAX_TIMESTAMP => {
-            // Walks an index and a batch on disk, which may be cold.
-            let searched = Arc::clone(&log);
-            let found = task::spawn_blocking(move || searched.offset_of_max_timestamp());
-            let found = found.await.map_err(|_| Error::ShuttingDown)?;
-            let found = found.map_err(|err| Error::Partition(err.into()))?;
-            found.or_else(|| Some(at(log.local_start_offset())))
+        Ok(Self {
+            leader_epoch: partition.check_epoch(wanted.current_leader_epoch)?,
+            now: ctx.now,
+            place,
+            partition,
+            timestamp: wanted.timestamp,
+            isolation,
+            version: ctx.version,
+        })
+    }
+
+    fn source(&self, broker: &Broker, requested_ms: i32) -> Source {
+        let is_tiered =
+            || self.partition.log().config().tiering.is_some() || self.may_need_bucket();
+        match (self.timestamp, broker.tiering()) {
+            (LATEST_TIERED | EARLIEST_PENDING_UPLOAD | 0.., Some(tiering)) if is_tiered() => {
+                let default = tiering.setting(|it| it.list_offsets_timeout);
+                Source::Tiers(match requested_ms {
+                    1.. => requested_ms,
+                    _ => i32::try_from(default.as_millis()).unwrap_or(i32::MAX),
+                })
+            }
+            (MAX_TIMESTAMP | 0.., _) => Source::Disk,
+            _ => Source::Memory,
         }
-        timestamp => offset_for_timestamp(broker.tiering(), partition, timestamp).await?,
-    };
-    // What is not visible yet has not been found.
-    match found.filter(|found| found.offset < end) {
-        None => check_end().map(|()| None),
-        found => Ok(found),
+    }
+
+    fn may_need_bucket(&self) -> bool {
+        let log = self.partition.log();
+        0 <= self.timestamp && log.start_offset() < log.local_start_offset()
+    }
+
+    /// May wait for the disk, if that is the [source](Self::source).
+    fn find_locally(&self) -> Found {
+        let log = || self.partition.log();
+        let found = match self.timestamp {
+            LATEST => {
+                self.check_end()?;
+                return Ok(Some(TimestampOffset {
+                    timestamp: -1,
+                    offset: self.end()?,
+                    leader_epoch: Some(self.leader_epoch),
+                }));
+            }
+            EARLIEST => return Ok(Some(self.at(log().start_offset()))),
+            EARLIEST_LOCAL => return Ok(Some(self.at(log().local_start_offset()))),
+            LATEST_TIERED | EARLIEST_PENDING_UPLOAD => return Ok(None),
+            MAX_TIMESTAMP => {
+                let found = log().offset_of_max_timestamp();
+                found.map(|it| it.or_else(|| Some(self.at(log().local_start_offset()))))
+            }
+            timestamp => log().offset_for_timestamp(timestamp),
+        };
+        self.if_visible(found.map_err(|err| Error::Partition(err.into()))?)
+    }
+
+    async fn find_in_tiers(&self, tiering: &Tiering) -> Found {
+        if 0 <= self.timestamp {
+            return self.if_visible(
+                offset_for_timestamp(Some(tiering), &self.partition, self.timestamp).await?,
+            );
+        }
+        let uncopied = tiering.first_uncopied(&self.partition).await?;
+        let offset = match self.timestamp {
+            LATEST_TIERED => uncopied.map(|offset| offset - 1),
+            _ => uncopied.or(Some(self.partition.log().start_offset())),
+        };
+        let end = self.end()?;
+        let is_visible = |offset: &i64| *offset < end || self.isolation == Isolation::LogEnd;
+        Ok(offset.filter(is_visible).map(|it| self.at(it)))
+    }
+
+    fn at(&self, offset: i64) -> TimestampOffset {
+        let leader_epoch = self
+            .partition
+            .log()
+            .epoch_at(offset)
+            .or(Some(self.leader_epoch));
+        TimestampOffset {
+            timestamp: -1,
+            offset,
+            leader_epoch,
+        }
+    }
+
+    /// A record that the client cannot read yet has not been found.
+    fn if_visible(&self, found: Option<TimestampOffset>) -> Found {
+        let (checked, end) = (self.check_end(), self.end()?);
+        match found.filter(|found| found.offset < end) {
+            None => checked.map(|()| None),
+            found => Ok(found),
+        }
+    }
+
+    fn end(&self) -> Result<i64, Error> {
+        Ok(self.partition.end_for(self.isolation, self.now)?)
+    }
+
+    fn check_end(&self) -> Result<(), Error> {
+        match self.version {
+            _ if self.isolation == Isolation::LogEnd || self.partition.knows_end() => Ok(()),
+            NOT_AVAILABLE.. => Err(Error::OffsetNotAvailable),
+            _ => Err(Error::LeaderNotAvailable),
+        }
     }
 }
 
-fn respond(
-    version: i16,
-    index: i32,
-    found: Result<Option<TimestampOffset>, Error>,
-) -> ListOffsetsPartitionResponse {
+fn respond(version: i16, index: i32, found: Found) -> ListOffsetsPartitionResponse {
     let response = ListOffsetsPartitionResponse::default().with_partition_index(index);
     match found {
         Ok(Some(found)) => response

@@ -20,11 +20,12 @@ impl Partition {
 
     /// The offset up to which a reader with this isolation may read.
     pub fn end_for(&self, isolation: Isolation, now: i64) -> Result<i64, Error> {
-        let log = self.log();
         Ok(match isolation {
-            Isolation::LogEnd => log.end_offset(),
+            Isolation::LogEnd => self.log().end_offset(),
             Isolation::ReadUncommitted => self.high_watermark(),
-            Isolation::ReadCommitted => log.last_stable_offset(self.high_watermark(), now)?,
+            Isolation::ReadCommitted => {
+                self.log().last_stable_offset(self.high_watermark(), now)?
+            }
         })
     }
 
@@ -32,7 +33,7 @@ impl Partition {
     /// leader.
     pub fn knows_end(&self) -> bool {
         let epoch_before = self.leadership().leader_epoch - 1;
-        let (_, epoch_start) = self.log().end_offset_for_epoch(epoch_before);
+        let (_, epoch_start) = self.home().log.end_offset_for_epoch(epoch_before);
         epoch_start <= self.high_watermark()
     }
 }
