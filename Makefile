@@ -18,9 +18,10 @@ RELEASED ?= c8c10e0
 # For `make run`: cargo features besides the default ones, `tiered` and `gssapi`.
 FEATURES =
 
-# For `make package` and `make bench`: how the binary is compiled. `release` builds sooner, and `pgo` needs the least CPU time.
+# For `make package`: how the binary is compiled. `release` builds sooner, and `pgo` needs the least CPU time.
 PROFILE = dist
-bench: PROFILE = pgo
+# `make bench` measures that binary if PROFILE is given, and otherwise the one of `make run`.
+HAS_PROFILE = $(filter command,$(origin PROFILE))
 
 # For `make package`: x86_64 or aarch64.
 ARCH := $(shell uname -m)
@@ -103,9 +104,9 @@ upgrade: tiered-prerequisites ## Build the last release from git, upgrade a clus
 compat: binary ## Test with real clients, see compat-tests/README.md (ARGS="--broker both")
 	SORDINI=$(CARGO_TARGET_DIR)/release/sordini compat-tests/run $(ARGS)
 
-bench: packaged-binary ## Measure this broker and Apache Kafka, and write the figures into docs/benchmarks.md
+bench: $(if $(HAS_PROFILE),packaged-binary,prerequisites) ## Measure this broker and Apache Kafka, and write the figures into docs/benchmarks.md
 	@scripts/prerequisites go
-	SORDINI=$${SORDINI:-$(SHIPPED_BINARY)} cargo run --release --locked -p sordini-bench --features tls -- $(ARGS)
+	$(if $(HAS_PROFILE),SORDINI=$${SORDINI:-$(SHIPPED_BINARY)}) scripts/with-version cargo run --release --locked -p sordini-bench --features tls -- $(ARGS)
 
 image: ## Build the container image `sordini`, which can replace apache/kafka; needs only Docker with BuildKit
 	DOCKER_BUILDKIT=1 scripts/with-version docker build --build-arg SORDINI_VERSION --build-arg SORDINI_COMMIT -t sordini .

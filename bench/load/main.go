@@ -43,6 +43,7 @@ var (
 	topic      = flag.String("topic", "load", "the topic, which is created if it is missing")
 	partitions = flag.Int("partitions", 100, "partitions of the topic")
 	replicas   = flag.Int("replicas", 1, "replicas of each partition of a new topic")
+	groups     = flag.Int("groups", 1, "groups that read the topic; the first is timed, and each other has one member")
 	rate       = flag.Int("rate", 5000, "records per second, of all producers together")
 	warmUp     = flag.Duration("warm-up", 2*time.Second, "load before the measured window")
 	duration   = flag.Duration("duration", 10*time.Second, "the measured window")
@@ -56,6 +57,8 @@ type run struct {
 	// By number, in microseconds. 0 until the record is delivered.
 	latencies []atomic.Int32
 	delivered atomic.Int64
+	// The records that the other groups have read, with the probes.
+	deliveredToOthers atomic.Int64
 	// Delivered records without a key: one for each partition, before the load begins.
 	probes   atomic.Int64
 	assigned [consumerCount]atomic.Int64
@@ -84,8 +87,11 @@ func main() {
 	first := recordsIn(*warmUp)
 	r := &run{latencies: make([]atomic.Int32, first+recordsIn(*duration))}
 	admin := r.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	consumers := r.join(createTopic(kadm.NewClient(admin)))
+	ends := createTopic(kadm.NewClient(admin))
+	consumers := r.join(ends)
+	others := r.joinOthers(ends)
 	r.probe(admin)
+	await("the other groups", func() bool { return r.deliveredToOthers.Load() == int64(len(others)**partitions) })
 
 	var producers [producerCount]*kgo.Client
 	for i := range producers {
@@ -98,9 +104,10 @@ func main() {
 	r.produce(producers, first, len(r.latencies))
 	after := r.sample()
 	await("the delivery of all records", func() bool { return r.delivered.Load() == int64(len(r.latencies)) })
+	await("the other groups", func() bool { return r.deliveredToOthers.Load() == int64(len(others)*(*partitions+len(r.latencies))) })
 
 	r.report(first, before, after)
-	for _, consumer := range consumers {
+	for _, consumer := range append(others, consumers[:]...) {
 		consumer.Close()
 	}
 }
@@ -156,7 +163,6 @@ func createTopic(admin *kadm.Client) (ends kadm.ListedOffsets) {
 // join starts a new group at the given offsets, and returns once every member has its share of the partitions.
 func (r *run) join(ends kadm.ListedOffsets) (consumers [consumerCount]*kgo.Client) {
 	group := fmt.Sprintf("load-%x", rand.Uint64())
-	type offsets = map[string]map[int32]kgo.Offset
 	for i := range consumers {
 		consumers[i] = r.client(
 			kgo.ConsumerGroup(group),
@@ -165,13 +171,8 @@ func (r *run) join(ends kadm.ListedOffsets) (consumers [consumerCount]*kgo.Clien
 			// A member learns of a rebalance by its heartbeat. The default of 3 s would prolong every run.
 			kgo.HeartbeatInterval(time.Second),
 			kgo.AdjustFetchOffsetsFn(func(_ context.Context, assigned offsets) (offsets, error) {
-				for partition, committed := range assigned[*topic] {
-					if committed.EpochOffset().Offset < 0 {
-						assigned[*topic][partition] = kgo.NewOffset().At(ends[*topic][partition].Offset)
-					}
-				}
 				r.assigned[i].Store(int64(len(assigned[*topic])))
-				return assigned, nil
+				return startAt(ends, assigned), nil
 			}),
 		)
 		go r.consume(consumers[i])
@@ -188,6 +189,41 @@ func (r *run) join(ends kadm.ListedOffsets) (consumers [consumerCount]*kgo.Clien
 		return total == *partitions
 	})
 	return consumers
+}
+
+// joinOthers starts the groups whose records are only counted.
+func (r *run) joinOthers(ends kadm.ListedOffsets) (consumers []*kgo.Client) {
+	for range *groups - 1 {
+		consumer := r.client(
+			kgo.ConsumerGroup(fmt.Sprintf("load-%x", rand.Uint64())),
+			kgo.ConsumeTopics(*topic),
+			kgo.AdjustFetchOffsetsFn(func(_ context.Context, assigned offsets) (offsets, error) { return startAt(ends, assigned), nil }),
+		)
+		consumers = append(consumers, consumer)
+		go func() {
+			for ctx := context.Background(); ; {
+				fetches := consumer.PollFetches(ctx)
+				if fetches.IsClientClosed() {
+					return
+				}
+				check(fetches.Err())
+				r.deliveredToOthers.Add(int64(fetches.NumRecords()))
+			}
+		}()
+	}
+	return consumers
+}
+
+type offsets = map[string]map[int32]kgo.Offset
+
+// startAt lets the partitions without a committed offset begin at their ends.
+func startAt(ends kadm.ListedOffsets, assigned offsets) offsets {
+	for partition, committed := range assigned[*topic] {
+		if committed.EpochOffset().Offset < 0 {
+			assigned[*topic][partition] = kgo.NewOffset().At(ends[*topic][partition].Offset)
+		}
+	}
+	return assigned
 }
 
 // probe sends one record through each partition, so that the load begins with open logs and with consumers at the tail.

@@ -34,6 +34,9 @@ pub(crate) struct Sizes {
     /// The measured part of a run under the load of production.
     pub(crate) window: Duration,
     pub(crate) kafka_warm_up: Duration,
+    /// The same two for each kind of large request beside a bystander.
+    pub(crate) flood_window: Duration,
+    pub(crate) flood_warm_up: Duration,
     /// The larger topic of the load of production, and the topic that a starting broker opens.
     pub(crate) spread_partitions: i32,
     /// Keys and values of one bulk run.
@@ -53,6 +56,8 @@ impl Sizes {
             Size::Full => Sizes {
                 window: Duration::from_secs(30),
                 kafka_warm_up: Duration::from_secs(90),
+                flood_window: Duration::from_secs(2),
+                flood_warm_up: Duration::from_secs(12),
                 spread_partitions: 1_000,
                 bulk_bytes: 500 * MB,
                 small_records: 1_500_000,
@@ -65,6 +70,8 @@ impl Sizes {
             Size::Small => Sizes {
                 window: Duration::from_secs(1),
                 kafka_warm_up: Duration::from_secs(2),
+                flood_window: Duration::from_secs(1),
+                flood_warm_up: Duration::from_secs(2),
                 spread_partitions: 200,
                 bulk_bytes: 50 * MB,
                 small_records: 100_000,
@@ -80,10 +87,11 @@ impl Sizes {
 
 impl Bench {
     pub(crate) fn open(options: &Options) -> Result<Bench> {
-        let sides = match options.only {
+        let mut sides = match options.only {
             Some(side) => vec![side],
             None => vec![Side::Sordini, Side::Kafka],
         };
+        sides.extend(options.released.as_ref().map(|_| Side::Released));
         let scratch = scratch()?;
         // What an interrupted run has left.
         remove(&scratch)?;

@@ -16,6 +16,7 @@ pub(crate) struct Shape {
     /// Records per second.
     pub(crate) rate: u32,
     pub(crate) partitions: i32,
+    pub(crate) groups: u32,
     /// The topic has `flush.messages=1`.
     pub(crate) synced: bool,
 }
@@ -24,6 +25,7 @@ impl Shape {
     pub(crate) const MODERATE: Shape = Shape {
         rate: 5_000,
         partitions: 100,
+        groups: 1,
         synced: false,
     };
     pub(crate) const HEAVY: Shape = Shape {
@@ -70,6 +72,7 @@ impl Generator {
             format!("-topic={topic}"),
             format!("-partitions={}", shape.partitions),
             format!("-replicas={}", nodes.len()),
+            format!("-groups={}", shape.groups),
             format!("-rate={}", shape.rate),
             format!("-warm-up={}ms", warm_up(window).as_millis()),
             format!("-duration={}ms", window.as_millis()),

@@ -13,6 +13,7 @@
 // A command line tool: its result is what it prints.
 #![allow(clippy::print_stdout)]
 
+mod batches;
 mod bench;
 mod broker;
 mod client;
@@ -24,6 +25,7 @@ mod probe;
 mod process;
 mod quiet;
 mod report;
+mod requests;
 mod rows;
 mod secured;
 mod shared;
@@ -61,7 +63,7 @@ struct Options {
     /// `small` shows only whether everything works
     #[arg(long, value_enum, default_value_t = Size::Full)]
     sizes: Size,
-    /// The binary of the last release, which then takes turns in `production` and `production-replicated`
+    /// The binary of the last release, which then takes turns too
     #[arg(long, value_name = "PROGRAM")]
     released: Option<PathBuf>,
     /// Write the tables into docs/benchmarks.md

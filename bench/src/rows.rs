@@ -1,7 +1,10 @@
 //! The tables. A table has one part for each set of brokers that it measures.
 
+mod backlog;
 mod balancing;
 mod bulk;
+mod bystander;
+mod compaction;
 mod failover;
 mod latency;
 mod partitions;
@@ -23,6 +26,11 @@ pub(crate) enum Table {
     Bulk,
     BulkReplicated,
     Tls,
+    Compressed,
+    Wide,
+    Backlog,
+    Groups,
+    Compaction,
     Latency,
     Transactions,
     Start,
@@ -41,6 +49,10 @@ pub(crate) const ONE_NODE: &[Part<BySide<Broker>>] = &[
     (Table::Transactions, transactions::measure),
     (Table::Bulk, bulk::one_node),
     (Table::Tls, bulk::tls),
+    (Table::Backlog, backlog::measure),
+    (Table::Groups, production::groups),
+    (Table::Compressed, bystander::compressed),
+    (Table::Wide, bystander::wide),
 ];
 
 pub(crate) const THREE_NODES: &[Part<BySide<Cluster>>] = &[
@@ -52,6 +64,7 @@ pub(crate) const THREE_NODES: &[Part<BySide<Cluster>>] = &[
 
 /// These tables start and stop brokers themselves.
 pub(crate) const OWN_BROKERS: &[Part<()>] = &[
+    (Table::Compaction, |bench, ()| compaction::measure(bench)),
     (Table::Start, |bench, ()| start::measure(bench)),
     (Table::Partitions, |bench, ()| partitions::measure(bench)),
     (Table::Failover, |bench, ()| failover::measure(bench)),
@@ -73,6 +86,11 @@ impl Table {
             Table::Bulk => "Bulk produce and consume, one node",
             Table::BulkReplicated => "Bulk produce, three nodes",
             Table::Tls => "Bulk produce and consume over TLS",
+            Table::Compressed => "Compressed batches, and a bystander",
+            Table::Wide => "Requests for many partitions, and a bystander",
+            Table::Backlog => "A backlog on the disk",
+            Table::Groups => "Many groups on one topic",
+            Table::Compaction => "Compaction",
             Table::Latency => "End to end latency",
             Table::Transactions => "Transactions",
             Table::Start => "Start time and memory",

@@ -26,12 +26,12 @@ pub(crate) fn clusters(bench: &Bench) -> Result<BySide<Cluster>> {
     Ok(clusters)
 }
 
-pub(crate) fn node(bench: &Bench, side: Side) -> Result<Broker> {
+fn node(bench: &Bench, side: Side) -> Result<Broker> {
     let properties = secured::properties(side) + PROMPT_RETENTION;
     Broker::start(bench, side, &bench.dir(side)?, &properties)
 }
 
-pub(crate) fn cluster(bench: &Bench, side: Side) -> Result<Cluster> {
+fn cluster(bench: &Bench, side: Side) -> Result<Cluster> {
     Cluster::start(bench, side, PROMPT_RETENTION)
 }
 

@@ -27,15 +27,6 @@ impl<T> BySide<T> {
             .map(|(_, value)| value)
     }
 
-    pub(crate) fn insert(&mut self, side: Side, value: T) {
-        self.0.push((side, value));
-    }
-
-    /// Ends a side's part, and drops its value.
-    pub(crate) fn remove(&mut self, side: Side) {
-        self.0.retain(|(one, _)| *one != side);
-    }
-
     fn get_mut(&mut self, side: Side) -> Option<&mut T> {
         self.0
             .iter_mut()

@@ -1,81 +1,102 @@
-//! Bare connections, which send single requests without a client library.
-//!
-//! The versions are those before the flexible ones, and both brokers serve them.
+//! Bare connections, which send ready requests without a client library.
 
 use std::{
     io::{Read, Write},
     net::TcpStream,
-    time::{Duration, Instant, UNIX_EPOCH},
+    time::{Duration, Instant},
 };
+
+use bytes::{BufMut, Bytes};
+use kafka_protocol::{
+    messages::{MetadataRequest, RequestHeader, ResponseHeader},
+    protocol::{Decodable, Encodable, HeaderVersion},
+};
+use protocol::batch::Header;
 
 use crate::{
-    Result,
+    Result, batches,
     broker::Broker,
-    client::{KEY_SIZE, Load},
+    client::{Load, TIMEOUT},
     probe,
+    requests::{self, Acks, Checked},
     secured::{Encrypted, Tls},
 };
-
-const METADATA: (i16, i16) = (3, 1);
-const PRODUCE: (i16, i16) = (0, 3);
 
 /// Keys and values in a full batch of librdkafka, in bytes.
 const BATCH_SIZE: usize = 990_000;
 
 /// `max.in.flight.requests.per.connection` of Java's producer.
-const IN_FLIGHT: u64 = 5;
+pub(crate) const IN_FLIGHT: u64 = 5;
 
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum Acks {
-    Leader = 1,
-    All = -1,
+pub(crate) struct Wire<S = TcpStream> {
+    stream: S,
+    /// The last response.
+    buffer: Vec<u8>,
 }
-
-pub(crate) struct Wire<S = TcpStream>(S);
 
 impl Wire {
     pub(crate) fn connect(broker: &Broker) -> Result<Wire> {
-        let socket = probe::connect(broker.port())?;
-        socket.set_nodelay(true)?;
-        Ok(Wire(socket))
+        let stream = probe::connect(broker.port())?;
+        stream.set_nodelay(true)?;
+        Ok(Wire {
+            stream,
+            buffer: Vec::new(),
+        })
     }
 
     /// The leader of each partition of each topic, or -1.
     pub(crate) fn leaders(&mut self) -> Result<Vec<i32>> {
-        const ALL_TOPICS: i32 = -1;
-        self.0
-            .write_all(&frame(METADATA, Body::default().int32(ALL_TOPICS))?)?;
-        let mut response = self.receive()?;
-        // The brokers, each with id, host, port and rack. Then the controller.
-        for _ in 0..response.int32()? {
-            response.int32()?;
-            response.text()?;
-            response.int32()?;
-            response.text()?;
-        }
-        response.int32()?;
-        let mut leaders = Vec::new();
-        for _ in 0..response.int32()? {
-            response.succeeds("Metadata")?;
-            response.text()?;
-            response.take::<1>()?;
-            for _ in 0..response.int32()? {
-                // The error code and the index come before the leader, the replicas and the ISR after it.
-                response.take::<6>()?;
-                leaders.push(response.int32()?);
-                for _ in 0..2 {
-                    let count = usize::try_from(response.int32()?)?;
-                    response.take_slice(4 * count)?;
+        let topics = self
+            .call(&MetadataRequest::default().with_topics(None))?
+            .topics;
+        Ok(topics
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .map(|it| it.leader_id.0)
+            .collect())
+    }
+
+    /// Apache Kafka responds to CreateTopics before it has opened the logs.
+    pub(crate) fn until_served(&mut self, topic: &str, partitions: i32) -> Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match self.call(&requests::list_offsets(topic, partitions, -1)) {
+                Err(_) if Instant::now() < deadline => {
+                    std::thread::sleep(Duration::from_millis(50))
                 }
+                outcome => return outcome.map(drop),
             }
         }
-        Ok(leaders)
+    }
+
+    /// Fetches all of partition 0, a megabyte at a time.
+    pub(crate) fn fetch_all(&mut self, topic: &str) -> Result<()> {
+        let mut offset = 0;
+        loop {
+            let response = self.call(&requests::fetch(topic, 1, offset, 1 << 20))?;
+            let partition = response
+                .responses
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .next()
+                .ok_or("no partition")?;
+            let mut rest = partition.records.as_deref().unwrap_or_default();
+            while let Some(header) = Header::parse(rest).ok().filter(|it| it.size <= rest.len()) {
+                (offset, rest) = (header.next_offset(), &rest[header.size..]);
+            }
+            if partition.high_watermark <= offset {
+                return Ok(());
+            }
+        }
     }
 }
 
 impl Wire<Encrypted> {
     pub(crate) fn encrypted(port: u16, tls: &Tls) -> Result<Self> {
-        Ok(Wire(tls.connect(port)?))
+        Ok(Wire {
+            stream: tls.connect(port)?,
+            buffer: Vec::new(),
+        })
     }
 }
 
@@ -83,164 +104,85 @@ impl<S: Read + Write> Wire<S> {
     /// Produces the load to partition 0 by sending one full batch again and again, and returns how long that took. librdkafka
     /// needs more CPU time for making batches than a broker for storing them.
     pub(crate) fn produce_all(&mut self, load: Load<'_>, acks: Acks) -> Result<Duration> {
-        let count = BATCH_SIZE / load.record_size;
-        let request = request(load.topic, acks, count, load.record_size)?;
-        let times = load.records.div_ceil(count as u64);
+        let count = (BATCH_SIZE / load.record_size) as u64;
+        let request = requests::produce(
+            load.topic,
+            1,
+            acks,
+            &batches::plain(0..count, load.record_size)?,
+        );
         let begin = Instant::now();
-        for sent in 0..times {
-            if IN_FLIGHT <= sent {
-                self.acknowledged()?;
-            }
-            self.0.write_all(&request)?;
-        }
-        (0..times.min(IN_FLIGHT)).try_for_each(|_| self.acknowledged())?;
+        self.repeat(&request, IN_FLIGHT, |sent| {
+            sent < load.records.div_ceil(count)
+        })?;
         Ok(begin.elapsed())
     }
 
-    fn acknowledged(&mut self) -> Result<()> {
-        let mut response = self.receive()?;
-        // One topic with one partition.
-        response.int32()?;
-        response.text()?;
-        response.int32()?;
-        response.int32()?;
-        response.succeeds("Produce")
+    /// Fails if the response has an error code.
+    pub(crate) fn call<R: Checked>(&mut self, request: &R) -> Result<R::Response> {
+        self.stream.write_all(&frame(request)?)?;
+        self.receive()?;
+        decode::<R>(std::mem::take(&mut self.buffer).into())
     }
 
-    fn receive(&mut self) -> Result<Response> {
+    /// Sends the request while `goes_on` holds for the number sent so far, and returns that number. Every response is checked.
+    pub(crate) fn repeat<R: Checked>(
+        &mut self,
+        request: &R,
+        in_flight: u64,
+        goes_on: impl Fn(u64) -> bool,
+    ) -> Result<u64> {
+        let (frame, mut checked, mut sent, mut received) = (frame(request)?, Bytes::new(), 0, 0);
+        loop {
+            while sent < received + in_flight && goes_on(sent) {
+                self.stream.write_all(&frame)?;
+                sent += 1;
+            }
+            if sent == received {
+                return Ok(sent);
+            }
+            self.receive()?;
+            received += 1;
+            // Decoding a large response would take as much CPU time as the broker needs for it.
+            if checked != self.buffer {
+                checked = Bytes::copy_from_slice(&self.buffer);
+                decode::<R>(checked.clone())?;
+            }
+        }
+    }
+
+    fn receive(&mut self) -> Result<()> {
         let mut size = [0; 4];
-        self.0.read_exact(&mut size)?;
-        let mut bytes = vec![0; u32::from_be_bytes(size) as usize];
-        self.0.read_exact(&mut bytes)?;
-        // The correlation id comes first.
-        Ok(Response { bytes, at: 4 })
+        self.stream.read_exact(&mut size)?;
+        self.buffer.resize(u32::from_be_bytes(size) as usize, 0);
+        Ok(self.stream.read_exact(&mut self.buffer)?)
     }
 }
 
-/// A frame with a batch of `count` records, whose key and value have `size` bytes together.
-fn request(topic: &str, acks: Acks, count: usize, size: usize) -> Result<Vec<u8>> {
-    let mut body = Body::default();
-    body.int16(-1).int16(acks as i16).int32(30_000);
-    body.int32(1).text(topic)?.int32(1).int32(0);
-    frame(PRODUCE, body.bytes(&batch(count, size)?)?)
+fn frame<R: Checked>(request: &R) -> Result<Vec<u8>> {
+    let header = RequestHeader::default()
+        .with_request_api_key(R::KEY)
+        .with_request_api_version(R::VERSION)
+        .with_client_id(Some("bench".into()));
+    let (mut frame, header_version) = (Vec::new(), R::header_version(R::VERSION));
+    frame.put_u32(
+        (header.compute_size(header_version)? + request.compute_size(R::VERSION)?).try_into()?,
+    );
+    header.encode(&mut frame, header_version)?;
+    request.encode(&mut frame, R::VERSION)?;
+    Ok(frame)
 }
 
-fn batch(count: usize, size: usize) -> Result<Vec<u8>> {
-    const NO_PRODUCER: [u8; 14] = [0xff; 14];
-    let now = i64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
-    let mut checked = Body::default();
-    checked.int16(0).int32(i32::try_from(count)? - 1);
-    checked.int64(now).int64(now).0.extend(NO_PRODUCER);
-    checked.int32(i32::try_from(count)?);
-    for index in 0..count {
-        // Lengths and numbers in records are doubled, so that small negative ones are short too.
-        let mut record = Body::default();
-        record.byte(0).byte(0).varint(2 * index)?;
-        for size in [KEY_SIZE, size - KEY_SIZE] {
-            record.varint(2 * size)?.0.extend(vec![b'x'; size]);
-        }
-        record.byte(0);
-        checked.varint(2 * record.0.len())?.0.extend(record.0);
-    }
-    let mut batch = Body::default();
-    batch.int64(0).int32(i32::try_from(checked.0.len() + 9)?);
-    batch.int32(-1).byte(2);
-    batch.0.extend(crc32c::crc32c(&checked.0).to_be_bytes());
-    batch.0.extend(checked.0);
-    Ok(batch.0)
-}
-
-fn frame((key, version): (i16, i16), body: &Body) -> Result<Vec<u8>> {
-    let mut request = Body::default();
-    request.int16(key).int16(version).int32(0).text("bench")?;
-    request.0.extend_from_slice(&body.0);
-    let size = u32::try_from(request.0.len())?;
-    Ok([&size.to_be_bytes()[..], &request.0].concat())
-}
-
-#[derive(Default)]
-struct Body(Vec<u8>);
-
-impl Body {
-    fn byte(&mut self, value: u8) -> &mut Self {
-        self.0.push(value);
-        self
-    }
-
-    fn int16(&mut self, value: i16) -> &mut Self {
-        self.0.extend_from_slice(&value.to_be_bytes());
-        self
-    }
-
-    fn int32(&mut self, value: i32) -> &mut Self {
-        self.0.extend_from_slice(&value.to_be_bytes());
-        self
-    }
-
-    fn int64(&mut self, value: i64) -> &mut Self {
-        self.0.extend_from_slice(&value.to_be_bytes());
-        self
-    }
-
-    fn text(&mut self, text: &str) -> Result<&mut Self> {
-        self.int16(i16::try_from(text.len())?);
-        self.0.extend_from_slice(text.as_bytes());
-        Ok(self)
-    }
-
-    fn bytes(&mut self, bytes: &[u8]) -> Result<&mut Self> {
-        self.int32(i32::try_from(bytes.len())?);
-        self.0.extend_from_slice(bytes);
-        Ok(self)
-    }
-
-    /// Seven bits a byte, the lowest first.
-    fn varint(&mut self, mut left: usize) -> Result<&mut Self> {
-        while left > 0x7f {
-            self.byte(u8::try_from(left & 0x7f)? | 0x80);
-            left >>= 7;
-        }
-        Ok(self.byte(u8::try_from(left)?))
-    }
-}
-
-struct Response {
-    bytes: Vec<u8>,
-    at: usize,
-}
-
-impl Response {
-    fn take<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let rest = self.bytes.get(self.at..).unwrap_or_default();
-        let taken = rest.first_chunk().ok_or("a response ends early")?;
-        self.at += N;
-        Ok(*taken)
-    }
-
-    fn int16(&mut self) -> Result<i16> {
-        Ok(i16::from_be_bytes(self.take()?))
-    }
-
-    fn int32(&mut self) -> Result<i32> {
-        Ok(i32::from_be_bytes(self.take()?))
-    }
-
-    fn text(&mut self) -> Result<String> {
-        // -1 is no text.
-        let size = usize::try_from(self.int16()?).unwrap_or(0);
-        Ok(std::str::from_utf8(self.take_slice(size)?)?.to_owned())
-    }
-
-    fn take_slice(&mut self, size: usize) -> Result<&[u8]> {
-        let taken = self.bytes.get(self.at..self.at + size);
-        self.at += size;
-        taken.ok_or_else(|| "a response ends early".into())
-    }
-
-    fn succeeds(&mut self, what: &str) -> Result<()> {
-        match self.int16()? {
-            0 => Ok(()),
-            code => Err(format!("{what} has failed with error {code}").into()),
-        }
+fn decode<R: Checked>(mut bytes: Bytes) -> Result<R::Response> {
+    ResponseHeader::decode(&mut bytes, R::Response::header_version(R::VERSION))?;
+    let response = R::Response::decode(&mut bytes, R::VERSION)?;
+    let code = R::error_codes(&response).find(|it| *it != 0);
+    match code {
+        None => Ok(response),
+        Some(code) => Err(format!(
+            "a request with API key {} has failed with error {code}",
+            R::KEY
+        )
+        .into()),
     }
 }

@@ -11,9 +11,10 @@ use crate::{
     client::{self, Load},
     cluster::Cluster,
     report::{Measured, Row},
+    requests::Acks,
     secured::{self, Tls},
     turns::{BySide, in_turns_after_warm_up},
-    wire::{Acks, Wire},
+    wire::Wire,
 };
 
 const KIB: usize = 1024;

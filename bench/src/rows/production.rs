@@ -7,7 +7,6 @@ use crate::{
     cluster::Cluster,
     load::{Shape, Window},
     report::{Measured, Row},
-    shared,
     turns::{BySide, in_turns, in_turns_with_kafka_once},
 };
 
@@ -17,11 +16,23 @@ pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Me
         ..Shape::MODERATE
     };
     let shapes = [Shape::MODERATE, Shape::HEAVY, spread];
-    with_released(bench, brokers, shared::node, &shapes)
+    measure(bench, brokers, &shapes)
 }
 
 pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Result<Measured> {
-    with_released(bench, clusters, shared::cluster, &[Shape::MODERATE])
+    measure(bench, clusters, &[Shape::MODERATE])
+}
+
+pub(super) fn groups(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
+    let shape = Shape {
+        rate: 50,
+        partitions: 4,
+        groups: 200,
+        ..Shape::MODERATE
+    };
+    let mut measured = measure(bench, brokers, &[shape])?;
+    measured.note += &format!(" Each of {} groups reads all records.", shape.groups);
+    Ok(measured)
 }
 
 /// Each turn of a broker loads a topic without `flush.messages=1`, and then one with it. Kafka has one turn, because it falls
@@ -46,21 +57,6 @@ pub(super) fn synced<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Res
         measured.note += " It has one run.";
     }
     Ok(measured)
-}
-
-/// The last release takes turns too, if `--released` names it. It is gone before the next table.
-fn with_released<S: Subject>(
-    bench: &Bench,
-    subjects: &mut BySide<S>,
-    start: fn(&Bench, Side) -> Result<S>,
-    shapes: &[Shape],
-) -> Result<Measured> {
-    if bench.released.is_some() {
-        subjects.insert(Side::Released, start(bench, Side::Released)?);
-    }
-    let measured = measure(bench, subjects, shapes);
-    subjects.remove(Side::Released);
-    measured
 }
 
 fn measure(
