@@ -25,7 +25,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use async_task::{Runnable, Task};
+use async_task::{Runnable, ScheduleInfo, Task, WithInfo};
 use tokio::{runtime::Handle, task::JoinHandle};
 
 #[doc(hidden)]
@@ -119,7 +119,15 @@ impl RunQueue {
         let recorded = Arc::clone(&history);
         let (runnable, task) = builder.spawn(
             |()| async move { recorded.record(task).await },
-            move |runnable| self.push(runnable, history.expected()),
+            WithInfo(
+                move |runnable, info: ScheduleInfo| match info.woken_while_running {
+                    // Its runner is about to take the next task, so it needs no other.
+                    true => self
+                        .state()
+                        .enqueue(runnable, history.expected(), Instant::now()),
+                    false => self.push(runnable, history.expected()),
+                },
+            ),
         );
         runnable.schedule();
         task
@@ -147,22 +155,21 @@ impl RunQueue {
     async fn run(self: Arc<Self>) {
         let mut long_turn = None;
         loop {
-            let (step, mut now) = {
+            let (step, now) = {
                 let (mut state, now) = (self.state(), Instant::now());
                 (state.step(long_turn.take(), now), now)
             };
             match step {
                 Step::Poll(task, turn) => {
-                    if turn == Turn::Long {
-                        long_turn = Some(now);
-                        // tokio then wakes another worker, which waits for the sockets meanwhile.
-                        wake_self().await;
-                        now = Instant::now();
-                    }
                     turn::BEGAN.set(Some(now));
                     task.run();
                     turn::BEGAN.set(None);
-                    tokio::task::consume_budget().await;
+                    long_turn = (turn == Turn::Long).then_some(now);
+                    match turn {
+                        Turn::Short => tokio::task::consume_budget().await,
+                        // tokio then polls the sockets, for which no other worker may be waiting.
+                        Turn::Long => tokio::task::yield_now().await,
+                    }
                 }
                 Step::Split => {
                     self.start_runner();

@@ -70,11 +70,15 @@ impl<T> State<T> {
         if self.runners == 0 && IDLE_MIN <= now - self.progress_at {
             self.busy_since = now;
         }
+        self.enqueue(task, turn, now);
+        self.needs_runner(now)
+    }
+
+    pub(super) fn enqueue(&mut self, task: T, turn: Turn, now: Instant) {
         match turn {
             Turn::Short => self.short.push_back((task, now)),
             Turn::Long => self.long.push_back((task, now)),
         }
-        self.needs_runner(now)
     }
 
     pub(super) fn needs_runner(&mut self, now: Instant) -> bool {
