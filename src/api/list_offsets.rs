@@ -107,13 +107,14 @@ pub(crate) async fn handle(
         .into_iter()
         .filter(|it| !it.partitions.is_empty())
     {
-        let authorized = ctx.access.topic(Operation::DESCRIBE, &topic.name);
         let hosted = broker.partitions().topic(&topic.name);
         let seen = seen.entry(topic.name.clone()).or_default();
         seen.reserve(topic.partitions.len());
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for wanted in &topic.partitions {
             let (index, place) = (wanted.partition_index, (topics.len(), partitions.len()));
+            // The audit log counts each partition.
+            let authorized = ctx.access.topic(Operation::DESCRIBE, &topic.name);
             let partition = match (authorized, &hosted) {
                 _ if !seen.insert(index) => Err(Error::DuplicatePartition),
                 (Err(forbidden), _) => Err(forbidden.into()),
