@@ -126,9 +126,14 @@ impl Volume {
         Some(content.data(content.find(path).ok()?).bytes.clone())
     }
 
-    /// As the directory's checkpoint has it.
-    pub(crate) fn log_start_offset(&self, partition: &str) -> Option<i64> {
-        let checkpoint = self.bytes(&self.log_dir.join("log-start-offset-checkpoint"))?;
+    /// The records below this offset are deleted, and were synced before. No gap there is from a power cut.
+    pub(crate) fn deleted_and_synced(&self, partition: &str) -> Option<i64> {
+        let start_offset = self.checkpointed("log-start-offset-checkpoint", partition);
+        start_offset.min(self.checkpointed("recovery-point-offset-checkpoint", partition))
+    }
+
+    fn checkpointed(&self, file: &str, partition: &str) -> Option<i64> {
+        let checkpoint = self.bytes(&self.log_dir.join(file))?;
         let (topic, index) = partition.rsplit_once('-')?;
         let (text, name) = (
             String::from_utf8_lossy(&checkpoint),

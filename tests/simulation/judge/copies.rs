@@ -224,16 +224,16 @@ fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, B
         let mut next_offset = segments.first().map_or(0, |(base_offset, _)| *base_offset);
         let mut rest = Bytes::from(Vec::from_iter(segments.into_iter().map(|(_, it)| it)).concat());
         // A repair leaves out damaged batches whose records are deleted.
-        let start_offset = || {
+        let deleted_end = || {
             node.disks
                 .0
                 .iter()
-                .find_map(|it| it.log_start_offset(&name))
+                .find_map(|it| it.deleted_and_synced(&name))
         };
         while let Ok(header) = Header::parse(&rest)
             && header.size <= rest.len()
             && (header.base_offset <= next_offset
-                || Some(header.base_offset) <= start_offset()
+                || Some(header.base_offset) <= deleted_end()
                 || name.starts_with(COMPACTED))
             && let Ok(batch) = Batch::parse(rest.split_to(header.size))
         {
