@@ -170,6 +170,13 @@ impl Scan<'_> {
                             .unwrap_or(header.leader_epoch);
                         self.place.suspect(segment.base_offset);
                     }
+                    // The checkpoint begins at the start offset, and no earlier batch has a later epoch.
+                    if is_noted
+                        && let Some(&(epoch, first)) = self.checkpointed.entries().first()
+                        && header.base_offset < first
+                    {
+                        header.leader_epoch = header.leader_epoch.min(epoch);
+                    }
                     let is_raised = end_offset + i64::from(header.last_offset_delta) + 1 == flushed
                         && self.start.shutdown == Shutdown::Clean
                         && walk.position() == end

@@ -177,6 +177,28 @@ fn a_start_after_a_kill_keeps_the_leader_epoch_of_a_damaged_batch() {
 }
 
 #[test]
+fn a_damaged_leader_epoch_below_the_start_offset_raises_no_epoch_of_the_log() {
+    for is_stopped in [false, true] {
+        let good = Node::open(FaultyDisk::new(0, ROOT.as_ref()), small());
+        fill(&good.log, 0);
+        good.log.delete_records(good.log.end_offset() - 1).unwrap();
+        if is_stopped {
+            good.directory.close(0).unwrap();
+        }
+        let path = good.files("log").pop().unwrap();
+        for (position, header) in headers(&good.bytes(&path)).into_iter().rev().skip(1) {
+            let node = good.with_flip(&path, position + 14, 0);
+            assert_eq!(
+                node.log.latest_epoch(),
+                good.log.latest_epoch(),
+                "offset {}, stopped: {is_stopped}",
+                header.base_offset
+            );
+        }
+    }
+}
+
+#[test]
 fn batches_of_another_history_repair_nothing() {
     let (good, other) = (
         Node::filled(small()),
