@@ -223,7 +223,7 @@ mod tests {
         let turns = turns.load(Relaxed) - before;
         let partitions = &answer.markers[0].topics[0].partitions;
         assert_eq!(partitions.len(), 6_400);
-        assert!(50 <= turns, "{turns}");
+        assert!(100 <= turns, "{turns}");
         others.abort();
         running.stop().await;
     }

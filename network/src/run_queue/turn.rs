@@ -60,7 +60,11 @@ pub async fn yield_if_due() {
     match BEGAN.get().map(|it| LONG <= it.elapsed()) {
         Some(true) => wake_self().await,
         Some(false) => (),
-        None => tokio::task::consume_budget().await,
+        // The budget has 128 units, and 64 steps of some microseconds keep a turn short.
+        None => {
+            tokio::task::consume_budget().await;
+            tokio::task::consume_budget().await;
+        }
     }
 }
 
