@@ -156,7 +156,7 @@ pub(crate) fn open(
             continue;
         }
         let file_size = segment.size();
-        let (scanned, end) = log.segment(segment, next_base, indexes)?;
+        let (scanned, end) = log.segment(segment, next_base.map(|it| &*segments[&it]), indexes)?;
         end_offset = end;
         // A sealed segment that lost its end with the power is shorter than where the next begins.
         // Compaction leaves such gaps too, so a compacted log syncs a segment before it begins the next.

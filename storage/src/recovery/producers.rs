@@ -90,7 +90,7 @@ fn replay(
     segment.walk(start, size, 4096, |walk| {
         let pass = |walk: &mut Walk<'_>| {
             let position = walk.pass_damage()?;
-segment.place.suspect(segment.base_offset);
+            segment.place.suspect(segment.base_offset);
             tracing::warn!(
                 path = %segment.log.path(&segment.place).display(),
                 position,

@@ -56,11 +56,11 @@ struct Begin {
 
 impl Scan<'_> {
     /// The segment up to its end, and the offset after that. Its end is the last whole batch, or the end of the file if
-    /// what is damaged there had been written in good order. `next_base` is where the next segment begins, if there is one.
+    /// what is damaged there had been written in good order. `successor` is the next segment, if there is one.
     pub(super) fn segment(
         &mut self,
         segment: &Arc<Segment>,
-        next_base: Option<i64>,
+        successor: Option<&Segment>,
         indexes: Indexes,
     ) -> Result<(Active, i64), Error> {
         let file_size = segment.size();
@@ -86,7 +86,7 @@ impl Scan<'_> {
             None => self.drop_index(segment)?,
         };
         active.size = from.position;
-        let end_offset = self.batches(&mut active, from.offset, next_base, !clean)?;
+        let end_offset = self.batches(&mut active, from.offset, successor, !clean)?;
         if active.size < file_size {
             self.cut(&active, file_size, end_offset)?;
         }
@@ -99,7 +99,7 @@ impl Scan<'_> {
             Shutdown::Killed => segment.truncate_aborted(end_offset)?,
             Shutdown::Clean => (),
         }
-        if next_base.is_some() {
+        if successor.is_some() {
             active.seal()?;
         }
         tracing::debug!(
@@ -144,11 +144,11 @@ impl Scan<'_> {
         &mut self,
         active: &mut Active,
         from_offset: i64,
-        next_base: Option<i64>,
+        successor: Option<&Segment>,
         check: bool,
     ) -> Result<i64, Error> {
         let segment = Arc::clone(&active.segment);
-        let end = segment.size();
+        let (end, next_base) = (segment.size(), successor.map(|it| it.base_offset));
         let power_lost = self.start.shutdown == Shutdown::PowerLost;
         let mut end_offset = from_offset;
         let chunk = if check { SCAN_CHUNK } else { 4096 };
@@ -182,10 +182,18 @@ impl Scan<'_> {
                         && walk.position() == end
                         && next_base.is_none()
                         && end_offset < header.base_offset;
+                    // Epochs never descend. Believing a raised one would put the log ahead of the cluster's metadata.
+                    let has_raised_epoch = !is_noted
+                        && leader_epoch < header.leader_epoch
+                        && self.checkpointed.at(header.base_offset) != Some(header.leader_epoch)
+                        && epoch_at(&segment, walk.position()..end, successor)?.is_some_and(
+                            |next| (leader_epoch.max(0)..header.leader_epoch).contains(&next),
+                        );
                     // Batches of an older epoch, or with offsets that were there before, are leftovers of what was cut
                     // off once.
                     let fits = header.base_offset >= end_offset
                         && !is_raised
+                        && !has_raised_epoch
                         && !walk.has_raised_offsets(&header)?
                         && (header.leader_epoch >= leader_epoch || !power_lost)
                         && i32::try_from(header.last_offset() - segment.base_offset).is_ok();
@@ -345,6 +353,24 @@ impl Begin {
             offset: segment.base_offset,
         }
     }
+}
+
+/// The leader epoch of the first batch in the `rest` of a segment, or else in its successor. `None` unless that batch is whole.
+fn epoch_at(
+    segment: &Segment,
+    rest: Range<u64>,
+    successor: Option<&Segment>,
+) -> Result<Option<i32>, Error> {
+    if let Some(successor) = successor.filter(|_| rest.is_empty()) {
+        return epoch_at(successor, 0..successor.size(), None);
+    }
+    segment.walk(rest.start, rest.end, 0, |walk| match walk.next() {
+        Ok(Some((at, header))) => Ok(walk
+            .is_whole(at, header.size)?
+            .then_some(header.leader_epoch)),
+        Ok(None) | Err(Error::Corrupt { .. }) => Ok(None),
+        Err(err) => Err(err),
+    })
 }
 
 /// The batch to which an index entry points, if it is there.

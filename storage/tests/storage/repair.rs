@@ -199,6 +199,28 @@ fn a_damaged_leader_epoch_below_the_start_offset_raises_no_epoch_of_the_log() {
 }
 
 #[test]
+fn a_damaged_leader_epoch_above_the_recovery_point_raises_no_epoch_of_the_log() {
+    let good = Node::open(FaultyDisk::new(0, ROOT.as_ref()), small());
+    fill(&good.log, 0);
+    // No checkpoint says that the records are on the disk.
+    good.log.flush().unwrap();
+    let batches = good.files("log").into_iter().flat_map(|path| {
+        let headers = headers(&good.bytes(&path)).into_iter();
+        headers.map(move |(position, header)| (path.clone(), position, header.base_offset))
+    });
+    for (path, position, offset) in batches.rev().skip(1) {
+        for crash in [FaultyDisk::restart, FaultyDisk::lose_power] {
+            let Node { log, .. } = &good.restarted(|disk| {
+                crash(disk);
+                flip(disk, &path, position + 14, 0);
+            });
+            assert!(log.latest_epoch() <= good.log.latest_epoch(), "{offset}");
+            assert!(offset <= log.end_offset(), "{offset}");
+        }
+    }
+}
+
+#[test]
 fn batches_of_another_history_repair_nothing() {
     let (good, other) = (
         Node::filled(small()),
