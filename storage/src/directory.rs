@@ -51,7 +51,7 @@ use std::{
     io,
     path::Path,
     sync::{
-        Arc, Mutex, OnceLock,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -435,12 +435,7 @@ impl Directory {
         if self.lock.reports_failed_writes() {
             return Ok(());
         }
-        let failure = OnceLock::new();
-        flusher::side_by_side(logs, |log| match sync_one(&log) {
-            Ok(()) | Err(Error::Gone { .. }) => (),
-            Err(err) => drop(failure.set(err)),
-        });
-        failure.into_inner().map_or(Ok(()), Err)
+        flusher::sync_each(logs, sync_one)
     }
 
     fn opened_logs(&self) -> Vec<Arc<Log>> {
@@ -475,6 +470,9 @@ impl Directory {
         } else {
             self.volume.move_positions(&old_name, &new_name);
             // Under its other name the log had no place in the file, and its deleted records must stay deleted.
+            if log.flushed_offset() < log.start_offset() {
+                log.flush()?;
+            }
             self.volume.write_start_offsets()?;
         }
         Ok(new_name)
@@ -584,6 +582,7 @@ impl Directory {
 
     /// Writes how far logs are flushed and compacted and where they start, if that has changed.
     pub fn checkpoint(&self) -> Result<(), Error> {
+        self.checkpoint_start_offsets()?;
         self.volume.write_positions()
     }
 
@@ -593,8 +592,11 @@ impl Directory {
     }
 
     /// Writes where logs start, if that has changed. To be called before a client is told that its
-    /// records are deleted, and once in a while.
+    /// records are deleted, and once in a while. A log that starts beyond its flushed records is flushed first.
     pub fn checkpoint_start_offsets(&self) -> Result<(), Error> {
+        flusher::sync_each(self.volume.logs_with_unflushed_starts(), |log| {
+            log.flush().map(drop)
+        })?;
         self.volume.write_start_offsets()
     }
 

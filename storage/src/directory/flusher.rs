@@ -8,7 +8,7 @@
 
 use std::{
     sync::{
-        Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -65,6 +65,19 @@ pub(super) struct Request {
     pub(super) log: Arc<Log>,
     pub(super) upto: i64,
     pub(super) done: Flushed,
+}
+
+/// Syncs the logs side by side, and returns the first failure. A log that is deleted meanwhile is none.
+pub(super) fn sync_each(
+    logs: Vec<Arc<Log>>,
+    sync_one: fn(&Log) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let failure = OnceLock::new();
+    side_by_side(logs, |log| match sync_one(&log) {
+        Ok(()) | Err(Error::Gone { .. }) => (),
+        Err(err) => drop(failure.set(err)),
+    });
+    failure.into_inner().map_or(Ok(()), Err)
 }
 
 impl Volume {

@@ -5,7 +5,10 @@
 //!
 //! A high watermark that was not lowered before a truncation would, after a crash, count the replacing records as committed.
 
-use std::{io, sync::MutexGuard};
+use std::{
+    io,
+    sync::{Arc, MutexGuard},
+};
 
 use super::{
     Volume,
@@ -27,6 +30,9 @@ const REWRITTEN_MAX: usize = 1000;
 pub(super) struct Positions {
     recovery: Checkpoint,
     starts: Checkpoint,
+    /// Start offsets that wait for a flush of their log. After a power cut, a log that ends before its start offset would have lost
+    /// the state of its producers, and accept their retries again.
+    unflushed_starts: Offsets,
     /// How far they are compacted.
     cleaned: Checkpoint,
     /// Their high watermarks, as their owner has last told them.
@@ -52,6 +58,7 @@ impl Default for Positions {
         Positions {
             recovery: Checkpoint::new("recovery-point-offset-checkpoint"),
             starts: Checkpoint::new("log-start-offset-checkpoint"),
+            unflushed_starts: Offsets::new(),
             cleaned: Checkpoint::new("cleaner-offset-checkpoint"),
             committed: Checkpoint::new("replication-offset-checkpoint"),
             begun: Checkpoint::new(".sordini_new_logs"),
@@ -73,6 +80,19 @@ impl Positions {
     fn forget(&mut self, name: &str) {
         for which in ALL {
             which(self).now.remove(name);
+        }
+        self.unflushed_starts.remove(name);
+    }
+
+    /// Moves a waiting start offset into its checkpoint, as far as the log is flushed.
+    fn advance_start(&mut self, name: &str, flushed: i64) {
+        let Some(&start) = self.unflushed_starts.get(name) else {
+            return;
+        };
+        let durable = flushed.max(self.starts.get(name).unwrap_or(0));
+        self.starts.set(name, start.min(durable));
+        if start <= durable {
+            self.unflushed_starts.remove(name);
         }
     }
 }
@@ -174,7 +194,9 @@ impl Volume {
     pub(crate) fn set_recovery_point(&self, log: &Log, offset: i64) {
         let mut positions = self.positions();
         // Asked for under the lock: who renames a log comes here afterwards to have it forgotten.
-        positions.recovery.set(&log.name(), offset);
+        let name = log.name();
+        positions.recovery.set(&name, offset);
+        positions.advance_start(&name, offset);
     }
 
     /// The log is compacted below `offset`. Nothing is noted of one on its way out: one of the same
@@ -215,19 +237,33 @@ impl Volume {
     }
 
     /// The log starts at `offset`; its first segment at `first`. Only what its files do not tell
-    /// goes into the checkpoint.
-    pub(crate) fn set_start_offset(&self, name: &str, offset: i64, first: i64) {
+    /// goes into the checkpoint, and no more than is `flushed`.
+    pub(crate) fn set_start_offset(&self, name: &str, offset: i64, first: i64, flushed: i64) {
         let mut positions = self.positions();
         if offset > first {
-            positions.starts.set(name, offset);
+            positions.unflushed_starts.insert(name.to_owned(), offset);
+            // A flush may have ended since the caller has looked.
+            let flushed = flushed.max(positions.recovery.get(name).unwrap_or(0));
+            positions.advance_start(name, flushed);
         } else {
+            positions.unflushed_starts.remove(name);
             positions.starts.now.remove(name);
         }
     }
 
+    /// The logs whose start offset waits for a flush.
+    pub(super) fn logs_with_unflushed_starts(&self) -> Vec<Arc<Log>> {
+        let names = Vec::from_iter(self.positions().unflushed_starts.keys().cloned());
+        let logs = self.logs();
+        names
+            .iter()
+            .filter_map(|name| logs.get(name)?.log.upgrade())
+            .collect()
+    }
+
     /// A log that is on the disk from `start` to `end` is about to get this name.
     pub(super) fn set_returning(&self, name: &str, start: i64, end: i64) {
-        self.set_start_offset(name, start, 0);
+        self.set_start_offset(name, start, 0, end);
         self.positions().recovery.set(name, end);
     }
 
@@ -249,6 +285,9 @@ impl Volume {
         let mut positions = self.positions();
         for which in ALL {
             which(&mut positions).rename(from, to);
+        }
+        if let Some(start) = positions.unflushed_starts.remove(from) {
+            positions.unflushed_starts.insert(to.to_owned(), start);
         }
     }
 

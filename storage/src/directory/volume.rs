@@ -82,6 +82,10 @@ impl Logs {
         Some(known)
     }
 
+    pub(super) fn get(&self, name: &str) -> Option<&Known> {
+        self.by_name.get(name)
+    }
+
     pub(super) fn values(&self) -> impl Iterator<Item = &Known> {
         self.by_name.values()
     }

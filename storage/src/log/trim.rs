@@ -57,12 +57,16 @@ impl Log {
 
     /// Gives the directory the start offset for its checkpoint. The caller holds the writer's lock.
     pub(super) fn note_start_offset(&self) {
-        let told_by_files = match self.config().tiering {
-            Some(_) => 0,
-            None => self.view().first_base_offset(),
+        let first = self.view().first_base_offset();
+        let told_by_files = if self.config().tiering.is_some() {
+            0
+        } else {
+            first
         };
+        // The snapshot at the first segment stands for the batches before it.
+        let flushed = self.flushed_offset().max(first);
         let volume = &self.place.volume;
-        volume.set_start_offset(&self.name(), self.start_offset(), told_by_files);
+        volume.set_start_offset(&self.name(), self.start_offset(), told_by_files, flushed);
     }
 
     /// Removes stale snapshots, and the files of segments that retention or compaction has deleted, when

@@ -205,7 +205,7 @@ impl Log {
         if new_start > 0 {
             // If we die before there is a segment that tells it.
             let volume = &self.place.volume;
-            volume.set_start_offset(&self.name(), new_start, 0);
+            volume.set_start_offset(&self.name(), new_start, 0, new_start);
             volume.write_start_offsets()?;
         }
         let segments: Vec<_> = self.view().segments.values().cloned().collect();

@@ -45,6 +45,27 @@ fn the_last_five_batches_outlive_any_four_events() {
     }
 }
 
+/// A log that started beyond its batches would have nothing to tell its producers by.
+#[test]
+fn a_start_offset_is_never_on_the_disk_before_the_batches_below_it() {
+    for (seed, is_acknowledged) in (0..40).map(|it| (it, it % 2 == 0)) {
+        let node = Node::with_seven_batches(seed);
+        node.log.delete_records(7).unwrap();
+        if is_acknowledged {
+            node.directory.checkpoint_start_offsets().unwrap();
+        } else {
+            // This writes the checkpoint too.
+            let other = node.directory.open_log("t-1", small(), NOW).unwrap();
+            other.truncate_fully(5, NOW).unwrap();
+        }
+        let Node { log, .. } = &node.reopen(FaultyDisk::lose_power);
+        if is_acknowledged || 0 < log.start_offset() {
+            assert_eq!(log.start_offset(), 7, "seed {seed}");
+            assert_eq!(recognised(log), [2, 3, 4, 5, 6], "seed {seed}");
+        }
+    }
+}
+
 #[test]
 fn a_replica_of_a_compacted_log_knows_the_last_five_batches() {
     let leader = Node::with_seven_batches(0).roll().compact();

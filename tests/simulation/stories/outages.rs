@@ -58,8 +58,8 @@ fn the_longest_log_takes_the_highest_start_offset_before_it_leads() {
     simulate(|| {
         let mut cluster = Cluster::start(THREE);
         let mut producer = write(&cluster, &[1, 3], &[], 10);
-        let volume = cluster.nodes[&1].disks.0[0].clone();
-        volume.state().content.sync(None, simulator::now());
+        // This flushes the first records, so that the next deletion flushes nothing.
+        connect(1).delete_records("t", 1);
         (0..50).for_each(|_| producer.write());
         kill(&cluster, 3);
         until_equal(|| brokers(&mut connect(1)), vec![1, 2]);
