@@ -115,7 +115,14 @@ impl Row {
 
     /// For the [`COLUMNS`].
     fn cells(&self) -> [String; 6] {
-        let cell = |samples: &Option<Samples>| samples.as_ref().map(spread).unwrap_or_default();
+        // A difference of resident memory is negative if a heap shrinks meanwhile, and then says nothing.
+        let cell = |samples: &Option<Samples>| {
+            samples
+                .as_ref()
+                .filter(|it| 0.0 <= it.median())
+                .map(spread)
+                .unwrap_or_default()
+        };
         [
             self.work.clone(),
             self.unit.to_owned(),
