@@ -183,12 +183,19 @@ impl Scan<'_> {
                         && next_base.is_none()
                         && end_offset < header.base_offset;
                     // Epochs never descend. Believing a raised one would put the log ahead of the cluster's metadata.
-                    let has_raised_epoch = !is_noted
+                    let (noted, mut has_raised_epoch) =
+                        (self.checkpointed.at(header.base_offset), false);
+                    if !is_noted
                         && leader_epoch < header.leader_epoch
-                        && self.checkpointed.at(header.base_offset) != Some(header.leader_epoch)
-                        && epoch_at(&segment, walk.position()..end, successor)?.is_some_and(
-                            |next| (leader_epoch.max(0)..header.leader_epoch).contains(&next),
-                        );
+                        && noted != Some(header.leader_epoch)
+                        && let Some(next) = epoch_at(&segment, walk.position()..end, successor)?
+                        && (leader_epoch.max(0)..header.leader_epoch).contains(&next)
+                    {
+                        // Within a segment, the next batch may be a leftover instead, so neither can be trusted.
+                        has_raised_epoch = walk.position() < end;
+                        header.leader_epoch = noted.unwrap_or(next).clamp(leader_epoch, next);
+                        self.place.suspect(segment.base_offset);
+                    }
                     // Batches of an older epoch, or with offsets that were there before, are leftovers of what was cut
                     // off once.
                     let fits = header.base_offset >= end_offset

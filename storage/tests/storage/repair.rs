@@ -209,13 +209,19 @@ fn a_damaged_leader_epoch_above_the_recovery_point_raises_no_epoch_of_the_log() 
         headers.map(move |(position, header)| (path.clone(), position, header.base_offset))
     });
     for (path, position, offset) in batches.rev().skip(1) {
+        let ends_segment = headers(&good.bytes(&path)).last().unwrap().0 == position;
+        let kept = if ends_segment {
+            good.log.end_offset()
+        } else {
+            offset
+        };
         for crash in [FaultyDisk::restart, FaultyDisk::lose_power] {
             let Node { log, .. } = &good.restarted(|disk| {
                 crash(disk);
                 flip(disk, &path, position + 14, 0);
             });
             assert!(log.latest_epoch() <= good.log.latest_epoch(), "{offset}");
-            assert!(offset <= log.end_offset(), "{offset}");
+            assert!(kept <= log.end_offset(), "{offset}");
         }
     }
 }
