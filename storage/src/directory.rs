@@ -470,9 +470,7 @@ impl Directory {
         } else {
             self.volume.move_positions(&old_name, &new_name);
             // Under its other name the log had no place in the file, and its deleted records must stay deleted.
-            if log.flushed_offset() < log.start_offset() {
-                log.flush()?;
-            }
+            log.sync_start()?;
             self.volume.write_start_offsets()?;
         }
         Ok(new_name)
@@ -592,11 +590,9 @@ impl Directory {
     }
 
     /// Writes where logs start, if that has changed. To be called before a client is told that its
-    /// records are deleted, and once in a while. A log that starts beyond its flushed records is flushed first.
+    /// records are deleted, and once in a while. A log that starts beyond its flushed records is synced first.
     pub fn checkpoint_start_offsets(&self) -> Result<(), Error> {
-        flusher::sync_each(self.volume.logs_with_unflushed_starts(), |log| {
-            log.flush().map(drop)
-        })?;
+        flusher::sync_each(self.volume.logs_with_unflushed_starts(), Log::sync_start)?;
         self.volume.write_start_offsets()
     }
 

@@ -251,6 +251,11 @@ impl Volume {
         }
     }
 
+    /// The state of the log's producers is on the disk up to `offset`.
+    pub(crate) fn advance_start(&self, log: &Log, offset: i64) {
+        self.positions().advance_start(&log.name(), offset);
+    }
+
     /// The logs whose start offset waits for a flush.
     pub(super) fn logs_with_unflushed_starts(&self) -> Vec<Arc<Log>> {
         let names = Vec::from_iter(self.positions().unflushed_starts.keys().cloned());

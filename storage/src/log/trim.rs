@@ -57,16 +57,33 @@ impl Log {
 
     /// Gives the directory the start offset for its checkpoint. The caller holds the writer's lock.
     pub(super) fn note_start_offset(&self) {
-        let first = self.view().first_base_offset();
-        let told_by_files = if self.config().tiering.is_some() {
-            0
-        } else {
-            first
+        let told_by_files = match self.config().tiering {
+            Some(_) => 0,
+            None => self.view().first_base_offset(),
         };
-        // The snapshot at the first segment stands for the batches before it.
-        let flushed = self.flushed_offset().max(first);
         let volume = &self.place.volume;
-        volume.set_start_offset(&self.name(), self.start_offset(), told_by_files, flushed);
+        volume.set_start_offset(
+            &self.name(),
+            self.start_offset(),
+            told_by_files,
+            self.flushed_offset(),
+        );
+    }
+
+    /// Makes the state of the producers durable up to the start offset, which may then go into its checkpoint.
+    pub(crate) fn sync_start(&self) -> Result<(), Error> {
+        let start = self.start_offset();
+        if self.flushed_offset() < start {
+            // A leader's retention ends at a segment. Its followers then need not flush what they are about to delete.
+            let begins_segment = self.view().segments.contains_key(&start);
+            if begins_segment && self.read_snapshot(start)?.is_some() {
+                self.sync_snapshot(start)?;
+            } else {
+                self.flush()?;
+            }
+        }
+        self.place.volume.advance_start(self, start);
+        Ok(())
     }
 
     /// Removes stale snapshots, and the files of segments that retention or compaction has deleted, when
@@ -219,11 +236,12 @@ impl Log {
                 self.replace_epochs(checkpoint::replace_unsynced)?;
             }
         }
+        self.sync_snapshot(deleted_end)?;
+        self.place.volume.advance_start(self, deleted_end);
         if local.is_some() {
             // From here on the files do not tell the start offset.
             self.place.volume.write_start_offsets()?;
         }
-        self.sync_snapshot(deleted_end)?;
         // A power cut could bring segments back. In a tiered log they go one by one, because a gap would hide remote records.
         for some in deleted.chunks(if local.is_some() { 1 } else { deleted.len() }) {
             self.set_aside(some, &std::mem::take(&mut snapshots))?;

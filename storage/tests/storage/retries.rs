@@ -50,7 +50,16 @@ fn the_last_five_batches_outlive_any_four_events() {
 fn a_start_offset_is_never_on_the_disk_before_the_batches_below_it() {
     for (seed, is_acknowledged) in (0..40).map(|it| (it, it % 2 == 0)) {
         let node = Node::with_seven_batches(seed);
-        node.log.delete_records(7).unwrap();
+        let node = if seed % 4 < 2 { node.roll() } else { node };
+        let start = node
+            .log
+            .local_segments(0)
+            .unwrap()
+            .last()
+            .unwrap()
+            .base_offset
+            .max(7);
+        node.log.delete_records(start).unwrap();
         if is_acknowledged {
             node.directory.checkpoint_start_offsets().unwrap();
         } else {
@@ -60,7 +69,7 @@ fn a_start_offset_is_never_on_the_disk_before_the_batches_below_it() {
         }
         let Node { log, .. } = &node.reopen(FaultyDisk::lose_power);
         if is_acknowledged || 0 < log.start_offset() {
-            assert_eq!(log.start_offset(), 7, "seed {seed}");
+            assert_eq!(log.start_offset(), start, "seed {seed}");
             assert_eq!(recognised(log), [2, 3, 4, 5, 6], "seed {seed}");
         }
     }

@@ -75,6 +75,24 @@ fn local_retention_deletes_only_copied_segments_and_the_start_stays_over_a_resta
 }
 
 #[test]
+fn a_crash_leaves_no_gap_where_deleted_segments_were_never_copied() {
+    let (disk, root) = (FaultyDisk::new(0, Path::new("/data")), Path::new("/data"));
+    let open = || Directory::open(disk.disk(), root, &identity(), 64, NOW).unwrap();
+    let opened = open();
+    let log = opened.open_log("t-0", tiered(), NOW).unwrap();
+    let start = fill(&log)[2];
+    log.delete_records(start).unwrap();
+    assert_eq!(log.retain(600, NOW).unwrap(), 2);
+    disk.kill();
+    drop((log, opened));
+    disk.lose_power();
+    assert_eq!(
+        starts(&open().open_log("t-0", tiered(), NOW).unwrap()),
+        (start, start)
+    );
+}
+
+#[test]
 fn the_active_segment_is_rolled_when_it_is_next_and_a_future_timestamp_does_not_keep_it() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = tiered();
