@@ -9,6 +9,7 @@ use kafka_protocol::messages::{
 use protocol::error::ErrorCode;
 use simulator::{now, random};
 use tokio::time::sleep;
+use tracing::info;
 
 use super::{BACKOFF, Client};
 use crate::{
@@ -44,6 +45,19 @@ pub(crate) async fn read_all(client: &mut Client, partition: Partition) -> Optio
         all.records.extend(more.records);
     }
     Some(all)
+}
+
+/// Reads the partition, and deletes up to a record that it has read, or beyond the last one, as Kafka Streams does.
+pub(crate) async fn purge(client: &mut Client, partition: Partition) {
+    let Some(read) = read_all(client, partition).await else {
+        return;
+    };
+    client.judge.read(partition, &read);
+    let (start, end) = (read.offsets.start, read.offsets.end);
+    let after_last = read.records.last().map_or(end, |(offset, _)| offset + 1);
+    let offset = random::one_of(&[end, after_last, random::within(start..end + 1)]);
+    let outcome = client.delete_records(partition, offset).await;
+    info!(?outcome, "DeleteRecords of {partition} before {offset}");
 }
 
 /// As with `auto.offset.reset=earliest`.

@@ -10,7 +10,7 @@ use protocol::error::ErrorCode;
 use simulator::random;
 use tracing::{debug, info};
 
-use super::{Client, Coordinator, GROUPS, Pace, offsets, producer::Producer};
+use super::{Client, Coordinator, GROUPS, Pace, consumer, offsets, producer::Producer};
 use crate::{
     common::topic_name,
     judge::{Outcome, TransactionId},
@@ -74,6 +74,7 @@ async fn live(client: &mut Client, pace: &mut Pace, version: Version) -> Result<
         producer,
         version,
     };
+    let purges = random::chance(25);
     // In version 1, only a new epoch keeps a late request out of the next transaction (KAFKA-17754).
     while version == Version::Two || session.client.unanswered == 0 {
         pace.next().await;
@@ -84,6 +85,11 @@ async fn live(client: &mut Client, pace: &mut Pace, version: Version) -> Result<
         }
         session.end(transaction, random::chance(80)).await?;
         debug!(transaction, "a transaction has ended");
+        if purges {
+            for partition in Partition::of(&[REPARTITION]) {
+                consumer::purge(session.client, partition).await;
+            }
+        }
         if random::chance(30) {
             offsets::fetch(session.client, version.name()).await?;
         }

@@ -9,7 +9,7 @@ use tracing::info;
 
 use crate::{
     audit::Auditor,
-    clients::{self, Client, admin::Election, consumer::read_all},
+    clients::{self, Client, admin::Election, consumer},
     setup::{PURGED, Partition, QUIET, REPARTITION, TOPICS},
     world::World,
 };
@@ -94,19 +94,10 @@ pub(super) fn delete_records(world: &mut World) {
     purge(world, &[PURGED, REPARTITION, QUIET]);
 }
 
-/// Deletes up to a record that a consumer has read, or beyond the last one, as Kafka Streams does.
 fn purge(world: &mut World, topics: &[&str]) {
     for partition in Partition::of(topics) {
         start(world, async move |client| {
-            let Some(read) = read_all(client, partition).await else {
-                return;
-            };
-            client.judge.read(partition, &read);
-            let (start, end) = (read.offsets.start, read.offsets.end);
-            let after_last = read.records.last().map_or(end, |(offset, _)| offset + 1);
-            let offset = random::one_of(&[end, after_last, random::within(start..end + 1)]);
-            let outcome = client.delete_records(partition, offset).await;
-            info!(?outcome, "DeleteRecords of {partition} before {offset}");
+            consumer::purge(client, partition).await;
         });
     }
 }
