@@ -222,50 +222,46 @@ fn brokers(asked: &Broker, image: &ClusterImage, ctx: &Context) -> Vec<MetadataR
 }
 
 fn describe(image: &ClusterImage, ctx: &Context, topic: &Topic) -> MetadataResponseTopic {
-    let name = TopicName(topic.name.to_string().into());
+    let mut partitions = Vec::new();
+    partitions.resize_with(topic.partitions.len(), MetadataResponsePartition::default);
+    // Filled in place, because each `with_` would move the whole struct.
+    for (response, (index, info)) in partitions.iter_mut().zip(&topic.partitions) {
+        response.partition_index = *index;
+        describe_partition(image, ctx, info, response);
+    }
     MetadataResponseTopic::default()
         .with_is_internal(topic_name::is_internal(&topic.name))
-        .with_name(Some(name))
+        .with_name(Some(TopicName(topic.name.to_string().into())))
         .with_topic_id(topic.id)
-        .with_partitions(
-            topic
-                .partitions
-                .iter()
-                .map(|(index, info)| partition(image, ctx, *index, info))
-                .collect(),
-        )
+        .with_partitions(partitions)
 }
 
-fn partition(
+fn describe_partition(
     image: &ClusterImage,
     ctx: &Context,
-    index: i32,
     info: &PartitionInfo,
-) -> MetadataResponsePartition {
+    response: &mut MetadataResponsePartition,
+) {
     let ids = |ids: &[i32]| ids.iter().map(|id| (*id).into()).collect();
-    let lacks_listener = |id: &i32| {
+    response.leader_epoch = info.leader_epoch;
+    response.replica_nodes = ids(&info.replicas);
+    response.isr_nodes = ids(&info.isr);
+    let (failed, mut leader_lacks_listener) = (image.offline_replicas(info), false);
+    for id in &info.replicas {
         let broker = image.brokers.get(id);
-        broker.is_some_and(|it| it.endpoint(&ctx.listener).is_none())
+        let lacks_listener = broker.is_some_and(|it| it.endpoint(&ctx.listener).is_none());
+        leader_lacks_listener |= lacks_listener && *id == info.leader;
+        if lacks_listener || failed.contains(id) {
+            response.offline_replicas.push((*id).into());
+        }
+    }
+    (response.leader_id.0, response.error_code) = match info.leader {
+        0.. if !leader_lacks_listener => (info.leader, 0),
+        0.. if LISTENER_NOT_FOUND <= ctx.version => {
+            (NO_LEADER, Error::ListenerNotFound.code().code())
+        }
+        _ => (NO_LEADER, Error::LeaderNotAvailable.code().code()),
     };
-    let failed = image.offline_replicas(info);
-    let offline = info
-        .replicas
-        .iter()
-        .filter(|id| failed.contains(id) || lacks_listener(id));
-    let response = MetadataResponsePartition::default()
-        .with_partition_index(index)
-        .with_leader_epoch(info.leader_epoch)
-        .with_replica_nodes(ids(&info.replicas))
-        .with_isr_nodes(ids(&info.isr))
-        .with_offline_replicas(offline.map(|id| (*id).into()).collect());
-    let err = match info.leader {
-        0.. if !lacks_listener(&info.leader) => return response.with_leader_id(info.leader.into()),
-        0.. if LISTENER_NOT_FOUND <= ctx.version => Error::ListenerNotFound,
-        _ => Error::LeaderNotAvailable,
-    };
-    response
-        .with_leader_id(NO_LEADER.into())
-        .with_error_code(err.code().code())
 }
 
 fn refuse(asked: MetadataRequestTopic, err: &Error) -> MetadataResponseTopic {
