@@ -54,7 +54,7 @@ impl Sizes {
     fn of(size: Size) -> Sizes {
         match size {
             Size::Full => Sizes {
-                window: Duration::from_secs(30),
+                window: Duration::from_secs(20),
                 kafka_warm_up: Duration::from_secs(90),
                 flood_window: Duration::from_secs(2),
                 flood_warm_up: Duration::from_secs(12),
