@@ -145,6 +145,8 @@ struct Request {
     client_id: Option<StrBytes>,
     listener: Arc<str>,
     schemas: Schemas,
+    /// The validation has stopped so that other connections get a turn.
+    has_yielded: bool,
 }
 
 struct TopicData {
@@ -214,6 +216,7 @@ pub(crate) fn start(
         client_id: ctx.client_id.clone(),
         listener: Arc::clone(&ctx.listener),
         schemas: Schemas::Local,
+        has_yielded: false,
     };
     let transactional_id = req.transactional_id.filter(|_| !forbidden);
     let verification = transactional_id.and_then(|id| request.prepare_verification(broker, &id));

@@ -42,6 +42,24 @@ fn fetched(response: FetchResponse) -> (i16, i64, Bytes) {
 }
 
 #[test]
+fn a_request_that_is_recompressed_over_several_turns_is_stored_whole() {
+    let broker = TestBroker::start();
+    let mut client = broker.client();
+    client.create_topic_with("t", 8, &[("compression.type", "gzip")]);
+    let value = String::from_iter((0..50_000).map(|it: i32| it.to_string()));
+    let mut request = produce_request("t", 0, batch(&[&value]));
+    let data = &mut request.topic_data[0].partition_data;
+    *data = Vec::from_iter((0..8).map(|it| data[0].clone().with_index(it)));
+    client.call(9, &request);
+    for index in 0..8 {
+        let (_, end, records) = fetched(client.fetch("t", index, 0));
+        assert_eq!(end, 1, "partition {index}");
+        let stored = Batch::parse(records).unwrap();
+        assert_eq!(stored.header().compression(), Compression::Gzip);
+    }
+}
+
+#[test]
 fn what_was_produced_is_fetched_byte_for_byte() {
     let broker = TestBroker::start();
     let mut client = broker.client();

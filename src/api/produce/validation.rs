@@ -3,6 +3,7 @@
 //! - A first pass runs on the connection's task, and skips every batch that would delay other connections: a few kilobytes may decompress
 //!   to gigabytes, and a schema or a payload may be costly. Those batches are validated on a blocking thread, a few requests at a time,
 //!   and one topic after the other, so that a topic with costly records delays only its own requests.
+//! - Compression takes ten times as long as decompression. A pass that recompresses therefore yields between batches.
 //! - A producer may have registered its schema on another node a moment ago. A record is therefore refused for an unregistered
 //!   schema only after the broker has caught up with the registry's log, once for the request.
 
@@ -13,6 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use network::run_queue::yield_if_due;
 use protocol::{
     error::ErrorCode, memory, record::View, schema_validation::Validation, validate::Inspect,
 };
@@ -39,6 +41,9 @@ const QUICK_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The time for the schema validation of a request's topic on a blocking thread, for which other requests may be waiting.
 const SLOW_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A first pass that recompresses yields after this time.
+const RECOMPRESSION_TURN: Duration = Duration::from_millis(1);
 
 /// Reading the clock costs more than checking a schema id, so the first pass reads it once for this many records.
 const RECORDS_PER_CLOCK_READ: i32 = 16;
@@ -87,12 +92,18 @@ impl Request {
     /// Validates the batches that [`Self::validate_quickly`] has skipped.
     pub(super) async fn validate_slowly(&mut self, broker: &Broker) {
         let registry = &broker.services.registry;
-        // The loop ends: an unlimited pass skips a batch only if the schemas are behind, which happens at most once.
+        // The loop ends: an unlimited pass skips a batch only if the schemas are behind, which happens at most once. A pass
+        // that yields has validated a batch.
         loop {
             if let Schemas::Behind = self.schemas {
                 let caught_up = registry.catch_up().await;
                 self.schemas = caught_up.map_or_else(Schemas::Unavailable, Schemas::CaughtUp);
                 self.validate_quickly(broker);
+            }
+            if self.has_yielded {
+                yield_if_due().await;
+                self.validate_quickly(broker);
+                continue;
             }
             let Some(first) = self.first_skipped() else {
                 return;
@@ -135,7 +146,8 @@ impl Request {
             effort,
             deadline: None,
         };
-        let mut is_done = true;
+        let (mut is_done, mut began, mut is_due) = (true, None, false);
+        self.has_yielded = false;
         for batch in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
             let (Ok((partition, _)), None) = (&batch.target, &batch.validated) else {
                 continue;
@@ -143,7 +155,15 @@ impl Request {
             if !is_wanted(partition) {
                 continue;
             }
+            // Not after a skipped batch, which each further pass would try again.
+            if is_due && is_done {
+                self.has_yielded = true;
+                return false;
+            }
             let (records, rules) = (batch.records.clone(), partition.rules());
+            if effort == Effort::Quick && rules.compression.is_some() {
+                began.get_or_insert_with(Instant::now);
+            }
             let admit = |inspect: Option<Inspect<'_>>| match effort {
                 Effort::Quick => quick.admit_inspecting(records, &rules, now, inspect),
                 Effort::Unlimited => {
@@ -156,6 +176,8 @@ impl Request {
                 admit(None).map(|validated| validated.map_err(admission_error))
             };
             is_done &= batch.validated.is_some();
+            is_due = matches!(&batch.validated, Some(Ok(it)) if it.recompressed_records().is_some())
+                && began.is_some_and(|it| RECOMPRESSION_TURN <= it.elapsed());
         }
         is_done
     }
