@@ -199,6 +199,13 @@ impl Controller {
         self.shared.active.borrow().is_some()
     }
 
+    /// Whether the Raft log has entries that are not in the metadata log yet. Another voter may have applied them already.
+    #[doc(hidden)]
+    pub fn has_unapplied_entries(&self) -> bool {
+        let member = self.shared.voters.node.member();
+        member.is_some_and(|it| it.last_applied() < it.log.last())
+    }
+
     /// The time since a majority of the voters last acknowledged this controller as leader. `None` if no majority ever has.
     #[doc(hidden)]
     pub fn confirmed(&self) -> Option<Duration> {

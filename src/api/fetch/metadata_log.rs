@@ -194,7 +194,11 @@ fn read(
         return Err(P::UnknownLeaderEpoch.into());
     }
     let (decisions, log) = (controller.decisions(), controller.decisions().log());
-    if !decisions.is_active() {
+    // A voter that has applied an entry before this node has not diverged. The end offset is read last, so that it has what was applied.
+    let may_be_ahead = requested.last_fetched_epoch == quorum.epoch
+        && decisions.has_unapplied_entries()
+        && log.end_offset() < requested.fetch_offset;
+    if !decisions.is_active() || may_be_ahead {
         let (leader, epoch) = (quorum.leader, quorum.epoch);
         return Err(P::NotLeader { leader, epoch }.into());
     }

@@ -1,9 +1,9 @@
-//! When a Metadata request waits for the controller.
+//! When a Metadata request waits for the controller, and what a Fetch of the metadata log gets.
 
 use std::time::Duration;
 
 use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
-use simulator::now;
+use simulator::{Link, now, pause, set_link};
 
 use super::{
     check_within,
@@ -12,11 +12,13 @@ use super::{
 };
 use crate::{
     common::{
+        Client, fetch_request,
+        nodes::quorum,
         roaming::{Producer, leader},
         topic_name,
         wait::until,
     },
-    node::Roles,
+    node::{Roles, controller_address, host},
 };
 
 /// KafkaJS does not retry UNKNOWN_TOPIC_OR_PARTITION, which Apache Kafka responds with.
@@ -73,5 +75,35 @@ fn no_request_waits_for_an_election_that_is_over() {
             });
             ELECTION_MAX < now() - killed
         });
+    });
+}
+
+/// A voter can apply an entry before the leader does. A divergence would make it exit, and tell its operator of a restored backup.
+#[test]
+fn a_fetch_beyond_the_metadata_log_diverges_only_if_the_leader_has_applied_all_entries() {
+    simulate(|| {
+        let [one, other, active] = Cluster::start(THREE).active_last();
+        pause(Duration::from_secs(5));
+        let mut client = connect(active);
+        let state = quorum(&mut client);
+        let mut request =
+            fetch_request("__cluster_metadata", 0, state.high_watermark + 1).with_max_wait_ms(0);
+        let partition = &mut request.topics[0].partitions[0];
+        (partition.current_leader_epoch, partition.last_fetched_epoch) =
+            (state.leader_epoch, state.leader_epoch);
+        let mut controller = Client::try_connect(controller_address(active)).unwrap();
+        let mut diverges = || {
+            0 <= controller.call(12, &request).responses[0].partitions[0]
+                .diverging_epoch
+                .epoch
+        };
+        assert!(diverges());
+
+        for id in [one, other] {
+            set_link(host(id), host(active), Link::Cut);
+        }
+        client.send(7, &Client::new_topic("t", 1, &[]));
+        pause(Duration::from_millis(100));
+        assert!(!diverges());
     });
 }
