@@ -151,7 +151,7 @@ impl History {
     }
 }
 
-/// In-sync replicas must have the same batches at these offsets, or else as far as all of them reach.
+/// In-sync replicas must have the same batches at these offsets, or else in the part that is in the active segments of all.
 pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Option<Range<i64>>) {
     let logs = Vec::from_iter(
         replicas
@@ -161,8 +161,14 @@ pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Opt
     let ends = logs
         .iter()
         .map(|it| it.values().last().map_or(0, |it| it.header().next_offset()));
-    let offsets = offsets.unwrap_or(0..ends.min().unwrap_or(0));
-    // Each replica compacts at its own time. No internal topic fills a segment in a run.
+    // No internal topic fills a segment in a run, but a repair rolls one, which is then compacted.
+    let offsets = offsets.unwrap_or_else(|| {
+        let volumes = replicas.iter().flat_map(|it| &it.disks.0);
+        let logs = volumes.flat_map(|it| it.segments(|name| name == partition));
+        let starts = logs.filter_map(|(_, segments)| Some(segments.last()?.0));
+        starts.max().unwrap_or(0)..ends.min().unwrap_or(0)
+    });
+    // Each replica compacts at its own time.
     let is_compacted = partition.starts_with(COMPACTED);
     let identities = |log: &BTreeMap<BatchId, Batch>| {
         let batches = log
@@ -234,7 +240,8 @@ fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, B
             && header.size <= rest.len()
             && (header.base_offset <= next_offset
                 || Some(header.base_offset) <= deleted_end()
-                || name.starts_with(COMPACTED))
+                || name.starts_with(COMPACTED)
+                || is_internal(&name))
             && let Ok(batch) = Batch::parse(rest.split_to(header.size))
         {
             next_offset = header.next_offset();
