@@ -132,6 +132,13 @@ impl Volume {
         start_offset.min(self.checkpointed("recovery-point-offset-checkpoint", partition))
     }
 
+    /// `None` if the volume has no such log.
+    pub(crate) fn start_offset(&self, partition: &str) -> Option<i64> {
+        let (_, segments) = self.segments(|it| it == partition).pop()?;
+        let first = segments.first().map(|(base_offset, _)| *base_offset);
+        first.max(self.checkpointed("log-start-offset-checkpoint", partition))
+    }
+
     fn checkpointed(&self, file: &str, partition: &str) -> Option<i64> {
         let checkpoint = self.bytes(&self.log_dir.join(file))?;
         let (topic, index) = partition.rsplit_once('-')?;

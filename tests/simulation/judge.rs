@@ -98,6 +98,8 @@ struct Transaction {
 struct Deletion {
     requested: i64,
     acknowledged: i64,
+    /// An acknowledgement up to here may still be on its way from a disk that is gone.
+    destroyed: i64,
 }
 
 pub(crate) fn key_of(record: RecordId) -> usize {
@@ -191,8 +193,10 @@ impl Judge {
 
     pub(crate) fn acknowledge_deletion(&self, partition: Partition, offset: i64) {
         let deletions = &mut self.history().deletions;
-        let acknowledged = &mut deletions.entry(partition).or_default().acknowledged;
-        *acknowledged = offset.max(*acknowledged);
+        let deletion = deletions.entry(partition).or_default();
+        if deletion.destroyed < offset {
+            deletion.acknowledged = offset.max(deletion.acknowledged);
+        }
     }
 
     pub(crate) fn delete_topic(&self, topic: &str) {

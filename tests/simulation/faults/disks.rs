@@ -112,6 +112,9 @@ fn replace(world: &mut World, id: i32, contents: Vec<Content>, is_snapshot: bool
             volume.remount();
         }
     });
+    world
+        .copies
+        .destroy_deletions(&world.judge, id, &world.nodes, is_snapshot);
     world.round.replaced = Some(id);
     match random::chance(60) {
         true => end_all(world),

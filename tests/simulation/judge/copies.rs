@@ -89,6 +89,34 @@ impl Copies {
         }
     }
 
+    /// The node `replaced` has got other disks. A power cut is no such case, because it must not undo a deletion.
+    pub(crate) fn destroy_deletions(
+        &self,
+        judge: &Judge,
+        replaced: i32,
+        nodes: &BTreeMap<i32, Node>,
+        is_snapshot: bool,
+    ) {
+        let (mut history, mut count) = (judge.history(), 0);
+        for (partition, deletion) in &mut history.deletions {
+            let name = partition.to_string();
+            // The only member leads on its snapshot, whatever the others have.
+            let holders = nodes
+                .values()
+                .filter(|it| !is_snapshot || it.id == replaced);
+            let starts = holders
+                .flat_map(|it| &it.disks.0)
+                .filter_map(|it| it.start_offset(&name));
+            let kept = starts.max().unwrap_or(0);
+            if self.members.is_only(&name, replaced) && kept < deletion.requested {
+                count += usize::from(kept < deletion.acknowledged);
+                (deletion.acknowledged, deletion.destroyed) =
+                    (deletion.acknowledged.min(kept), deletion.requested);
+            }
+        }
+        (0..count).for_each(|_| history.count(Exception::DestroyedDeletion));
+    }
+
     /// Lets `fault` change the disks of `victim`, and tells the judge which batches may be lost by that.
     pub(crate) fn destroy(
         &mut self,

@@ -14,16 +14,19 @@ pub(crate) enum Exception {
     ForcedElection,
     /// The new leader has been in the ELR since before a DeleteRecords was acknowledged. This excuses no loss.
     MissedDeletion,
+    /// The start offset has gone with the disk of the only member. This excuses no loss.
+    DestroyedDeletion,
 }
 
 impl Exception {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::EveryDisk,
         Self::OutsideIsr,
         Self::Snapshot,
         Self::CoordinatorState,
         Self::ForcedElection,
         Self::MissedDeletion,
+        Self::DestroyedDeletion,
     ];
 
     pub(super) fn sentence(self) -> &'static str {
@@ -42,6 +45,9 @@ impl Exception {
             }
             Self::MissedDeletion => {
                 "An eligible leader replica that was down during DeleteRecords brings those records back if it is elected"
+            }
+            Self::DestroyedDeletion => {
+                "Deleted records also return if the only member of the ISR returns on an older snapshot, or loses the only disk that had the deletion"
             }
             Self::ForcedElection => {
                 "A partition can wait for an operator if a replica that may have had more is empty or restored"
