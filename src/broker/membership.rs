@@ -35,7 +35,7 @@ use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest,
     broker_registration_request::{Feature, Listener},
 };
-use network::{clock, stream::Security, task};
+use network::{clock, run_queue::may_block, stream::Security, task};
 use protocol::{error::ErrorCode, extensions::tag, messages::cordon_log_dirs};
 use replication::lease::{Grant, Lease};
 use storage::directory::Directory;
@@ -152,6 +152,10 @@ impl Broker {
         registration: Registration,
     ) -> Result<Result<(), Refusal>, Error> {
         let intact = Intact::of(self.partitions().directories().iter().map(Arc::as_ref));
+        may_block(|| {
+            self.partitions()
+                .note_incarnation(registration.incarnation_id)
+        });
         let registered = match self.link().is_alone() {
             true => {
                 let controller = self.link().decisions()?;

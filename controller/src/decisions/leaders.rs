@@ -224,13 +224,17 @@ pub(super) struct Restart<'a> {
 /// A broker that stays fenced gives up its leaderships. It still has them if no controller noticed that its previous process had exited.
 pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
     let broker = restart.broker;
-    let epoch = ctx.image.brokers.get(&broker).map(|it| it.epoch);
+    let last = ctx
+        .image
+        .brokers
+        .get(&broker)
+        .map(|it| (it.epoch, it.incarnation_id));
     changes(ctx, |topic, index, partition| {
         let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
         let loss = match restart.was_killed {
             true => restart
                 .intact
-                .map_or(Loss::Tail, |it| it.loss(epoch, topic.id)),
+                .map_or(Loss::Tail, |it| it.loss(last, topic.id)),
             false => Loss::None,
         };
         let mut change = Change::of(ctx, topic, index, partition);

@@ -43,6 +43,8 @@ pub const FEATURE: &str = "sordini.unclean.recovery";
 pub struct Intact {
     /// The registration that the claim is about. If the broker has had a later one, its disk is an old copy.
     pub broker_epoch: i64,
+    /// A later registration by one of these processes does not count: it has run on these disks.
+    pub incarnation_ids: BTreeSet<Uuid>,
     /// The topic ids of the intact logs. `None` means all logs: only the process was killed, and the page cache has survived.
     pub topics: Option<BTreeSet<Uuid>>,
 }
@@ -164,6 +166,7 @@ impl Intact {
             let has_lost_power = directory.shutdown() == Shutdown::PowerLost;
             Some(Intact {
                 broker_epoch: note.broker_epoch,
+                incarnation_ids: BTreeSet::from_iter(note.incarnation_ids),
                 topics: has_lost_power.then_some(note.synced_topics),
             })
         });
@@ -178,36 +181,44 @@ impl Intact {
         Intact {
             // If they differ, one directory is an old copy, and its epoch is the lower one.
             broker_epoch: self.broker_epoch.min(other.broker_epoch),
+            incarnation_ids: &self.incarnation_ids & &other.incarnation_ids,
             topics,
         }
     }
 
-    /// What a replica of the topic may have lost, if the broker's last registration has this epoch.
-    pub(super) fn loss(&self, broker_epoch: Option<i64>, topic_id: Uuid) -> Loss {
+    /// What a replica of the topic may have lost, if the broker's last registration has this epoch and incarnation id.
+    pub(super) fn loss(&self, last: Option<(i64, Uuid)>, topic_id: Uuid) -> Loss {
+        let is_current =
+            |(epoch, id)| epoch == self.broker_epoch || self.incarnation_ids.contains(&id);
         match &self.topics {
-            _ if broker_epoch != Some(self.broker_epoch) => Loss::Disk,
+            _ if !last.is_some_and(is_current) => Loss::Disk,
             None => Loss::None,
             Some(topics) if topics.contains(&topic_id) => Loss::Unverified,
             Some(_) => Loss::Tail,
         }
     }
 
-    /// The value of `tag::LOG_REPORTS` in a registration: the broker epoch, a byte that is 1 for all logs, and the topics' ids.
+    /// The value of `tag::LOG_REPORTS` in a registration: the broker epoch, a byte that is 1 for all logs, the topics' ids, the nil id,
+    /// and the incarnation ids. Earlier releases take those for topics that do not exist.
     pub fn encode(&self) -> Bytes {
         let mut field = Vec::new();
         field.put_i64(self.broker_epoch);
         field.put_u8(self.topics.is_none().into());
         (self.topics.iter().flatten()).for_each(|id| field.put_u128(id.as_u128()));
+        field.put_u128(0);
+        (self.incarnation_ids.iter()).for_each(|id| field.put_u128(id.as_u128()));
         field.into()
     }
 
     /// `None` if the field is too short.
     pub fn decode(mut field: &[u8]) -> Option<Intact> {
         let (broker_epoch, are_all) = (field.try_get_i64().ok()?, field.try_get_u8().ok()? == 1);
-        let ids = std::iter::from_fn(|| field.try_get_u128().ok().map(Uuid::from_u128));
+        let mut ids = std::iter::from_fn(|| field.try_get_u128().ok().map(Uuid::from_u128));
+        let topics = ids.by_ref().take_while(|it| !it.is_nil()).collect();
         Some(Intact {
             broker_epoch,
-            topics: (!are_all).then(|| ids.collect()),
+            incarnation_ids: ids.collect(),
+            topics: (!are_all).then_some(topics),
         })
     }
 }

@@ -166,6 +166,7 @@ impl Cluster {
                 };
                 let intact = intact.map(|(broker_epoch, topics)| Intact {
                     broker_epoch,
+                    incarnation_ids: [].into(),
                     topics,
                 });
                 let registration = Registration {

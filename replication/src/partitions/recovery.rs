@@ -123,6 +123,15 @@ impl Partitions {
         });
     }
 
+    /// Must precede the registration, so that a crash in it does not make the directories look like old copies. Blocks.
+    pub fn note_incarnation(&self, id: Uuid) {
+        for directory in self.directories.iter().filter(|it| !it.is_offline()) {
+            if let Err(err) = directory.note_incarnation(id) {
+                error!(%err, "cannot note the broker's registration");
+            }
+        }
+    }
+
     /// Notes this process's broker epoch, unless the cluster has no other broker. The caller applies `image`, which has the
     /// registration, and has opened no log yet if it is the first.
     pub(super) fn note_registration(&self, image: &ClusterImage) {
@@ -131,6 +140,7 @@ impl Partitions {
         if let Some(own) = own.filter(|_| noted.note.is_none() && 1 < image.brokers.len()) {
             let note = Registration {
                 broker_epoch: own.epoch,
+                incarnation_ids: vec![own.incarnation_id],
                 ..Registration::default()
             };
             self.write_note(&mut noted, note);
@@ -176,6 +186,7 @@ impl Partitions {
         let index = self.index.load();
         let note = Registration {
             broker_epoch: known.broker_epoch,
+            incarnation_ids: known.incarnation_ids.clone(),
             synced_topics: index
                 .by_id
                 .values()

@@ -5,6 +5,8 @@
 //! 4711                       the broker epoch
 //!                            a line that only earlier releases use
 //! Zk3mB0pWQ8eX1vYd2nTf5g     a line for each topic whose records are synced before they count
+//! AAAAAAAAAAAAAAAAAAAAAA     the nil id
+//! q7LxT2cPRmuB9hKe4sWn1A     a line for each incarnation id; earlier releases take them for topics that do not exist
 //! ```
 //!
 //! A directory without a valid note claims nothing, which is always safe.
@@ -22,6 +24,9 @@ use crate::{
 
 const NAME: &str = ".sordini_registration";
 
+/// A crash loop must not grow the note. Without the right id, the directory counts as an old copy, which is safe.
+const INCARNATIONS_MAX: usize = 64;
+
 /// What a broker has noted while it was registered.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -29,6 +34,9 @@ pub struct Registration {
     pub broker_epoch: i64,
     /// A power cut takes no record of these topics that the broker has acknowledged or reported to a leader.
     pub synced_topics: BTreeSet<Uuid>,
+    /// Of the process that had this epoch and of later ones, oldest first. A process can die after it has registered, and before it
+    /// has noted its epoch.
+    pub incarnation_ids: Vec<Uuid>,
 }
 
 #[doc(hidden)]
@@ -40,16 +48,37 @@ impl Directory {
         lines
             .next()
             .filter(|version| ["0", "1"].contains(version))?;
+        let broker_epoch = lines.next()?.parse().ok()?;
+        let ids: Vec<Uuid> = lines.skip(1).map(decode_uuid).collect::<Option<_>>()?;
+        let mut ids = ids.into_iter();
         Some(Registration {
-            broker_epoch: lines.next()?.parse().ok()?,
-            synced_topics: lines.skip(1).map(decode_uuid).collect::<Option<_>>()?,
+            broker_epoch,
+            synced_topics: ids.by_ref().take_while(|it| !it.is_nil()).collect(),
+            incarnation_ids: ids.collect(),
         })
+    }
+
+    /// Adds a process that is about to register to the note, if there is one. A failure takes the directory offline.
+    pub fn note_incarnation(&self, id: Uuid) -> Result<(), Error> {
+        let Some(mut note) = self.registration() else {
+            return Ok(());
+        };
+        let ids = &mut note.incarnation_ids;
+        ids.push(id);
+        ids.drain(..ids.len().saturating_sub(INCARNATIONS_MAX));
+        self.note_registration(&note)
     }
 
     /// Replaces the note, durably. A failure takes the directory offline.
     pub fn note_registration(&self, note: &Registration) -> Result<(), Error> {
         let mut text = format!("1\n{}\n\n", note.broker_epoch);
-        text.extend(note.synced_topics.iter().map(|id| encode_uuid(*id) + "\n"));
+        let ids = note
+            .synced_topics
+            .iter()
+            .copied()
+            .chain([Uuid::nil()])
+            .chain(note.incarnation_ids.iter().copied());
+        text.extend(ids.map(|id| encode_uuid(id) + "\n"));
         self.volume
             .replace(&self.path().join(NAME), text.as_bytes())
     }

@@ -5,8 +5,9 @@ use std::time::Duration;
 use simulator::{Link, pause, set_link};
 
 use super::{
+    LINES,
     cluster::{Cluster, THREE, connect},
-    is_logged, simulate,
+    is_logged, simulate, until_logged,
 };
 use crate::{
     common::{
@@ -34,6 +35,30 @@ fn no_partition_waits_for_a_node_that_registers_and_exits_again() {
 #[test]
 fn no_partition_waits_for_a_replica_on_a_disk_that_failed_earlier() {
     simulate(|| check_broken_node_3(2));
+}
+
+/// The disk does not have the new broker epoch yet, but is no old copy.
+#[test]
+fn a_crash_during_the_registration_makes_no_partition_wait_for_a_former_member() {
+    simulate(|| {
+        let mut cluster = Cluster::start(Roles {
+            brokers: &[1, 2],
+            controllers: &[3],
+        });
+        write(&cluster, &[1, 2], &[], 10);
+        kill(&cluster, 2);
+        pause(A_WHILE);
+        set_link(host(3), host(1), Link::Delay(Duration::from_millis(300)));
+        cut_power(&cluster, 1);
+        for end in [kill, cut_power] {
+            LINES.lock().unwrap().clear();
+            cluster.nodes.get_mut(&1).unwrap().start();
+            until_logged(&[3], "has registered broker=1");
+            end(&cluster, 1);
+        }
+        restart(&mut cluster, &[1]);
+        assert_eq!(offsets(), (0, 10));
+    });
 }
 
 #[test]

@@ -249,12 +249,20 @@ fn no_election_waits_for_a_broker_that_is_unregistered() {
 
 #[test]
 fn directories_of_different_registrations_are_an_old_disk() {
-    let of = |broker_epoch| Intact {
+    let last = Uuid::from_u128(1);
+    let of = |broker_epoch, ids: &[Uuid]| Intact {
         broker_epoch,
+        incarnation_ids: ids.iter().copied().collect(),
         topics: None,
     };
-    assert_eq!(of(7).and(of(7)).loss(Some(7), Uuid::nil()), Loss::None);
-    assert_eq!(of(7).and(of(5)).loss(Some(7), Uuid::nil()), Loss::Disk);
+    let loss = |other| of(7, &[last]).and(other).loss(Some((7, last)), Uuid::nil());
+    assert_eq!(loss(of(7, &[])), Loss::None);
+    assert_eq!(loss(of(5, &[])), Loss::Disk);
+    assert_eq!(
+        loss(of(5, &[last])),
+        Loss::None,
+        "the process has died between two notes"
+    );
 }
 
 #[test]
@@ -427,6 +435,7 @@ fn fields_round_trip_and_a_truncated_one_is_harmless() {
     ] {
         let intact = Intact {
             broker_epoch: 9,
+            incarnation_ids: [Uuid::from_u128(8)].into(),
             topics,
         };
         assert_eq!(Intact::decode(&intact.encode()), Some(intact));
