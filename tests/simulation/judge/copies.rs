@@ -108,7 +108,7 @@ impl Copies {
                 .flat_map(|it| &it.disks.0)
                 .filter_map(|it| it.start_offset(&name));
             let kept = starts.max().unwrap_or(0);
-            if self.members.is_only(&name, replaced) && kept < deletion.requested {
+            if self.members.is_alone_in_isr(*partition, replaced) && kept < deletion.requested {
                 count += usize::from(kept < deletion.acknowledged);
                 (deletion.acknowledged, deletion.destroyed) =
                     (deletion.acknowledged.min(kept), deletion.requested);

@@ -9,7 +9,7 @@ use protocol::{
     records::metadata::MetadataRecord,
 };
 
-use crate::node::Node;
+use crate::{node::Node, setup::Partition};
 
 pub(super) struct Members {
     image: ClusterImage,
@@ -47,6 +47,12 @@ impl Members {
         self.current
             .get(partition)
             .is_some_and(|it| it.iter().eq([&id]))
+    }
+
+    /// As [`Self::is_only`], but there may be an ELR.
+    pub(super) fn is_alone_in_isr(&self, partition: Partition, id: i32) -> bool {
+        let info = self.image.partition(partition.topic, partition.index);
+        info.is_some_and(|it| it.isr == [id]) || self.is_only(&partition.to_string(), id)
     }
 
     /// Reads what the node has appended. Each event comes with its partition and its broker.
