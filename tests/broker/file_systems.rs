@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::Write,
     os::unix::fs::MetadataExt,
     path::Path,
     process::{Child, Command},
@@ -12,6 +13,7 @@ use nix::{
     sys::signal::{Signal::SIGTERM, kill},
     unistd::Pid,
 };
+use storage::directory::space::{Class, Spaces};
 
 use crate::common::{
     batch,
@@ -50,6 +52,33 @@ fn space_that_xfs_has_preallocated_counts_as_free() {
         (room - written).abs_diff(reserve) < reserve / 2,
         "{written} of {room} bytes"
     );
+}
+
+#[test]
+fn space_that_xfs_has_taken_back_is_counted_once() {
+    let Some(disk) = SmallDisk::with(FileSystem::Xfs, 300 << 20) else {
+        return;
+    };
+    let log = disk.path().join("t-0");
+    fs::create_dir(&log).unwrap();
+    let mut segment = fs::File::create(log.join("0.log")).unwrap();
+    while storage::disk::real().preallocated_bytes(disk.path()) < 8 << 20 {
+        segment.write_all(&vec![1; 1 << 20]).unwrap();
+    }
+    // The free space is above the first reserve, and below the second.
+    let accounts = [150 << 20, 290 << 20].map(|reserve| {
+        let (roots, classify) = ([disk.path().to_owned()], Box::new(|_: &str| Class::Records));
+        Spaces::new(storage::disk::real(), roots, Some(reserve), classify)
+    });
+    let usable = disk.usable_bytes();
+    for file_system in accounts.iter().flat_map(Spaces::file_systems) {
+        file_system.measure().unwrap();
+        let measured = file_system.space().unwrap().usable;
+        assert!(
+            measured.abs_diff(usable) < 2 << 20,
+            "{measured} of {usable} bytes"
+        );
+    }
 }
 
 #[test]

@@ -103,7 +103,7 @@ pub struct FileSystem {
     has_postponed: AtomicBool,
     /// See [`TICKS_AFTER_FAILURE`].
     ticks_to_wait: AtomicU8,
-    /// [`Disk::preallocated_bytes`] of all roots. It is costly, so it holds until the next [tick](Self::tick).
+    /// [`Disk::preallocated_bytes`] of all roots. It is costly, so it is kept until the next [tick](Self::tick).
     preallocated: Mutex<Option<u64>>,
     ballast: Ballast,
     on_low: OnceLock<Wake>,
@@ -205,7 +205,7 @@ impl FileSystem {
     /// Reads the free space, and begins or ends the refusal of producers. Blocks. One thread calls it at a time.
     pub fn measure(&self) -> io::Result<()> {
         let before = self.free.load(Relaxed);
-        let space = self.read_space()?;
+        let space = self.read_space(before.max(0).unsigned_abs())?;
         let usable = match space.total {
             0 => UNLIMITED,
             _ => signed(space.usable),
@@ -353,16 +353,28 @@ impl FileSystem {
     }
 
     /// XFS gives a growing segment up to its size again in advance. That space is free, and is counted once it matters.
-    fn read_space(&self) -> io::Result<Space> {
-        let mut space = self.reported_space()?;
-        if signed(space.usable) < 2 * Marks::of(space.total, self.configured_reserve).low() {
-            let roots = self.roots.iter();
-            let count = || roots.map(|it| self.disk.preallocated_bytes(it)).sum();
-            space.usable += *lock(&self.preallocated).get_or_insert_with(count);
-            // XFS may have taken it back before it was counted.
-            space.usable = space.usable.max(self.reported_space()?.usable);
-        }
-        Ok(space)
+    ///
+    /// XFS gives and takes it back at any moment, so the count and the reported space only bound the free space. Between these bounds
+    /// `expected` holds, which is the last measurement less the writes since.
+    fn read_space(&self, expected: u64) -> io::Result<Space> {
+        let Space { total, usable } = self.reported_space()?;
+        let low = Marks::of(total, self.configured_reserve).low();
+        let (least, most) = match &mut *lock(&self.preallocated) {
+            _ if 2 * low <= signed(usable) => (usable, usable),
+            // An old count is good enough to show that the space is still low.
+            Some(count) if signed(usable + *count) < low => (usable, usable + *count),
+            count => {
+                let counts = self.roots.iter().map(|it| self.disk.preallocated_bytes(it));
+                let count = *count.insert(counts.sum());
+                let after = self.reported_space()?.usable;
+                (
+                    after.max(usable.min(after) + count),
+                    usable.max(after).saturating_add(count),
+                )
+            }
+        };
+        let usable = expected.clamp(least, most);
+        Ok(Space { total, usable })
     }
 
     fn reported_space(&self) -> io::Result<Space> {
