@@ -639,7 +639,9 @@ impl Partition {
             }
             Role::Leader(_) | Role::Alone | Role::Follower => {
                 self.log_end.reset(epoch_start);
-                *role = Role::Leader(Leader::new(self.node_id, replicas, isr, epoch_start, now));
+                let mut leader = Leader::new(self.node_id, replicas, isr, epoch_start, now);
+                leader.deleted_before = log.start_offset();
+                *role = Role::Leader(leader);
             }
         }
     }

@@ -60,9 +60,7 @@ pub(crate) async fn handle(
     for deleted in deleted {
         outcomes.push(match deleted {
             Ok(Deleted { partition, start }) => {
-                // A fenced member of the ISR may lead next.
-                let is_awaited = |id| is_alive(id) || partition.leadership().isr.contains(&id);
-                let everywhere = partition.deleted(start, is_awaited, deadline).await;
+                let everywhere = partition.deleted(start, is_alive, deadline).await;
                 everywhere.map_err(Error::Partition)
             }
             Err(err) => Err(err),

@@ -43,7 +43,17 @@ impl Partition {
         }
         let (log_end, high_watermark) = (self.log_end.get(), self.high_watermark.get());
         let followed = match &mut *role {
-            Role::Leader(leader) => leader.fetched(position, log_end, high_watermark, now),
+            Role::Leader(leader) => {
+                let starts_before = |offset| (0..offset).contains(&position.start_offset);
+                // A log's start offset goes back when it learns that it is tiered.
+                let lacks_deletion = starts_before(leader.deleted_before)
+                    && starts_before(self.log().start_offset());
+                let position = Position {
+                    may_join: position.may_join && !lacks_deletion,
+                    ..*position
+                };
+                leader.fetched(&position, log_end, high_watermark, now)
+            }
             Role::Alone | Role::Follower => Err(NotAReplica),
         };
         let FollowerChanges {
@@ -100,8 +110,8 @@ impl Partition {
         }
     }
 
-    /// Waits until all live replicas have deleted the records before `start`, as the leader already has. Returns the low watermark. The
-    /// other replicas delete the records when they return.
+    /// Waits until all live replicas and the ISR have deleted the records before `start`, as the leader already has. Returns the low
+    /// watermark. The other replicas delete the records before they join the ISR.
     pub async fn deleted(
         self: &Arc<Self>,
         start: i64,
@@ -112,8 +122,7 @@ impl Partition {
         let waiting = self.listen(Isolation::ReadUncommitted, &waiter);
         let outcome = tokio::time::timeout_at(deadline.into(), async {
             loop {
-                self.check_leader()?;
-                let low_watermark = self.low_watermark(&is_alive)?;
+                let low_watermark = self.commit_low_watermark(&is_alive)?;
                 if start <= low_watermark {
                     return Ok(low_watermark);
                 }
@@ -138,10 +147,17 @@ impl Partition {
         leader.most_caught_up(in_sync, offset, self.log_end.get(), now)
     }
 
-    fn low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Result<i64, Error> {
+    /// Returns the low watermark. From now on, no follower with a lower start offset joins the ISR.
+    fn commit_low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Result<i64, Error> {
+        let mut role = self.lock()?;
+        self.check_leader()?;
         let own = self.log().start_offset();
-        Ok(match &*self.lock()? {
-            Role::Leader(leader) => leader.low_watermark(own, is_alive),
+        Ok(match &mut *role {
+            Role::Leader(leader) => {
+                let low_watermark = leader.low_watermark(own, is_alive);
+                leader.deleted_before = leader.deleted_before.max(low_watermark);
+                low_watermark
+            }
             Role::Alone | Role::Follower => own,
         })
     }
@@ -203,6 +219,8 @@ impl Partition {
             && proposal.is_current(&self.leadership())
         {
             leader.refused();
+            // DeleteRecords requests may have waited for a proposed member.
+            self.high_watermark.wake();
         }
         self.advance(&role);
     }
@@ -371,6 +389,7 @@ mod tests {
         partition.lead(with_follower(4, &[NODE, 2]), 0);
         partition.append_marker(&MARKER, 0).unwrap();
         partition.followed(&has(1), 4, 0).unwrap();
+        partition.lead(with_follower(5, &[NODE]), 0);
         assert_eq!(partition.delete_records(1).unwrap(), 1);
         let deadline = Instant::now() + Duration::from_secs(60);
         assert_eq!(partition.deleted(1, |_| false, deadline).await.unwrap(), 1);
@@ -380,8 +399,37 @@ mod tests {
             start_offset: 1,
             ..has(1)
         };
-        partition.followed(&deleted, 4, 0).unwrap();
+        partition.followed(&deleted, 5, 0).unwrap();
         assert_eq!(waiting.await.unwrap(), 1);
+    }
+
+    #[tokio::test]
+    async fn no_member_of_the_isr_lacks_an_acknowledged_deletion() {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = Arc::new(partition(dir.path()));
+        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.append_marker(&MARKER, 0).unwrap();
+        partition.followed(&has(1), 4, 0).unwrap();
+        partition.delete_records(1).unwrap();
+        let deadline = Instant::now() + Duration::from_secs(60);
+        let deleted = || Box::pin(partition.deleted(1, |_| false, deadline));
+        assert!(has_not_ended(&mut deleted()).await, "a fenced member");
+
+        partition.lead(with_follower(5, &[NODE]), 0);
+        assert!(partition.followed(&has(1), 5, 0).unwrap());
+        assert!(has_not_ended(&mut deleted()).await, "a proposed member");
+        partition.reject_isr(&partition.proposed_isr().unwrap());
+        assert_eq!(deleted().await.unwrap(), 1);
+        assert!(!partition.followed(&has(1), 5, 0).unwrap());
+
+        partition.lead(leadership(2, 6), 0);
+        partition.lead(with_follower(7, &[NODE]), 0);
+        assert!(!partition.followed(&has(1), 7, 0).unwrap(), "a new leader");
+        let caught_up = Position {
+            start_offset: 1,
+            ..has(1)
+        };
+        assert!(partition.followed(&caught_up, 7, 0).unwrap());
     }
 
     #[test]

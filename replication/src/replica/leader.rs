@@ -57,6 +57,9 @@ pub struct Leader {
     node_id: i32,
     /// The start offset of the leader's epoch.
     epoch_start: i64,
+    /// The highest offset up to which this leader or an earlier one may have acknowledged a deletion. A follower needs this start offset
+    /// to join the ISR. It may never catch up with the log's own, if that keeps moving.
+    pub(crate) deleted_before: i64,
     followers: Vec<Follower>,
 }
 
@@ -98,6 +101,7 @@ impl Leader {
         let mut leader = Self {
             node_id,
             epoch_start,
+            deleted_before: 0,
             followers: Vec::new(),
         };
         leader.assign(replicas, isr, now);
@@ -167,7 +171,7 @@ impl Leader {
         follower.broker_epoch = position.broker_epoch;
         let has_deleted = follower.start_offset < position.start_offset;
         follower.start_offset = position.start_offset;
-        if !matches!(follower.state, IsrState::Out | IsrState::Close) {
+        if follower.is_in_maximal_isr() {
             return Ok(FollowerChanges {
                 wants_in: false,
                 has_deleted,
@@ -249,10 +253,11 @@ impl Leader {
         })
     }
 
-    /// The lowest log start offset of the live replicas. `own` is the leader's.
+    /// The lowest log start offset of the live replicas and of the maximal ISR, whose fenced members may lead next. `own` is the leader's.
     pub fn low_watermark(&self, own: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
-        let alive = self.followers.iter().filter(|it| is_alive(it.id));
-        alive
+        self.followers
+            .iter()
+            .filter(|it| it.is_in_maximal_isr() || is_alive(it.id))
             .map(|follower| follower.start_offset)
             .fold(own, i64::min)
     }
@@ -282,8 +287,7 @@ impl Leader {
     /// The size of the ISR with the followers that are joining or leaving (Kafka's maximal ISR).
     pub fn in_sync_max(&self) -> usize {
         let members = self.followers.iter();
-        let counts = |it: &&Follower| !matches!(it.state, IsrState::Out | IsrState::Close);
-        1 + members.filter(counts).count()
+        1 + members.filter(|it| it.is_in_maximal_isr()).count()
     }
 
     /// The ISR that the leader proposes, or `None` if it proposes no change.
@@ -370,6 +374,10 @@ impl Follower {
             fetched: None,
             is_doubted: false,
         }
+    }
+
+    fn is_in_maximal_isr(&self) -> bool {
+        !matches!(self.state, IsrState::Out | IsrState::Close)
     }
 }
 

@@ -77,6 +77,30 @@ fn records_that_were_deleted_while_a_node_was_down_stay_deleted() {
     });
 }
 
+/// The leader gets the follower's fetch long before the follower gets the new start offset.
+#[test]
+fn a_follower_that_has_missed_a_deletion_applies_it_before_it_joins_the_isr() {
+    simulate(|| {
+        let mut cluster = Cluster::start(Roles {
+            brokers: &[1, 2],
+            controllers: &[3],
+        });
+        write(&cluster, &[1, 2], &[], 10);
+        kill(&cluster, 2);
+        pause(A_WHILE);
+        let mut client = connect(1);
+        client.delete_records("t", 4);
+        set_link(host(1), host(2), Link::Delay(Duration::from_secs(2)));
+        cluster.nodes.get_mut(&2).unwrap().start();
+        until(|| are_in_sync(&mut client));
+        set_link(host(1), host(2), Link::Cut);
+        kill(&cluster, 1);
+        pause(A_WHILE);
+        let response = connect(2).call(12, &fetch_request("t", 0, 9));
+        assert_eq!(response.responses[0].partitions[0].log_start_offset, 4);
+    });
+}
+
 /// The only replica that has the last records has missed the deletion.
 #[test]
 fn the_longest_log_takes_the_highest_start_offset_before_it_leads() {
