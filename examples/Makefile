@@ -1,0 +1,37 @@
+# Runs an example, and installs its client library first: `make python-producer`.
+
+.PHONY: help java-producer java-consumer java-pipeline python-producer python-consumer go-producer go-consumer node-producer node-consumer
+
+help:
+	@echo "make {java,python,go,node}-{producer,consumer}, or make java-pipeline"
+
+java-producer: java/target/installed
+	java -cp 'java/target/dependency/*' java/Producer.java
+
+java-consumer: java/target/installed
+	java -cp 'java/target/dependency/*' java/Consumer.java
+
+java-pipeline: java/target/installed
+	java -cp 'java/target/dependency/*' java/Pipeline.java
+
+python-producer python-consumer: python-%: python/.venv/installed
+	python/.venv/bin/python python/$*.py
+
+go-producer go-consumer: go-%:
+	go run -C go ./$*
+
+node-producer node-consumer: node-%: node/node_modules/.package-lock.json
+	node node/$*.js
+
+java/target/installed: java/pom.xml
+	rm -rf java/target
+	mvn --quiet --batch-mode --file $< dependency:copy-dependencies >&2
+	touch $@
+
+python/.venv/installed: python/requirements.txt
+	python3 -m venv python/.venv
+	python/.venv/bin/pip install --quiet --disable-pip-version-check --requirement $<
+	touch $@
+
+node/node_modules/.package-lock.json: node/package-lock.json
+	cd node && npm ci --no-audit --no-fund >&2
