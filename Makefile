@@ -41,7 +41,10 @@ TESTS = $(PRODUCT) --workspace --exclude sordini-bench
 SHIPPED = --locked --features gssapi,tiered
 SHIPPED_BINARY = $(CARGO_TARGET_DIR)/$(if $(filter pgo,$(PROFILE)),,$(ARCH)-unknown-linux-gnu/)$(PROFILE)/sordini
 
-.PHONY: help run s3 test lint verify fmt simulate soak semver upgrade compat bench image package release kerberos
+# For `make docs`: the virtual environment of MkDocs.
+MKDOCS = $(CARGO_TARGET_DIR)/mkdocs
+
+.PHONY: help run s3 test lint verify docs fmt simulate soak semver upgrade compat bench image package release kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -78,6 +81,9 @@ lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
 verify: ## Run the slow checks that a release needs, or some of them (ARGS="dist kerberos", ARGS=--list)
 	@scripts/prerequisites python
 	@scripts/verify $(ARGS)
+
+docs: $(MKDOCS)/installed ## Build the manual as a site in ./site/html, or serve it on 127.0.0.1:8000 (ARGS=serve)
+	$(MKDOCS)/bin/mkdocs $(or $(ARGS),build) --config-file site/mkdocs.yml
 
 fmt: ## Format the code
 	cargo fmt --all
@@ -126,6 +132,11 @@ packaged-binary:
 	@scripts/prerequisites package
 	scripts/with-version scripts/portable $(ARCH) \
 		$(if $(filter pgo,$(PROFILE)),scripts/pgo $(SHIPPED),cargo build $(SHIPPED) --profile $(PROFILE) --target $(ARCH)-unknown-linux-gnu --bin sordini)
+
+$(MKDOCS)/installed: site/requirements.txt
+	python3 -m venv --clear $(MKDOCS)
+	$(MKDOCS)/bin/pip install --quiet --disable-pip-version-check --no-compile --requirement $<
+	touch $@
 
 tiered-prerequisites:
 	@scripts/prerequisites tiered

@@ -554,7 +554,7 @@ fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
 /// The pages for readers, from the repository's root.
 fn pages() -> Vec<PathBuf> {
     let mut pages = Vec::new();
-    for dir in [".", "docs", "compat-tests", "compat-tests/talk"] {
+    for dir in [".", "docs", "examples", "compat-tests", "compat-tests/talk"] {
         for entry in fs::read_dir(root().join(dir)).expect("a directory of the repository") {
             let path = entry.expect("an entry").path();
             if path.extension().is_some_and(|extension| extension == "md") {
@@ -645,12 +645,13 @@ fn the_paths_in_the_pages_for_contributors_exist() {
 }
 
 #[test]
-fn the_readme_lists_every_page() {
-    let readme = read(&root().join("README.md"));
-    let links = links(&prose(&readme));
+fn the_index_lists_every_page() {
+    let index = read(&root().join("docs/index.md"));
+    let links = links(&prose(&index));
     for page in pages().iter().map(|page| name(page)) {
-        let is_page = page.starts_with("docs/");
-        assert!(!is_page || links.contains(&&*page), "README.md: {page}");
+        if let Some(file) = page.strip_prefix("docs/").filter(|it| *it != "index.md") {
+            assert!(links.contains(&file), "docs/index.md lacks {file}");
+        }
     }
 }
 
