@@ -288,7 +288,11 @@ impl FetchSessions {
         let Some(cached) = session.partitions.get_mut(&entry.number) else {
             return true;
         };
+        // A follower ignores the start offset beside a diverging epoch, and in a response that it drops. It needs that offset to join the ISR.
+        let lacks_start = session.reader.follower.is_some()
+            && (0..status.log_start_offset).contains(&cached.position.start_offset);
         let has_changed = status.has_records
+            || lacks_start
             || status.is_urgent
             || cached.high_watermark != status.high_watermark
             || cached.log_start_offset != status.log_start_offset;
@@ -306,7 +310,11 @@ impl FetchSessions {
             cached.order = session.next;
             session.next += 1;
             cached.make_due(entry.number, &mut session.listed);
-        } else if status.is_settled && session.epoch == plan.next_epoch && cached.due == Due::Yes {
+        } else if status.is_settled
+            && !lacks_start
+            && session.epoch == plan.next_epoch
+            && cached.due == Due::Yes
+        {
             // The epoch is compared because a later request may have made the partition due again.
             cached.due = Due::Settled;
         }

@@ -101,6 +101,30 @@ fn a_follower_that_has_missed_a_deletion_applies_it_before_it_joins_the_isr() {
     });
 }
 
+/// The first response has the new start offset beside a diverging epoch, and no record follows.
+#[test]
+fn a_follower_that_truncates_learns_of_a_deletion_on_a_quiet_partition() {
+    simulate(|| {
+        let mut cluster = Cluster::start(Roles {
+            brokers: &[1, 2],
+            controllers: &[3],
+        });
+        write(&cluster, &[2, 1], &[], 10);
+        set_link(host(2), host(1), Link::Cut);
+        connect(2).call(
+            9,
+            &produce_request("t", 0, batch(&["v"])).with_timeout_ms(10),
+        );
+        kill(&cluster, 2);
+        pause(4 * A_WHILE);
+        connect(1).delete_records("t", 4);
+        set_link(host(2), host(1), Link::default());
+        restart(&mut cluster, &[2]);
+        assert!(is_logged(&[2], "the new leader does not have"));
+        assert!(are_in_sync(&mut connect(1)));
+    });
+}
+
 /// The only replica that has the last records has missed the deletion.
 #[test]
 fn the_longest_log_takes_the_highest_start_offset_before_it_leads() {
