@@ -86,7 +86,7 @@ pub mod page_cache {
 }
 
 pub mod process {
-    use std::{io, path::Path};
+    use std::{io, path::Path, process::Command};
 
     /// macOS has no hard limit, but refuses a soft limit above its `OPEN_MAX`.
     pub const OPEN_FILES_MAX: u64 = 10_240;
@@ -97,6 +97,10 @@ pub mod process {
 
     pub fn open_files() -> Option<usize> {
         None
+    }
+
+    pub fn kill_with_parent(command: &mut Command) -> &mut Command {
+        command
     }
 
     pub fn ask_for_long_slices() -> io::Result<()> {

@@ -42,6 +42,12 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
     let (mut commands, mut flags, mut may_be_value) = (vec![tool], Vec::new(), false);
     while let Some((position, word)) = words.next() {
         let text = word.to_str().unwrap_or_default();
+        // The rest is another program's command line.
+        if text == "--" && tool.get_positionals().any(Arg::is_last_set) {
+            all.words.push(word);
+            all.words.extend(words.map(|it| it.1));
+            break;
+        }
         let Some((option, long, value)) = find_option(&commands, text) else {
             commands.extend(commands.last().and_then(|it| it.find_subcommand(text)));
             may_be_value |= word.as_encoded_bytes().starts_with(b"-");

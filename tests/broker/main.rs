@@ -49,6 +49,7 @@ mod replicas;
 mod restarts;
 mod rights;
 mod roles;
+mod sandbox;
 mod schema_tools;
 mod schema_validation;
 mod scrub;

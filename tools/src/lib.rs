@@ -39,6 +39,7 @@ mod quorum;
 mod reassign_partitions;
 mod references;
 mod released;
+mod sandbox;
 mod schemas;
 mod scrub;
 mod share_consume;
@@ -132,6 +133,8 @@ pub enum Command {
     Tiered(Box<tiered::Options>),
     /// In a pod: print a field of an object of Kubernetes
     Kubernetes(kubernetes::Options),
+    /// Run a command or a test against a new cluster, and remove the cluster afterwards
+    Sandbox(sandbox::Options),
 }
 
 /// Where the cluster is and how to talk to it.
@@ -303,6 +306,7 @@ async fn dispatch(tool: Command, console: &mut Console) -> Result<(), Failure> {
         Command::Storage(options) => storage::run(options, console),
         Command::ClientMetrics(options) => client_metrics::run(*options, console).await,
         Command::Accounts(options) => accounts::run(options, console).await,
+        Command::Sandbox(options) => sandbox::run(options, console).await,
         Command::Scrub(options) => scrub::run(options, console).await,
         Command::Balance(options) => balance::run(options, console).await,
         Command::Metadata(options) => metadata::run(options, console),

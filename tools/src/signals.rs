@@ -16,7 +16,7 @@ use tokio::{
 
 const KINDS: [SignalKind; 2] = [SignalKind::interrupt(), SignalKind::terminate()];
 
-/// The tool has called [`stop_on_signal`].
+/// The tool has called [`leave_to_tool`].
 static STOPS_BY_ITSELF: AtomicBool = AtomicBool::new(false);
 
 /// Becomes true when the process is told to stop.
@@ -36,8 +36,13 @@ pub(crate) fn stop_on_signal() -> Arc<AtomicBool> {
             process::exit(130);
         });
     }
-    STOPS_BY_ITSELF.store(true, Ordering::Relaxed);
+    leave_to_tool();
     stopping
+}
+
+/// The tool handles the signals, so they no longer end process 1 at once.
+pub(crate) fn leave_to_tool() {
+    STOPS_BY_ITSELF.store(true, Ordering::Relaxed);
 }
 
 /// Lets the signals end process 1 of a container, to which the kernel delivers only those that have a handler.

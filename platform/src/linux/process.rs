@@ -1,8 +1,13 @@
 //! What the kernel reports of this process, and how it schedules its threads.
 
-use std::{fs, io, path::Path};
+use std::{fs, io, os::unix::process::CommandExt, path::Path, process::Command};
 
-use nix::{errno::Errno, libc};
+use nix::{
+    errno::Errno,
+    libc,
+    sys::{prctl, signal::Signal},
+    unistd::Pid,
+};
 
 /// The highest soft limit of open files to ask for, if the hard limit allows it.
 pub const OPEN_FILES_MAX: u64 = u64::MAX;
@@ -19,6 +24,21 @@ pub fn kernel_file(path: impl AsRef<Path>) -> Option<String> {
 /// How many descriptors the process has open.
 pub fn open_files() -> Option<usize> {
     Some(fs::read_dir("/proc/self/fd").ok()?.count())
+}
+
+/// The command's process gets SIGKILL when the thread that starts it ends, also if this process is killed.
+pub fn kill_with_parent(command: &mut Command) -> &mut Command {
+    let parent = Pid::this();
+    let arm = move || {
+        prctl::set_pdeathsig(Signal::SIGKILL)?;
+        // The parent may have died before that call.
+        match Pid::parent() == parent {
+            true => Ok(()),
+            false => Err(Errno::ESRCH.into()),
+        }
+    };
+    // SAFETY: the closure makes two system calls, and neither allocates nor locks.
+    unsafe { command.pre_exec(arm) }
 }
 
 /// From now on a thread that is woken preempts the calling one at once. The calling thread keeps its share of CPU time, so it

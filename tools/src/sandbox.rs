@@ -1,0 +1,169 @@
+//! `sordini sandbox`: a new cluster for one command, or for a test that controls its nodes through standard input.
+//!
+//! The nodes are processes of this program, and faults are signals to them. The broker knows nothing of the sandbox.
+
+mod cluster;
+mod control;
+mod node;
+mod ready;
+
+use std::{
+    ffi::OsString,
+    io::{self, IsTerminal},
+    os::unix::process::ExitStatusExt,
+    path::PathBuf,
+    process::Command,
+};
+
+use clap::{Args, value_parser};
+use futures_util::future::select_all;
+use nix::{
+    sys::signal::{self, SigHandler, Signal, kill},
+    unistd::Pid,
+};
+use tokio::signal::unix::{self, SignalKind};
+
+use self::cluster::Cluster;
+use crate::{Failure, console::Console, signals};
+
+#[derive(Debug, Args)]
+#[command(after_help = control::HELP)]
+pub struct Options {
+    /// How many nodes to start. Each is broker and controller
+    #[arg(long, value_name = "count", default_value_t = 1, value_parser = value_parser!(i32).range(1..=9))]
+    nodes: i32,
+    /// Create this topic; may be repeated
+    #[arg(long = "topic", value_name = "name[:partitions]", value_parser = topic)]
+    topics: Vec<(String, i32)>,
+    /// Set a key on all nodes; may be repeated
+    #[arg(long = "override", value_name = "key=value")]
+    overrides: Vec<String>,
+    /// Serve the schema registry
+    #[arg(long)]
+    schema_registry: bool,
+    /// The first node's port, in place of a free one
+    #[arg(long, value_name = "port")]
+    port: Option<u16>,
+    /// Keep the data and the logs in this directory, in place of a temporary one
+    #[arg(long, value_name = "directory")]
+    dir: Option<PathBuf>,
+    /// Run this with KAFKA_BOOTSTRAP_SERVERS and SCHEMA_REGISTRY_URL, and exit with its code
+    #[arg(last = true)]
+    command: Vec<OsString>,
+}
+
+/// The signals that end the sandbox.
+struct Signals(Vec<(Signal, unix::Signal)>);
+
+pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
+    match run_cluster(&options, console).await {
+        // It may quote a node's log.
+        Err(Failure::Refused(why)) => {
+            why.lines().for_each(|line| console.error(line));
+            Err(Failure::Said(1))
+        }
+        outcome => outcome,
+    }
+}
+
+async fn run_cluster(options: &Options, console: &mut Console) -> Result<(), Failure> {
+    let mut signals = Signals::new().map_err(Failure::refused)?;
+    let mut cluster = Cluster::new(options)?;
+    let Some((program, arguments)) = options.command.split_first() else {
+        return signals
+            .interrupt(control::serve(&mut cluster, &options.topics, console))
+            .await;
+    };
+    signals
+        .interrupt(cluster.start_all(&options.topics))
+        .await?;
+
+    let mut command = Command::new(program);
+    command
+        .args(arguments)
+        .env("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers());
+    match cluster.schema_registry_url() {
+        Some(url) => command.env("SCHEMA_REGISTRY_URL", url),
+        // A test must not register its schemas with another cluster's registry.
+        None => command.env_remove("SCHEMA_REGISTRY_URL"),
+    };
+    let code = run_command(command, &mut signals)
+        .await
+        .unwrap_or_else(|err| {
+            console.error(&format!("cannot run {}: {err}", program.display()));
+            // The codes of a shell.
+            if err.kind() == io::ErrorKind::NotFound {
+                127
+            } else {
+                126
+            }
+        });
+    // The node's log is about to be removed.
+    if let Err(Failure::Refused(why)) = cluster.check_nodes() {
+        why.lines().for_each(|line| console.error(line));
+    }
+    Err(Failure::Said(code))
+}
+
+/// Returns the command's exit code. Signals are passed on, and the cluster serves until the command has exited.
+async fn run_command(mut command: Command, signals: &mut Signals) -> io::Result<u8> {
+    let mut exits = unix::signal(SignalKind::child())?;
+    let mut child = platform::process::kill_with_parent(&mut command).spawn()?;
+    loop {
+        if let Some(status) = child.try_wait()? {
+            let code = status.code().or(status.signal().map(|it| 128 + it));
+            return Ok(code.and_then(|it| it.try_into().ok()).unwrap_or(1));
+        }
+        tokio::select! {
+            _ = exits.recv() => (),
+            // The terminal sends Ctrl-C to the command too, and a second one would interrupt its cleanup.
+            signal = signals.next() => if signal != Signal::SIGINT || !io::stdin().is_terminal() {
+                kill(Pid::from_raw(child.id().cast_signed()), signal)?;
+            },
+        }
+    }
+}
+
+impl Signals {
+    fn new() -> io::Result<Self> {
+        let mut wanted = vec![Signal::SIGINT, Signal::SIGTERM];
+        // SAFETY: no handler is installed that could run at a bad moment.
+        let inherited = unsafe { signal::signal(Signal::SIGHUP, SigHandler::SigIgn) }?;
+        // `nohup` has it ignored.
+        if !matches!(inherited, SigHandler::SigIgn) {
+            wanted.push(Signal::SIGHUP);
+        }
+        let listen = |it| Ok((it, unix::signal(SignalKind::from_raw(it as i32))?));
+        let all = wanted.into_iter().map(listen).collect::<io::Result<_>>()?;
+        signals::leave_to_tool();
+        Ok(Self(all))
+    }
+
+    async fn next(&mut self) -> Signal {
+        let (_, at, _) = select_all(self.0.iter_mut().map(|it| Box::pin(it.1.recv()))).await;
+        self.0[at].0
+    }
+
+    /// Does the work, unless a signal comes first.
+    async fn interrupt(
+        &mut self,
+        work: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        tokio::select! {
+            outcome = work => outcome,
+            signal = self.next() => Err(Failure::Said(128 + signal as u8)),
+        }
+    }
+}
+
+/// A name and a count of partitions. -1 leaves the count to `num.partitions`.
+fn topic(text: &str) -> Result<(String, i32), &'static str> {
+    match text
+        .split_once(':')
+        .map(|(name, count)| (name, count.parse()))
+    {
+        None => Ok((text.to_owned(), -1)),
+        Some((name, Ok(count @ 1..))) => Ok((name.to_owned(), count)),
+        Some(_) => Err("a number of partitions from 1 is expected after the colon"),
+    }
+}

@@ -1,0 +1,206 @@
+//! One node of a sandbox, as a child process.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::{self, File},
+    io::{self, Read, Seek, SeekFrom},
+    net::{Ipv4Addr, SocketAddr},
+    os::unix::process::CommandExt,
+    path::PathBuf,
+    process::{Command, Stdio},
+};
+
+use nix::{
+    sys::{
+        signal::{Signal, kill},
+        wait::{WaitPidFlag, WaitStatus, waitpid},
+    },
+    unistd::Pid,
+};
+use tokio::net::TcpSocket;
+
+use crate::{Failure, refuse};
+
+const LOG_FILE: &str = "server.log";
+
+/// How much of the log's end an error quotes.
+const LOG_TAIL_BYTES: u64 = 4096;
+
+/// Variables that begin like this belong to the application or its service, and would configure a node.
+const FOREIGN_VARIABLES: [&str; 7] = [
+    "KAFKA_",
+    "CLUSTER_ID",
+    "NOTIFY_SOCKET",
+    "RUST_LOG",
+    "SORDINI_DEFAULT_",
+    "SORDINI_IMAGE",
+    "SORDINI_SERVICE",
+];
+
+/// Dropping a node kills its process.
+pub(super) struct Node {
+    pub(super) id: i32,
+    pub(super) dir: PathBuf,
+    pub(super) broker: Port,
+    pub(super) controller: Port,
+    pub(super) registry: Option<Port>,
+    pub(super) settings: BTreeMap<String, String>,
+    /// The process has not been reaped, so no other one has its id.
+    process: Option<Pid>,
+    state: State,
+    is_exit_expected: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Running,
+    Frozen,
+    Down,
+}
+
+/// A loopback port that stays reserved while its node is down.
+///
+/// Linux lets the node share the port with this socket, which never listens. It does not give the port to a program that asks for a free one.
+pub(super) struct Port {
+    pub(super) address: SocketAddr,
+    _socket: TcpSocket,
+}
+
+impl Node {
+    /// Port 0 stands for a free one.
+    pub(super) fn new(id: i32, dir: PathBuf, port: u16) -> Result<Self, Failure> {
+        Ok(Self {
+            id,
+            dir,
+            broker: Port::reserve(port)?,
+            controller: Port::reserve(0)?,
+            registry: None,
+            settings: BTreeMap::new(),
+            process: None,
+            state: State::Down,
+            is_exit_expected: false,
+        })
+    }
+
+    /// As of the last [`Self::check`].
+    pub(super) fn state(&self) -> State {
+        self.state
+    }
+
+    pub(super) fn start(&mut self) -> Result<(), Failure> {
+        let (id, dir) = (self.id, self.dir.display());
+        if self.process.is_some() {
+            return refuse(format!("node {id} is already started"));
+        }
+        let pid = self
+            .spawn()
+            .or_else(|err| refuse(format!("cannot start node {id} in {dir}: {err}")))?;
+        (self.process, self.state, self.is_exit_expected) = (Some(pid), State::Running, false);
+        Ok(())
+    }
+
+    pub(super) fn signal(&mut self, signal: Signal) -> Result<(), Failure> {
+        let Some(pid) = self.process else {
+            return refuse(format!("node {} is down", self.id));
+        };
+        self.is_exit_expected |= matches!(signal, Signal::SIGKILL | Signal::SIGTERM);
+        kill(pid, signal).map_err(Failure::refused)
+    }
+
+    /// Updates the state. Fails once if the node has exited by itself.
+    pub(super) fn check(&mut self) -> Result<(), Failure> {
+        let Some(pid) = self.process else {
+            return Ok(());
+        };
+        let changes = WaitPidFlag::WNOHANG | WaitPidFlag::WUNTRACED | WaitPidFlag::WCONTINUED;
+        match waitpid(pid, Some(changes)).map_err(Failure::refused)? {
+            WaitStatus::Exited(_, code) => {
+                return self.note_exit(&format!("exited with code {code}"));
+            }
+            WaitStatus::Signaled(_, signal, _) => {
+                return self.note_exit(&format!("was killed by {signal}"));
+            }
+            WaitStatus::Stopped(..) => self.state = State::Frozen,
+            WaitStatus::Continued(_) => self.state = State::Running,
+            _ => (),
+        }
+        Ok(())
+    }
+
+    fn note_exit(&mut self, how: &str) -> Result<(), Failure> {
+        (self.process, self.state) = (None, State::Down);
+        if self.is_exit_expected {
+            return Ok(());
+        }
+        let log = self
+            .log_tail()
+            .unwrap_or_else(|err| format!("cannot read its log: {err}"));
+        refuse(format!("node {} {how}:\n{log}", self.id))
+    }
+
+    fn spawn(&self) -> io::Result<Pid> {
+        fs::create_dir_all(&self.dir)?;
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.dir.join(LOG_FILE))?;
+        let mut command = Command::new(env::current_exe()?);
+        for (name, _) in env::vars_os() {
+            if FOREIGN_VARIABLES
+                .iter()
+                .any(|it| name.to_string_lossy().starts_with(it))
+            {
+                command.env_remove(name);
+            }
+        }
+        command
+            .args(
+                self.settings
+                    .iter()
+                    .map(|(key, value)| format!("--override={key}={value}")),
+            )
+            .current_dir(&self.dir)
+            .stdin(Stdio::null())
+            .stdout(log.try_clone()?)
+            .stderr(log)
+            // Ctrl-C must not stop the node before the command has closed its clients.
+            .process_group(0);
+        let child = platform::process::kill_with_parent(&mut command).spawn()?;
+        Ok(Pid::from_raw(child.id().cast_signed()))
+    }
+
+    fn log_tail(&self) -> io::Result<String> {
+        let (mut log, mut tail) = (File::open(self.dir.join(LOG_FILE))?, Vec::new());
+        log.seek(SeekFrom::Start(
+            log.metadata()?.len().saturating_sub(LOG_TAIL_BYTES),
+        ))?;
+        log.read_to_end(&mut tail)?;
+        Ok(String::from_utf8_lossy(&tail).trim_end().to_owned())
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        if let Some(pid) = self.process {
+            // Neither call fails for a child that has not been reaped.
+            let _ = kill(pid, Signal::SIGKILL).and_then(|()| waitpid(pid, None));
+        }
+    }
+}
+
+impl Port {
+    /// Port 0 stands for a free one.
+    pub(super) fn reserve(port: u16) -> Result<Self, Failure> {
+        let bind = || {
+            let socket = TcpSocket::new_v4()?;
+            socket.set_reuseaddr(true)?;
+            socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+            io::Result::Ok(Self {
+                address: socket.local_addr()?,
+                _socket: socket,
+            })
+        };
+        bind().or_else(|err| refuse(format!("cannot bind 127.0.0.1:{port}: {err}")))
+    }
+}

@@ -1,0 +1,149 @@
+//! The requests that show whether a sandbox is ready. Each function makes one attempt.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use client::{Client, Settings, refused, registry::Registry, topic_name};
+use kafka_protocol::messages::{
+    CreateTopicsRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest,
+    create_topics_request::CreatableTopic,
+};
+use protocol::error::ErrorCode;
+
+use super::node::Node;
+
+/// A key type and a key for the group, the transaction and the share coordinator.
+const COORDINATORS: [(i8, &str); 3] = [
+    (0, "sandbox"),
+    (1, "sandbox"),
+    (2, "sandbox:AAAAAAAAAAAAAAAAAAAAAg:0"),
+];
+
+pub(super) enum NotReady {
+    Retriable(String),
+    Fatal(String),
+}
+
+/// Each of the nodes lists all of them as brokers.
+pub(super) async fn brokers(nodes: &[&Node]) -> Result<(), NotReady> {
+    for node in nodes {
+        let brokers = connect(node).await?.brokers().await?;
+        let is_listed = |it: &&Node| brokers.get(&it.id) == Some(&it.broker.address.to_string());
+        require(nodes.iter().all(is_listed), "a broker is fenced")?;
+    }
+    Ok(())
+}
+
+/// Creates the missing ones of these topics, and those of the coordinators.
+pub(super) async fn create_topics(node: &Node, topics: &[(String, i32)]) -> Result<(), NotReady> {
+    let mut client = connect(node).await?;
+    find_coordinators(&mut client).await?;
+    let topics = topics.iter().map(|(name, partitions)| {
+        CreatableTopic::default()
+            .with_name(topic_name(name))
+            .with_num_partitions(*partitions)
+            .with_replication_factor(-1)
+    });
+    let request = CreateTopicsRequest::default().with_topics(topics.collect());
+    for topic in client.any(7, &request).await?.topics {
+        match refused(topic.error_code, topic.error_message.as_ref()) {
+            Err(refusal) if refusal.code == ErrorCode::TopicAlreadyExists => (),
+            outcome => outcome?,
+        }
+    }
+    Ok(())
+}
+
+/// The node knows the leaders of the topics, and its coordinators and its schema registry have loaded.
+pub(super) async fn services(node: &Node, topics: &[(String, i32)]) -> Result<(), NotReady> {
+    let mut client = connect(node).await?;
+    let names = Vec::from_iter(topics.iter().map(|it| it.0.as_str()));
+    for topic in client.metadata(Some(&names)).await?.topics {
+        refused(topic.error_code, None)?;
+        topic
+            .partitions
+            .iter()
+            .try_for_each(|it| refused(it.error_code, None))?;
+    }
+    find_coordinators(&mut client).await?;
+    refused(
+        client
+            .any(0, &ListGroupsRequest::default())
+            .await?
+            .error_code,
+        None,
+    )?;
+    refused(
+        client
+            .any(0, &ListTransactionsRequest::default())
+            .await?
+            .error_code,
+        None,
+    )?;
+    if let Some(port) = &node.registry {
+        Registry::new(&format!("http://{}", port.address), &[], false)?
+            .subjects(false)
+            .await?;
+    }
+    Ok(())
+}
+
+/// The partition's leader, if it is one of the nodes and all of them name it. A node that has just thawed may name an earlier one.
+pub(super) async fn leader(nodes: &[&Node], topic: &str, partition: i32) -> Result<i32, NotReady> {
+    let mut leaders = BTreeSet::new();
+    for node in nodes {
+        let topics = connect(node).await?.metadata(Some(&[topic])).await?.topics;
+        let found = topics
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .find(|it| it.partition_index == partition);
+        leaders.insert(found.map(|it| it.leader_id.0));
+    }
+    match Vec::from_iter(leaders)[..] {
+        [] => Err(NotReady::Fatal("no node is running".to_owned())),
+        [None] => Err(NotReady::Fatal(format!(
+            "there is no partition {topic}-{partition}"
+        ))),
+        [Some(id)] if nodes.iter().any(|it| it.id == id) => Ok(id),
+        _ => Err(NotReady::Retriable(format!(
+            "{topic}-{partition} has no running leader"
+        ))),
+    }
+}
+
+pub(super) fn require(condition: bool, otherwise: &str) -> Result<(), NotReady> {
+    condition
+        .then_some(())
+        .ok_or_else(|| NotReady::Retriable(otherwise.to_owned()))
+}
+
+/// The first request for a coordinator creates its topic, so all are sent before one counts as failed.
+async fn find_coordinators(client: &mut Client) -> Result<(), NotReady> {
+    let mut found = Vec::new();
+    for (key_type, key) in COORDINATORS {
+        let request = FindCoordinatorRequest::default()
+            .with_key_type(key_type)
+            .with_coordinator_keys(vec![key.into()]);
+        found.extend(client.any(6, &request).await?.coordinators);
+    }
+    Ok(found
+        .iter()
+        .try_for_each(|it| refused(it.error_code, it.error_message.as_ref()))?)
+}
+
+async fn connect(node: &Node) -> Result<Client, client::Error> {
+    let mut settings = Settings::new("sordini-sandbox");
+    settings.request_timeout = Duration::from_secs(10);
+    settings.waits = false;
+    Client::connect(&node.broker.address.to_string(), settings, |_| ()).await
+}
+
+impl<E: Into<client::Error>> From<E> for NotReady {
+    fn from(err: E) -> Self {
+        match err.into() {
+            client::Error::Refused(refusal) if !refusal.code.is_retriable() => {
+                Self::Fatal(refusal.to_string())
+            }
+            err => Self::Retriable(err.to_string()),
+        }
+    }
+}
