@@ -44,6 +44,33 @@ fn config_shows_every_value_and_where_it_came_from() {
     );
 }
 
+#[test]
+fn config_shows_the_defaults_that_the_node_uses() {
+    let alone = sordini(&["config"], &[("KAFKA_NODE_ID", "1")]).stdout;
+    let set = [
+        ("KAFKA_DEFAULT_REPLICATION_FACTOR", "3"),
+        ("KAFKA_SOCKET_SEND_BUFFER_BYTES", "4096"),
+    ];
+    let first_of_three = sordini(&["config"], &set).stdout;
+    for (key, if_alone, otherwise) in [
+        ("socket.listen.backlog.size", 1024, 1024),
+        ("socket.receive.buffer.bytes", -1, -1),
+        ("offsets.topic.replication.factor", 1, 3),
+        ("transaction.state.log.replication.factor", 1, 3),
+        ("transaction.state.log.min.isr", 1, 2),
+        ("share.coordinator.state.topic.replication.factor", 1, 3),
+        ("share.coordinator.state.topic.min.isr", 1, 2),
+    ] {
+        shows(&alone, &format!("{key}={if_alone}  (default)"));
+        shows(&first_of_three, &format!("{key}={otherwise}  (default)"));
+    }
+    shows(&alone, "socket.send.buffer.bytes=-1  (default)");
+    shows(
+        &first_of_three,
+        "socket.send.buffer.bytes=4096  (env KAFKA_SOCKET_SEND_BUFFER_BYTES)",
+    );
+}
+
 /// An empty value is a value, so in a properties file a key without one must be a comment.
 #[test]
 fn config_shows_a_key_without_a_value_as_a_comment() {

@@ -1,6 +1,7 @@
 //! Share groups (KIP-932) at a broker in this process, in Kafka's own messages.
 
 mod refusals;
+mod reports;
 
 use std::{
     io::{BufRead, BufReader},
@@ -1034,8 +1035,8 @@ fn a_fetch_that_adds_partitions_gets_the_records_of_one() {
         produce_to(&broker, index, &["1"]);
     }
     let mut b = Member::open(&broker, "b");
-    assert_eq!(b.fetch_with(&all, |_| ()).len(), 1);
-    assert_eq!(b.fetch_with(&all, |_| ()).len(), 2);
+    assert_eq!(given(&b.fetch_with(&all, |_| ())).len(), 1);
+    assert_eq!(given(&b.fetch_with(&all, |_| ())).len(), 2);
 }
 
 #[test]

@@ -377,9 +377,15 @@ fn a_queue_has_a_length_without_members() {
 fn a_member_that_has_never_committed_in_a_partition_is_named_with_its_first_record() {
     let (broker, mut client) = start();
     grow_orders(&mut client, 2);
-    client.produce("orders", 1, batch(&["d", "e"]));
+    client.produce("orders", 1, batch(&["d"]));
     consume_to(&mut client, "billing", 3);
     let root = console_of(&broker, "root");
+    let quiet = until_shown(&root, "/group?id=billing", "never committed in orders-1");
+    assert!(!quiet.contains("may be stuck"), "{quiet}");
+
+    let mut fresh = Builder::new();
+    fresh.push(clock::now(), None, Some(b"e"), &[]);
+    client.produce("orders", 1, fresh.build().expect("a batch").bytes().clone());
     let expected = "never committed in orders-1, which has 2 records. test at 127.0.0.1 may be stuck on record 0 of orders-1.";
     assert!(!until_shown(&root, "/group?id=billing", expected).contains("not behind"));
     for target in ["/", "/groups"] {

@@ -1,6 +1,10 @@
 //! The controllers have lost their metadata. A new, empty cluster would take every log for a stray.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 use super::{Cluster, DISK, LOG};
 use crate::common::{
@@ -36,6 +40,48 @@ fn a_single_node_begins_no_cluster_over_its_logs() {
         let mut fetched = broker.client().fetch("t", 0, 0);
         let records = fetched.responses[0].partitions[0].records.take();
         assert_eq!(values(records.expect("records")), [(0, "a".to_owned())]);
+    }
+}
+
+#[test]
+fn the_manuals_backup_can_be_repeated_and_survives_a_failed_run() {
+    let mut lines = include_str!("../../../docs/production.md").lines();
+    let command = lines
+        .find(|it| it.contains("raft.journal"))
+        .expect("a command");
+    let backups = tempfile::tempdir().expect("a directory");
+    let back_up = |from: &Path| {
+        let command = command.replace("/var/lib/sordini", &from.display().to_string());
+        let mut shell = Command::new("sh");
+        shell.arg("-c").arg(command).current_dir(backups.path());
+        shell.output().expect("a shell").status.success()
+    };
+    let mut broker = TestBroker::start();
+    let data = broker.dir.path().join("data");
+    // Without a journal, the command fails after it has copied the folder.
+    let broken = broker.dir.path().join("broken");
+    fs::create_dir_all(broken.join(METADATA)).expect("a folder");
+    for topic in ["first", "second"] {
+        broker.client().create_topic(topic, 1);
+        broker.client().produce(topic, 0, batch(&[topic]));
+        assert!(back_up(&data), "the {topic} backup");
+        assert!(!back_up(&broken));
+    }
+
+    broker.stop();
+    let entries = fs::read_dir(backups.path()).expect("a directory");
+    let names = entries.map(|it| it.expect("an entry").file_name());
+    let newest = names
+        .filter(|it| it.to_string_lossy().starts_with("backup"))
+        .max();
+    let newest = backups.path().join(newest.expect("a backup"));
+    fs::remove_dir_all(data.join(METADATA)).expect("removed");
+    fs::rename(newest, data.join(METADATA)).expect("renamed");
+    let broker = broker.restart(&[]);
+    for topic in ["first", "second"] {
+        let mut fetched = broker.client().fetch(topic, 0, 0);
+        let records = fetched.responses[0].partitions[0].records.take();
+        assert_eq!(values(records.expect("records")), [(0, topic.to_owned())]);
     }
 }
 

@@ -58,6 +58,31 @@ fn options_are_spelled_in_all_ways_of_kafkas_parser() {
 }
 
 #[test]
+fn the_connection_may_stand_before_or_after_a_subcommand() {
+    let broker = TestBroker::start();
+    for (tool, action) in [
+        ("cluster", "list-endpoints --include-fenced-brokers"),
+        ("features", "describe"),
+        ("metadata-quorum", "describe --status"),
+        ("migrate", "status"),
+        ("tiered", "verify"),
+        ("transactions", "list"),
+    ] {
+        for option in ["--bootstrap-server ", "--bootstrap-server=", "-b "] {
+            let server = format!("{option}{}", broker.address);
+            let before = run(&format!("{tool} {server} {action}"));
+            let after = run(&format!("{tool} {action} {server}"));
+            for (code, printed) in [before, after] {
+                // This broker has no bucket, and is in no migration.
+                let may_fail = ["migrate", "tiered"].contains(&tool);
+                assert!(code == 0 || may_fail, "{tool} {server}: {printed}");
+                assert!(!printed.contains("Usage:"), "{tool} {server}: {printed}");
+            }
+        }
+    }
+}
+
+#[test]
 fn api_versions_succeeds_although_a_broker_cannot_be_reached() {
     let broker = TestBroker::start_with(&[("advertised.listeners", "PLAINTEXT://127.0.0.1:1")]);
     let (code, printed) = run(&format!(

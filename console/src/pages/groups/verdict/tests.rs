@@ -228,9 +228,36 @@ fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
     });
 }
 
+/// The group has no offset. Its member has joined so long ago, if that is known.
+fn uncommitted_since(ago_ms: Option<i64>) -> String {
+    verdict(|it| {
+        (it.commit.position.offset, it.log.start_offset) = (-1, 40);
+        it.rebalances.extend(ago_ms.map(|ms| Rebalance {
+            time_ms: NOW - ms,
+            count: 1,
+            first_ms: NOW - ms,
+            member: String::new(),
+            cause: String::new(),
+            departure: None,
+        }));
+    })
+}
+
+#[test]
+fn a_new_group_on_a_quiet_topic_has_no_warning() {
+    for ago_ms in [Some(30_000), None] {
+        let text = uncommitted_since(ago_ms);
+        assert!(
+            !text.contains("Warning") && !text.contains("stuck"),
+            "{text}"
+        );
+    }
+}
+
 #[test]
 fn a_partition_with_records_and_no_commit_is_named_with_its_first_record() {
-    let text = verdict(|it| (it.commit.position.offset, it.log.start_offset) = (-1, 40));
+    let text = uncommitted_since(Some(120_000));
+    assert!(text.starts_with("Warning"), "{text}");
     let expected = "never committed in t-0, which has 60 records. app at host may be stuck on record 40 of t-0.";
     assert!(text.contains(expected), "{text}");
     let empty = verdict(|it| (it.commit.position.offset, it.log.next) = (-1, Next::Nothing));
