@@ -134,7 +134,14 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
     let members = members::with_connections(detail.members, &connections);
 
     let params = [("group", id), ("kind", SHARE)];
-    let mut verdicts = verdicts(members.len(), length.unwrap_or(0), is_partial, &total);
+    let mut verdicts = verdicts(
+        &cx,
+        id,
+        members.len(),
+        length.unwrap_or(0),
+        is_partial,
+        &total,
+    );
     GroupRefusals::gather(&cx, Some(id))
         .await
         .add(id, &mut verdicts);
@@ -158,7 +165,7 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
             (partitions_card(&cx, partitions))
             (outcomes_card(&cx, by_topic))
             (members::members_card(&cx, &members))
-            @if let Some(config) = config(&cx, id) { (settings_card(&config)) }
+            @if sees_config(&cx, id) { (settings_card(&config(&cx, id))) }
             (members::rebalances_card(&cx, rebalances.as_deref()))
         });
     Ok(page.missing(&missing).live().into_response())
@@ -166,12 +173,16 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
 
 /// With `is_partial`, the length lacks some partitions.
 pub(super) fn verdicts(
+    cx: &Cx,
+    id: &str,
     member_count: usize,
     length: i64,
     is_partial: bool,
     outcomes: &Outcomes,
 ) -> Vec<Verdict> {
     let given_up = outcomes.rejected + outcomes.exhausted;
+    // A member rejects a record on purpose, but expects a released one to come back.
+    let drops = 0 < outcomes.exhausted && config(cx, id).dead_letter_topic.is_none();
     let candidates = [
         (
             is_partial,
@@ -196,7 +207,16 @@ pub(super) fn verdicts(
             },
         ),
         (
-            0 < given_up,
+            drops,
+            "records dropped",
+            Level::Warning,
+            html! {
+                "The queue has dropped " (records(outcomes.exhausted)) " at the delivery limit, and has no dead letter topic. Set "
+                code { "errors.deadletterqueue.topic.name" } " to keep such records."
+            },
+        ),
+        (
+            0 < given_up && !drops,
             "records given up",
             Level::Info,
             html! {
@@ -258,17 +278,25 @@ fn outcomes_card(cx: &Cx, by_topic: BTreeMap<String, Outcomes>) -> Markup {
     )
 }
 
-/// `None` without DESCRIBE_CONFIGS on the group.
-fn config(cx: &Cx, id: &str) -> Option<ShareGroupConfig> {
+fn config(cx: &Cx, id: &str) -> ShareGroupConfig {
     let image = cx.image();
     let overrides = image
         .config(ResourceKind::Group, id)
         .cloned()
         .unwrap_or_default();
+    let mut config = cx.config().share_group(&overrides);
+    // Brokers write dead letters from this level on.
+    if image.feature("share.version") < 2 {
+        config.dead_letter_topic = None;
+    }
+    config
+}
+
+fn sees_config(cx: &Cx, id: &str) -> bool {
     let allowed =
         cx.access()
             .operations(1 << Operation::DESCRIBE_CONFIGS.0, ResourceType::GROUP, id);
-    (allowed != 0).then(|| cx.config().share_group(&overrides))
+    allowed != 0
 }
 
 fn settings_card(config: &ShareGroupConfig) -> Markup {

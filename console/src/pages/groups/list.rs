@@ -168,6 +168,8 @@ impl Listing {
             if group.kind == SHARE {
                 let length = row.lag().unwrap_or(0);
                 row.verdicts = Some(queues::verdicts(
+                    cx,
+                    &group.id,
                     group.member_count,
                     length,
                     group.is_partial,
