@@ -15,7 +15,7 @@
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -412,6 +412,7 @@ impl Answer {
         let node_endpoints = leader_hints::endpoints(broker, &ctx.listener, leaders, endpoint);
         let mut responses: Vec<ShareFetchableTopicResponse> = Vec::new();
         for (place, data) in self.partitions {
+            count_bytes_out(broker, place, data.records.size());
             match responses.last_mut() {
                 Some(topic) if topic.topic_id == place.topic_id => topic.partitions.push(data),
                 _ => responses.push(ShareFetchableTopicResponse {
@@ -431,6 +432,16 @@ impl Answer {
             slices: self.slices,
             encoded: None,
         }
+    }
+}
+
+fn count_bytes_out(broker: &Broker, place: TopicIdPartition, size: usize) {
+    if 0 < size
+        && let Some(topic) = broker.partitions().topic_by_id(place.topic_id)
+    {
+        broker.metrics().count(topic.name(), |counts| {
+            counts.bytes_out.fetch_add(size as u64, Relaxed);
+        });
     }
 }
 
