@@ -17,7 +17,7 @@ use crate::{
     pages::transactions::Open,
     reports::{
         connections::Connection,
-        groups::{Commit, Evidence, Position},
+        groups::{Commit, Evidence, Next, Position},
     },
     ui,
 };
@@ -57,6 +57,7 @@ impl Examination {
             partition.log = logs.next().flatten();
             is_held |= partition.is_at_transaction();
         }
+        read_newest(cx, &mut groups, missing).await;
         let open = match is_held {
             true => Open::gather(cx, None, missing).await,
             false => Open::default(),
@@ -118,6 +119,34 @@ impl Examined {
         let is_streams = self.evidence.detail.kind == "streams";
         let kind = if is_streams { "streams" } else { "consumer" };
         [("group", &self.evidence.id), ("kind", kind)]
+    }
+}
+
+/// Sets [`Partition::newest_ms`].
+async fn read_newest(cx: &Cx, groups: &mut [Examined], missing: &mut Missing) {
+    // The last offset may be a transaction's marker.
+    const FROM_END: [i64; 2] = [1, 2];
+    let (mut uncommitted, mut positions) = (Vec::new(), Vec::new());
+    for partition in groups.iter_mut().flat_map(|it| &mut it.partitions) {
+        if let Some(log) = partition.log
+            && !partition.is_committed()
+            && partition.owner.is_some()
+            && 0 < partition.waiting()
+        {
+            positions.extend(FROM_END.map(|count| Position {
+                offset: log.high_watermark - count,
+                ..partition.commit.position.clone()
+            }));
+            uncommitted.push(partition);
+        }
+    }
+    let positions: Vec<&Position> = positions.iter().collect();
+    let logs = inspect(cx, &positions, missing).await;
+    for (partition, logs) in uncommitted.into_iter().zip(logs.chunks(FROM_END.len())) {
+        partition.newest_ms = logs.iter().flatten().find_map(|log| match log.next {
+            Next::Record { timestamp, .. } => Some(timestamp),
+            Next::Nothing | Next::Unknown => None,
+        });
     }
 }
 
@@ -200,6 +229,7 @@ fn partitions(image: &ClusterImage, evidence: &Evidence) -> Vec<Partition> {
         Some(Partition {
             leader: image.topic(topic)?.partitions.get(&partition)?.leader,
             log: None,
+            newest_ms: None,
             owner,
             is_unassigned: owner.is_none() && (is_subscribed || !owners.is_empty()),
             is_subscribed,

@@ -69,6 +69,8 @@ pub(super) struct Partition {
     pub(super) leader: i32,
     /// `None` if the leader has not responded.
     pub(super) log: Option<Log>,
+    /// The timestamp of the last batch. It is read only if a member has the partition and has never committed.
+    pub(super) newest_ms: Option<i64>,
     /// An index into the members.
     pub(super) owner: Option<usize>,
     /// No member has it, although the group reads its topic or has an assignment of others.
@@ -413,7 +415,8 @@ impl Facts<'_> {
         ))
     }
 
-    /// A broker cannot tell a consumer that is stuck on its first record from one that began at the end and has got nothing since.
+    /// A broker cannot tell a consumer that is stuck on its first record from one that began at the end and has got nothing since. So
+    /// only a record that has arrived since the last rebalance is a reason to warn. If no rebalance is known, it must have just arrived.
     fn uncommitted(&self) -> Option<Finding> {
         let waiting = self
             .partitions
@@ -426,21 +429,32 @@ impl Facts<'_> {
             ))
         });
         let waiting: Vec<_> = waiting.collect();
-        let (partition, count) = waiting.iter().max_by_key(|(_, count)| *count)?;
+        let recent_ms = self.now - self.pause_max_ms();
+        let assigned_ms = self.rebalances.first().map_or(recent_ms, |it| it.time_ms);
+        let has_arrivals = |it: &Partition| Some(assigned_ms) <= it.newest_ms;
+        let (partition, count) = waiting
+            .iter()
+            .copied()
+            .max_by_key(|&(it, count)| (has_arrivals(it), count))?;
         let owner = self.members.get(partition.owner?)?;
-        let is_new = self
-            .rebalances
-            .first()
-            .is_some_and(|it| self.now - it.time_ms < self.pause_max_ms());
+        let first = partition.record(partition.next_offset()?);
+        let is_overdue = has_arrivals(partition) && assigned_ms <= recent_ms;
         Some(finding(
-            if is_new { Level::Info } else { Level::Warning },
+            if is_overdue {
+                Level::Warning
+            } else {
+                Level::Info
+            },
             html! {
-                "The group has never committed in " (partition.link()) ", which has " (records(*count))
+                "The group has never committed in " (partition.link()) ", which has " (records(count))
                 @if 1 < waiting.len() { ", nor in " (waiting.len() - 1) " more with records" }
-                ". " (owner.name()) " may be stuck on " (partition.record(partition.next_offset()?)) ". "
-                span.muted {
-                    "A consumer that has just started looks the same. So does one that does not commit, and one that began at the end, by "
-                    code { "auto.offset.reset=latest" } ", and has got no record since."
+                ". " (owner.name())
+                @if has_arrivals(partition) {
+                    " may be stuck on " (first) ". "
+                    span.muted { "A consumer that has just got its first record looks the same. So does one that does not commit." }
+                } @else {
+                    " may have begun at the end, by " code { "auto.offset.reset=latest" } ", and have nothing to commit yet. "
+                    span.muted { "A consumer that does not get past " (first) " looks the same." }
                 }
             },
         ))

@@ -75,6 +75,7 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         commit: scene.commit,
         leader: scene.leader,
         log: Some(scene.log).filter(|_| 0 <= scene.leader),
+        newest_ms: Some(NOW - 60_000),
         owner: Some(0),
         is_unassigned: scene.is_unassigned,
         is_subscribed: !scene.is_unassigned,
