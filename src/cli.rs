@@ -1,5 +1,6 @@
 //! The command line: what to do, with which configuration, and what the process answers.
 
+mod placement;
 mod spelling;
 
 use std::{
@@ -119,7 +120,8 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
 
 fn parse() -> Result<Arguments, clap::Error> {
     let mut program = Arguments::command();
-    let line = spelling::respell(&program, std::env::args_os().collect());
+    let words = placement::place_options(&program, std::env::args_os().collect());
+    let line = spelling::respell(&program, words);
     let first = line.words.get(1).and_then(|it| it.to_str());
     if let Some(meant) = first.and_then(|word| suggestion(&program, word)) {
         let text = format!("there is no such command or file. Did you mean `sordini {meant}`?");

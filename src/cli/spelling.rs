@@ -82,7 +82,7 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
 }
 
 /// The option that a word names in full, with one dash or two. Also returns its name, and what follows a `=`.
-fn find_option<'a, 'w>(
+pub(super) fn find_option<'a, 'w>(
     commands: &[&'a Command],
     word: &'w str,
 ) -> Option<(&'a Arg, &'a str, Option<&'w str>)> {
