@@ -61,6 +61,33 @@ impl Config {
         }
     }
 
+    /// Whether the configuration names no other voter, and sets no replication factor that one broker cannot meet. The internal
+    /// topics then default to one replica, until another broker registers.
+    pub fn may_be_whole_cluster(&self) -> bool {
+        let factors = [
+            (
+                "default.replication.factor",
+                self.default_replication_factor,
+            ),
+            (
+                "offsets.topic.replication.factor",
+                self.groups.offsets_topic_replication_factor,
+            ),
+            (
+                "transaction.state.log.replication.factor",
+                self.transactions.state_log_replication_factor,
+            ),
+            (
+                "share.coordinator.state.topic.replication.factor",
+                self.share.state_topic_replication_factor,
+            ),
+        ];
+        self.is_whole_quorum()
+            && !factors
+                .iter()
+                .any(|(key, factor)| 1 < *factor && self.is_set(key))
+    }
+
     /// Whether the topic `name` allows `change`. An ordinary topic allows all.
     pub fn topic_allows(&self, name: &str, change: TopicChange) -> bool {
         self.internal_topic(name)

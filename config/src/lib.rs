@@ -286,7 +286,31 @@ impl Config {
     /// [`Self::effective`], and the keys without a value; for `sordini config`.
     #[doc(hidden)]
     pub fn listing(&self) -> Vec<(&str, Option<String>, Option<&Origin>)> {
-        self.settings.listing()
+        let mut listing = self.settings.listing();
+        for (name, value, _) in &mut listing {
+            if let Some(own) = self.own_default(name)
+                && !self.is_set(name)
+            {
+                *value = Some(own.to_string());
+            }
+        }
+        listing
+    }
+
+    /// The value that this node uses for an unset key, where that is not the table's default.
+    fn own_default(&self, name: &str) -> Option<i32> {
+        match name {
+            "socket.listen.backlog.size" => Some(self.sockets.listen_backlog),
+            "socket.receive.buffer.bytes" | "socket.send.buffer.bytes" => Some(-1),
+            "offsets.topic.replication.factor"
+            | "transaction.state.log.replication.factor"
+            | "transaction.state.log.min.isr"
+            | "share.coordinator.state.topic.replication.factor"
+            | "share.coordinator.state.topic.min.isr" => {
+                (self.is_broker && self.may_be_whole_cluster()).then_some(1)
+            }
+            _ => None,
+        }
     }
 
     /// Where a key of the broker was set. `None` if it is not set.

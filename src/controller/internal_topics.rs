@@ -61,30 +61,9 @@ impl Replicas {
 /// A client may need a topic before the other brokers have registered. They are expected if the quorum has other voters, or if the
 /// operator has set a replication factor that one broker cannot meet.
 fn is_whole_cluster(config: &Config, image: &ClusterImage) -> bool {
-    let factors = [
-        (
-            "default.replication.factor",
-            config.default_replication_factor,
-        ),
-        (
-            OFFSETS_REPLICATION_FACTOR,
-            config.groups.offsets_topic_replication_factor,
-        ),
-        (
-            STATE_LOG_REPLICATION_FACTOR,
-            config.transactions.state_log_replication_factor,
-        ),
-        (
-            SHARE_STATE_REPLICATION_FACTOR,
-            config.share.state_topic_replication_factor,
-        ),
-    ];
-    let expects_others = 1 < image.voter_nodes().len() && config.zookeeper().is_some()
-        || factors
-            .iter()
-            .any(|(key, factor)| 1 < *factor && config.is_set(key));
+    let expects_others = 1 < image.voter_nodes().len() && config.zookeeper().is_some();
     let mut brokers = image.brokers.keys();
-    config.is_whole_quorum() && !expects_others && brokers.all(|id| *id == config.node_id)
+    config.may_be_whole_cluster() && !expects_others && brokers.all(|id| *id == config.node_id)
 }
 
 /// The unset key, if its default gives `topic` fewer replicas than Kafka's default would.
