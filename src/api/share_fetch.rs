@@ -1,7 +1,7 @@
 //! ShareFetch (key 78), v1-v2: a member of a share group asks for records, and says what became of those that it had (KIP-932).
 //!
 //! - Acknowledgements come first. They have an error code of their own, and every partition that has some is in the answer. Of the
-//!   others only those are that have records or an error, and once more when the error is over.
+//!   others only those are that are new in the session or have records or an error, and once more when the error is over.
 //! - A member may fetch from any partition in its session: the leader knows nothing of assignments.
 //! - The answer has whole batches, in which there may be records that others have. Members use only `acquired_records`.
 //! - Only the first batch of an answer may exceed `max_bytes` and `fetch.max.bytes`.
@@ -345,7 +345,8 @@ async fn fetch(
         sessions.served_first(member, place);
     }
     for (place, share) in shares {
-        if sessions.note(member, place, share.is_err()) {
+        let is_new = plan.added.binary_search(&place).is_ok();
+        if sessions.note(member, place, share.is_err()) || is_new {
             let data = answer.partition(place);
             if let Err(err) = share {
                 data.error_code = err.code().code();

@@ -67,7 +67,7 @@ pub(crate) struct Sessions {
 pub(crate) struct Plan {
     /// The partitions in the order in which to serve them. The order rotates, so that none starves.
     pub(crate) partitions: Vec<TopicIdPartition>,
-    /// The partitions that the session did not have before.
+    /// The partitions that the session did not have before, in ascending order.
     pub(crate) added: Vec<TopicIdPartition>,
     /// The request closes the session.
     pub(crate) is_last: bool,
