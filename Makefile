@@ -44,7 +44,7 @@ SHIPPED_BINARY = $(CARGO_TARGET_DIR)/$(if $(filter pgo,$(PROFILE)),,$(ARCH)-unkn
 # For `make docs`: the virtual environment of MkDocs.
 MKDOCS = $(CARGO_TARGET_DIR)/mkdocs
 
-.PHONY: help run s3 test lint verify docs fmt simulate soak semver upgrade compat bench image package release kerberos
+.PHONY: help run s3 test lint verify docs fmt simulate soak semver upgrade compat bench image package wheel release kerberos
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -120,7 +120,13 @@ image: ## Build the container image `sordini`, which can replace apache/kafka; n
 package: packaged-binary ## Build a Debian package and a tarball in ./packages (ARCH=aarch64)
 	packaging/build $(ARCH) $(SHIPPED_BINARY) $(PACKAGES)
 
-release: ## Build the packages, tarballs and images for x86-64 and arm64, and the chart, in ./packages/VERSION
+# Without Kerberos, whose library a wheel cannot expect.
+wheel: ## Build a wheel for Python with the binary and a pytest fixture in ./packages (ARCH=aarch64)
+	@scripts/prerequisites package wheel
+	scripts/with-version scripts/portable $(ARCH) cargo build $(PRODUCT) --release --target $(ARCH)-unknown-linux-gnu --bin sordini
+	packaging/wheel $(ARCH) $(CARGO_TARGET_DIR)/$(ARCH)-unknown-linux-gnu/release/sordini $(PACKAGES)
+
+release: ## Build the packages, tarballs, wheels and images for x86-64 and arm64, and the chart, in ./packages/VERSION
 	scripts/with-version packaging/release $(PACKAGES)
 
 .PHONY: binary packaged-binary tiered-prerequisites prerequisites
