@@ -45,8 +45,8 @@ impl Partition {
         let followed = match &mut *role {
             Role::Leader(leader) => {
                 let starts_before = |offset| (0..offset).contains(&position.start_offset);
-                // A log's start offset goes back when it learns that it is tiered.
-                let lacks_deletion = starts_before(leader.deleted_before)
+                // A follower deletes nothing above the high watermark. A log's start offset goes back when it learns that it is tiered.
+                let lacks_deletion = starts_before(leader.deleted_before.min(high_watermark))
                     && starts_before(self.log().start_offset());
                 let position = Position {
                     may_join: position.may_join && !lacks_deletion,
@@ -430,6 +430,18 @@ mod tests {
             ..has(1)
         };
         assert!(partition.followed(&caught_up, 7, 0).unwrap());
+    }
+
+    /// The end of tiering raises the start offset in this way, and an ISR below its minimum does not move the high watermark.
+    #[test]
+    fn a_follower_needs_no_start_offset_above_the_high_watermark() {
+        let dir = tempfile::tempdir().unwrap();
+        let partition = partition(dir.path());
+        partition.lead(with_follower(4, &[NODE, 2]), 0);
+        partition.append_marker(&MARKER, 0).unwrap();
+        partition.log().delete_records(1).unwrap();
+        partition.lead(with_follower(6, &[NODE]), 0);
+        assert!(partition.followed(&has(1), 6, 0).unwrap());
     }
 
     #[test]
