@@ -7,6 +7,7 @@ import json
 import os
 import pathlib
 import subprocess
+import sys
 import threading
 from collections.abc import Mapping
 from typing import Any
@@ -54,8 +55,12 @@ class Cluster:
     def __enter__(self) -> Cluster:  # noqa: PYI034 (`Self` needs Python 3.11)
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
+        try:
+            if error and issubclass(error, Exception):
+                print(self.log_tails(), file=sys.stderr)
+        finally:
+            self.close()
 
     def kill(self, node: int) -> None:
         """Ends the node by SIGKILL."""
@@ -84,6 +89,11 @@ class Cluster:
     def log(self, node: int) -> str:
         """All that the node has logged."""
         return (self.dir / f"node-{node}" / "server.log").read_text(encoding="utf-8", errors="replace")
+
+    def log_tails(self, lines: int = 40) -> str:
+        """The last lines of each node's log. An exception in a `with` block prints them. Empty once the cluster is closed."""
+        nodes = self.nodes if self.dir.exists() else {}
+        return "\n".join(f"node {node}: {line}" for node in nodes for line in self.log(node).splitlines()[-lines:])
 
     def close(self) -> None:
         """Kills the nodes and removes their data."""
@@ -121,5 +131,5 @@ def _binary() -> str:
     """The wheel's binary is not on the PATH unless its environment is activated."""
     if named := os.environ.get("SORDINI_BINARY"):
         return named
-    files = importlib.metadata.files("sordini") or []
+    files = (path for wheel in importlib.metadata.distributions(name="sordini") for path in wheel.files or [])
     return next((str(path.locate()) for path in files if path.name == "sordini"), "sordini")

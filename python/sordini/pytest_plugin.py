@@ -7,8 +7,6 @@ import pytest
 
 from . import Cluster
 
-LOG_LINES = 40
-
 
 @pytest.fixture
 def sordini_broker() -> Iterator[Cluster]:
@@ -24,6 +22,5 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     if not report.failed:
         return
     for name, cluster in (getattr(item, "funcargs", None) or {}).items():
-        if isinstance(cluster, Cluster) and cluster.dir.exists():
-            for node in cluster.nodes:
-                report.sections.append((f"{name}: log of node {node}", "\n".join(cluster.log(node).splitlines()[-LOG_LINES:])))
+        if isinstance(cluster, Cluster):
+            report.sections.append((f"log of {name}", cluster.log_tails()))

@@ -32,9 +32,10 @@ def test_500_tests_on_eight_workers_each_have_a_new_broker(pytester):
     pytester.runpytest_subprocess("-n", "8").assert_outcomes(passed=500)
 
 
-def test_a_failed_test_shows_the_log(pytester):
-    pytester.makepyfile("def test_it(sordini_broker): assert False")
-    pytester.runpytest_subprocess().stdout.fnmatch_lines(["*sordini_broker: log of node 1*", "*INFO*"])
+@pytest.mark.parametrize("head", ["def test_it(sordini_broker):", "def test_it():\n    with sordini.Cluster():"])
+def test_a_failed_test_shows_the_log(pytester, head):
+    pytester.makepyfile(f"import sordini\n{head} assert False")
+    pytester.runpytest_subprocess().stdout.fnmatch_lines(["node 1: *INFO*"])
 
 
 def test_a_wrong_setting_raises_the_brokers_message():

@@ -37,6 +37,11 @@ fn a_failed_start_says_why() {
     for (line, code, why) in [
         ("--override num.partitions=many", 1, "num.partitions"),
         ("--override log.dirs=/data", 1, "cannot be overridden"),
+        (
+            "--override metadata.log.dir=other",
+            1,
+            "cannot be overridden",
+        ),
         ("--topic a/b", 1, "a/b"),
         ("--topic a:0", 1, "from 1"),
         ("-- ./missing", 127, "cannot run ./missing"),
@@ -122,7 +127,12 @@ fn each_sandbox_has_another_cluster_id() {
 
 #[test]
 fn a_frozen_node_ends_with_its_sandbox() {
-    for signal in [None, Some(Signal::SIGINT), Some(Signal::SIGKILL)] {
+    for signal in [
+        None,
+        Some(Signal::SIGINT),
+        Some(Signal::SIGQUIT),
+        Some(Signal::SIGKILL),
+    ] {
         let mut sandbox = Sandbox::start(&[]);
         assert_eq!(sandbox.call("freeze 1"), json!({}));
         match signal {

@@ -9,8 +9,9 @@ mod ready;
 
 use std::{
     ffi::OsString,
-    io::{self, IsTerminal},
-    os::unix::process::ExitStatusExt,
+    fs::File,
+    io,
+    os::{fd::AsRawFd, unix::process::ExitStatusExt},
     path::PathBuf,
     process::Command,
 };
@@ -18,6 +19,7 @@ use std::{
 use clap::{Args, value_parser};
 use futures_util::future::select_all;
 use nix::{
+    libc,
     sys::signal::{self, SigHandler, Signal, kill},
     unistd::Pid,
 };
@@ -117,16 +119,23 @@ async fn run_command(mut command: Command, signals: &mut Signals) -> io::Result<
         tokio::select! {
             _ = exits.recv() => (),
             // The terminal sends Ctrl-C to the command too, and a second one would interrupt its cleanup.
-            signal = signals.next() => if signal != Signal::SIGINT || !io::stdin().is_terminal() {
+            signal = signals.next() => if !matches!(signal, Signal::SIGINT | Signal::SIGQUIT) || !is_in_foreground() {
                 kill(Pid::from_raw(child.id().cast_signed()), signal)?;
             },
         }
     }
 }
 
+/// Whether the keys of a terminal send their signals to this process group.
+fn is_in_foreground() -> bool {
+    // SAFETY: the calls take and return only numbers.
+    File::open("/dev/tty")
+        .is_ok_and(|it| unsafe { libc::tcgetpgrp(it.as_raw_fd()) == libc::getpgrp() })
+}
+
 impl Signals {
     fn new() -> io::Result<Self> {
-        let mut wanted = vec![Signal::SIGINT, Signal::SIGTERM];
+        let mut wanted = vec![Signal::SIGINT, Signal::SIGQUIT, Signal::SIGTERM];
         // SAFETY: no handler is installed that could run at a bad moment.
         let inherited = unsafe { signal::signal(Signal::SIGHUP, SigHandler::SigIgn) }?;
         // `nohup` has it ignored.

@@ -180,7 +180,13 @@ impl Cluster {
                 Ok(value) => return Ok(value),
                 Err(NotReady::Fatal(why)) => return refuse(why),
                 Err(NotReady::Retriable(why)) if TIMEOUT < began.elapsed() => {
-                    return refuse(format!("timed out after {TIMEOUT:?}: {why}"));
+                    let logs = joined(
+                        self.running()
+                            .iter()
+                            .map(|it| format!("node {}:\n{}", it.id, it.log_tail())),
+                        "\n",
+                    );
+                    return refuse(format!("timed out after {TIMEOUT:?}: {why}\n{logs}"));
                 }
                 Err(NotReady::Retriable(_)) => {
                     sleep((began.elapsed() / 10).clamp(BACKOFF_MIN, BACKOFF_MAX)).await
@@ -209,6 +215,7 @@ fn settings(
         ("advertised.listeners", &format!("PLAINTEXT://{broker}")),
         ("sordini.registry.listener", &registry.unwrap_or_default()),
         ("log.dirs", "data"),
+        ("metadata.log.dir", "data"),
     ];
     let replicas = options.nodes.min(3).to_string();
     let min_isr = if options.nodes < 3 { "1" } else { "2" };

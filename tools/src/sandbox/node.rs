@@ -46,6 +46,8 @@ pub(super) struct Node {
     pub(super) controller: Port,
     pub(super) registry: Option<Port>,
     pub(super) settings: BTreeMap<String, String>,
+    /// Read once, because the system reports no usable path after the file has been replaced.
+    program: PathBuf,
     /// The process has not been reaped, so no other one has its id.
     process: Option<Pid>,
     state: State,
@@ -77,6 +79,7 @@ impl Node {
             controller: Port::reserve(0)?,
             registry: None,
             settings: BTreeMap::new(),
+            program: env::current_exe().map_err(Failure::refused)?,
             process: None,
             state: State::Down,
             is_exit_expected: false,
@@ -128,15 +131,17 @@ impl Node {
         Ok(())
     }
 
+    pub(super) fn log_tail(&self) -> String {
+        self.read_log_tail()
+            .unwrap_or_else(|err| format!("cannot read its log: {err}"))
+    }
+
     fn note_exit(&mut self, how: &str) -> Result<(), Failure> {
         (self.process, self.state) = (None, State::Down);
         if self.is_exit_expected {
             return Ok(());
         }
-        let log = self
-            .log_tail()
-            .unwrap_or_else(|err| format!("cannot read its log: {err}"));
-        refuse(format!("node {} {how}:\n{log}", self.id))
+        refuse(format!("node {} {how}:\n{}", self.id, self.log_tail()))
     }
 
     fn spawn(&self) -> io::Result<Pid> {
@@ -145,7 +150,7 @@ impl Node {
             .create(true)
             .append(true)
             .open(self.dir.join(LOG_FILE))?;
-        let mut command = Command::new(env::current_exe()?);
+        let mut command = Command::new(&self.program);
         for (name, _) in env::vars_os() {
             if FOREIGN_VARIABLES
                 .iter()
@@ -170,7 +175,7 @@ impl Node {
         Ok(Pid::from_raw(child.id().cast_signed()))
     }
 
-    fn log_tail(&self) -> io::Result<String> {
+    fn read_log_tail(&self) -> io::Result<String> {
         let (mut log, mut tail) = (File::open(self.dir.join(LOG_FILE))?, Vec::new());
         log.seek(SeekFrom::Start(
             log.metadata()?.len().saturating_sub(LOG_TAIL_BYTES),
