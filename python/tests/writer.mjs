@@ -4,12 +4,23 @@ import { createInterface } from "node:readline";
 import kafkajs from "kafkajs";
 
 const [servers, timeout] = process.argv.slice(2);
-const kafka = new kafkajs.Kafka({ brokers: servers.split(","), requestTimeout: Number(timeout), logLevel: kafkajs.logLevel.NOTHING });
-// KafkaJS keeps its metadata after a timeout, and would retry a frozen leader for five minutes.
-const producer = kafka.producer({ metadataMaxAge: Number(timeout), retry: { retries: 20, maxRetryTime: 1000 } });
-await producer.connect();
+const brokers = servers.split(",");
+const settings = { requestTimeout: Number(timeout), retry: { retries: 0 }, logLevel: kafkajs.logLevel.NOTHING };
+let producer;
 for await (const value of createInterface({ input: process.stdin })) {
-  await producer.send({ topic: "t", messages: [{ value }] });
+  do {
+    try {
+      if (!producer) {
+        producer = new kafkajs.Kafka({ ...settings, brokers: [brokers[0]] }).producer();
+        await producer.connect();
+      }
+      await producer.send({ topic: "t", messages: [{ value }] });
+    } catch {
+      // KafkaJS keeps its connection to a frozen broker, and may request all metadata there.
+      producer = undefined;
+      brokers.push(brokers.shift());
+    }
+  } while (!producer);
   process.stdout.write(`${value}\n`);
 }
-await producer.disconnect();
+process.exit();
