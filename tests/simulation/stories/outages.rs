@@ -22,6 +22,11 @@ use crate::{
     node::{Roles, host},
 };
 
+const TWO_BROKERS: Roles = Roles {
+    brokers: &[1, 2],
+    controllers: &[3],
+};
+
 const SYNCED: (&str, &str) = ("flush.messages", "1");
 
 /// Longer than a session and a checkpoint's interval.
@@ -41,10 +46,7 @@ fn no_partition_waits_for_a_replica_on_a_disk_that_failed_earlier() {
 #[test]
 fn a_crash_during_the_registration_makes_no_partition_wait_for_a_former_member() {
     simulate(|| {
-        let mut cluster = Cluster::start(Roles {
-            brokers: &[1, 2],
-            controllers: &[3],
-        });
+        let mut cluster = Cluster::start(TWO_BROKERS);
         write(&cluster, &[1, 2], &[], 10);
         kill(&cluster, 2);
         pause(A_WHILE);
@@ -81,10 +83,7 @@ fn records_that_were_deleted_while_a_node_was_down_stay_deleted() {
 #[test]
 fn a_follower_that_has_missed_a_deletion_applies_it_before_it_joins_the_isr() {
     simulate(|| {
-        let mut cluster = Cluster::start(Roles {
-            brokers: &[1, 2],
-            controllers: &[3],
-        });
+        let mut cluster = Cluster::start(TWO_BROKERS);
         write(&cluster, &[1, 2], &[], 10);
         kill(&cluster, 2);
         pause(A_WHILE);
@@ -105,10 +104,7 @@ fn a_follower_that_has_missed_a_deletion_applies_it_before_it_joins_the_isr() {
 #[test]
 fn a_follower_that_truncates_learns_of_a_deletion_on_a_quiet_partition() {
     simulate(|| {
-        let mut cluster = Cluster::start(Roles {
-            brokers: &[1, 2],
-            controllers: &[3],
-        });
+        let mut cluster = Cluster::start(TWO_BROKERS);
         write(&cluster, &[2, 1], &[], 10);
         set_link(host(2), host(1), Link::Cut);
         connect(2).call(
@@ -170,10 +166,7 @@ fn a_snapshot_takes_no_writes_before_the_other_replica_has_returned() {
 #[test]
 fn a_clean_restart_warns_of_no_records_that_were_not_acknowledged() {
     simulate(|| {
-        let mut cluster = Cluster::start(Roles {
-            brokers: &[1, 2],
-            controllers: &[3],
-        });
+        let mut cluster = Cluster::start(TWO_BROKERS);
         write(&cluster, &[1, 2], &[], 10);
         set_link(host(1), host(2), Link::Cut);
         connect(1).call(
