@@ -119,6 +119,12 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
 }
 
 fn parse() -> Result<Arguments, clap::Error> {
+    if let Some(node) = parse_start() {
+        return Ok(Arguments {
+            command: None,
+            node,
+        });
+    }
     let mut program = Arguments::command();
     let words = placement::place_options(&program, std::env::args_os().collect());
     let line = spelling::respell(&program, words);
@@ -133,6 +139,20 @@ fn parse() -> Result<Arguments, clap::Error> {
         let _ = io::stderr().write_all(prefixed("warning", &text).as_bytes());
     }
     Arguments::from_arg_matches(&program.try_get_matches_from(line.words)?)
+}
+
+/// Parses a valid command line that starts a node. Building the options of all tools would take a tenth of that start.
+fn parse_start() -> Option<Node> {
+    let first = first_word();
+    if first == "help" || Command::has_subcommand(&first) {
+        return None;
+    }
+    let matches = Node::augment_args(clap::Command::new("sordini")).try_get_matches();
+    let node = Node::from_arg_matches(&matches.ok()?).ok()?;
+    node.file
+        .as_deref()
+        .is_none_or(Path::is_file)
+        .then_some(node)
 }
 
 /// The subcommand that a first word resembles, if the word is neither a subcommand nor a file.
