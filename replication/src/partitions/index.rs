@@ -13,6 +13,8 @@ use crate::partition::Partition;
 pub struct TopicPartitions {
     pub(super) topic: Arc<Topic>,
     pub(super) slots: BTreeMap<i32, Slot>,
+    /// A shortcut into `slots` by index, because each level of that tree costs a batch a cache miss. [`Index::insert`] derives it.
+    open: Vec<Option<Arc<Partition>>>,
 }
 
 #[derive(Debug, Clone)]
@@ -69,6 +71,10 @@ impl TopicPartitions {
     }
 
     pub fn get(&self, index: i32) -> Result<Arc<Partition>, Missing> {
+        if let Some(Some(partition)) = usize::try_from(index).ok().and_then(|at| self.open.get(at))
+        {
+            return Ok(Arc::clone(partition));
+        }
         match self.slots.get(&index) {
             Some(Slot::Here(partition)) => Ok(Arc::clone(partition)),
             Some(Slot::Offline | Slot::Lost | Slot::Tiered(_)) => Err(Missing::Offline),
@@ -122,10 +128,15 @@ impl Index {
         self.insert(TopicPartitions {
             topic: Arc::clone(topic),
             slots,
+            open: Vec::new(),
         });
     }
 
-    pub(super) fn insert(&mut self, topic: TopicPartitions) {
+    pub(super) fn insert(&mut self, mut topic: TopicPartitions) {
+        let indexes = (0..).take(topic.topic.partitions.len());
+        topic.open = indexes
+            .map(|at| topic.slots.get(&at)?.partition().cloned())
+            .collect();
         let topic = Arc::new(topic);
         self.by_name
             .insert(Arc::clone(topic.name()), Arc::clone(&topic));
