@@ -65,6 +65,12 @@ impl ClusterImage {
         self.removals.by_id.get(&topic_id)
     }
 
+    /// The names of the remembered deletions that are later than `timestamp`, in ms since the epoch.
+    pub fn names_deleted_after(&self, timestamp: i64) -> impl Iterator<Item = &str> {
+        let removals = self.removals.by_id.values();
+        removals.filter_map(move |it| (timestamp < it.timestamp).then_some(&*it.topic.name))
+    }
+
     /// The remembered deletions that an earlier image does not have.
     pub fn removals_since<'a>(
         &'a self,

@@ -3,7 +3,7 @@
 //! - No topics asked for: all of them in v0, none since v1, where `null` asks for all.
 //! - A topic that is not there is created when the client allows it (v4; before, always) and
 //!   `auto.create.topics.enable` is on. The response waits for it. Apache Kafka responds with UNKNOWN_TOPIC_OR_PARTITION at once, on which
-//!   KafkaJS gives up.
+//!   KafkaJS gives up. A topic that was just deleted gets Apache Kafka's response, because clients check their deletions by it.
 //! - Since v12 one id makes the whole request one for ids: topics named in it are passed over.
 //! - A topic without name and id fails the whole request, as does, before v12, one with an id.
 //! - The addresses are those advertised on the listener the client came in by. A broker without that listener is
@@ -20,6 +20,7 @@ use kafka_protocol::messages::{
     metadata_request::MetadataRequestTopic,
     metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic},
 };
+use network::clock;
 use protocol::{error::ErrorCode, topic_name};
 use security::acl::Operation;
 
@@ -38,6 +39,9 @@ const MAY_FORBID_CREATION: i16 = 4;
 const LISTENER_NOT_FOUND: i16 = 6;
 /// First version that can find a topic by its id.
 const LOOK_UP_BY_ID: i16 = 12;
+
+/// How long after a deletion a request for the topic is taken for a check that it is gone.
+const JUST_DELETED_MS: i64 = 60_000;
 
 pub(crate) async fn handle(
     broker: &Arc<Broker>,
@@ -81,7 +85,9 @@ pub(crate) async fn handle(
                     Err(err) => refuse(asked, &err),
                 });
             }
-            if !missing.is_empty() {
+            if is_any_just_deleted(&image, &missing) {
+                broker.host.create_missing(missing);
+            } else if !missing.is_empty() {
                 Box::pin(broker.host.create_missing_and_wait(missing)).await;
                 image = broker.applied_image();
                 describe_again(&mut topics, &image, ctx);
@@ -113,6 +119,15 @@ pub(crate) async fn handle(
         .with_controller_id(broker.node_id().into())
         .with_topics(topics)
         .with_cluster_authorized_operations(cluster_operations)
+}
+
+fn is_any_just_deleted(image: &ClusterImage, names: &[String]) -> bool {
+    if names.is_empty() {
+        return false;
+    }
+    let names: HashSet<&str> = names.iter().map(String::as_str).collect();
+    let mut deleted = image.names_deleted_after(clock::now() - JUST_DELETED_MS);
+    deleted.any(|name| names.contains(name))
 }
 
 /// Brings the topics that the client may describe up to a newer image.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::{MetadataRequest, metadata_request::MetadataRequestTopic};
+use kafka_protocol::messages::{
+    DeleteTopicsRequest, MetadataRequest, metadata_request::MetadataRequestTopic,
+};
 use simulator::{Link, now, pause, set_link};
 
 use super::{
@@ -23,7 +25,7 @@ use crate::{
 
 /// KafkaJS does not retry UNKNOWN_TOPIC_OR_PARTITION, which Apache Kafka responds with.
 #[test]
-fn the_metadata_request_that_creates_topics_gets_their_leaders() {
+fn the_metadata_request_that_creates_topics_gets_their_leaders_unless_they_were_just_deleted() {
     simulate(|| {
         Cluster::start(Roles {
             brokers: &[1, 2],
@@ -49,6 +51,17 @@ fn the_metadata_request_that_creates_topics_gets_their_leaders() {
             codes(2, &["c", "a_b", "d"]),
             [(0, true), (3, false), (0, true)]
         );
+
+        // kafka-go checks a deletion by a request that allows the creation.
+        let deletion = DeleteTopicsRequest::default()
+            .with_topic_names(vec![topic_name("c"), topic_name("d")])
+            .with_timeout_ms(10_000);
+        connect(1).call(5, &deletion);
+        assert_eq!(codes(1, &["c"]), [(3, false)]);
+        until(|| codes(1, &["c"]) == [(0, true)]);
+        assert_eq!(codes(1, &["e"]), [(0, true)]);
+        pause(Duration::from_secs(61));
+        assert_eq!(codes(1, &["d"]), [(0, true)]);
     });
 }
 
