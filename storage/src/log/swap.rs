@@ -27,9 +27,8 @@ impl Log {
     /// Makes the records below `end` durable, and lets recovery know that. It would take their gaps for those of a power cut.
     pub(super) fn prepare_swap(&self, end: i64) -> Result<(), Error> {
         self.leave_journal_now()?;
-        if self.view().recovery_point < end {
-            self.flush()?;
-        }
+        // Also beyond `end`: the markers there decide which records a copy lacks.
+        self.flush()?;
         self.place.volume.write_recovery_point(&self.name(), end)?;
         // A copy need not have the records below the start offset, so a crash must not lower that.
         self.place.volume.write_start_offsets()

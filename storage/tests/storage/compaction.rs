@@ -648,6 +648,38 @@ fn a_transaction_across_segments_stays_hidden_until_it_ends_and_after() {
     assert_eq!(content(&log)["a"], "0");
 }
 
+/// A transaction whose marker is lost can end the other way, so compaction must not act on a marker that is only in memory.
+#[test]
+fn a_power_cut_keeps_the_markers_that_a_compaction_has_acted_on() {
+    for (commit, expected) in [(true, "new"), (false, "old")] {
+        for seed in 0..20 {
+            let disk = FaultyDisk::new(seed, Path::new(ROOT));
+            {
+                let directory = open(disk.disk(), Path::new(ROOT));
+                let log = directory.open_log(NAME, config(), NOW).unwrap();
+                log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW)
+                    .unwrap();
+                log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW)
+                    .unwrap();
+                seal(&log, NOW);
+                log.flush().unwrap();
+                end(&log, 1, commit);
+                assert!(compact(&directory, &log, NOW).cleaned.is_some());
+            }
+            disk.lose_power();
+            let directory = open(disk.disk(), Path::new(ROOT));
+            let log = directory.open_log(NAME, config(), NOW).unwrap();
+            let stable_offset = log.last_stable_offset(log.end_offset(), NOW).unwrap();
+            assert_eq!(
+                stable_offset,
+                log.end_offset(),
+                "commit {commit}, seed {seed}"
+            );
+            assert_eq!(content(&log)["a"], expected);
+        }
+    }
+}
+
 #[test]
 fn with_little_memory_it_takes_more_than_one_turn() {
     let root = tempfile::tempdir().unwrap();
