@@ -140,6 +140,10 @@ impl Log {
             }
             writer.truncations
         };
+        // A truncation may also have taken the marker of an older transaction.
+        if self.last_stable_offset(dirty.end, now)? < dirty.end {
+            return Ok(Compacted::default());
+        }
         // A repair since then may have brought back outdated records.
         let cleaned = self.place.volume.cleaned_offset(&self.name());
         if 0 < self.repair_count()
@@ -148,6 +152,7 @@ impl Log {
             return Ok(Compacted::default());
         }
         self.prepare_swap(dirty.end)?;
+        self.sync_producers_at(dirty.end, now)?;
         let config = self.config();
         let records = u64::try_from(dirty.end - dirty.first_dirty).unwrap_or(0);
         let mut run = Run {
@@ -199,6 +204,16 @@ impl Log {
     pub fn end_compaction(&self) {
         let _no_swap = self.removing();
         self.is_compaction_ended.store(true, Ordering::Relaxed);
+    }
+
+    /// Compacted segments lack batches and markers, so recovery must not have to replay them for the producer state.
+    fn sync_producers_at(&self, base_offset: i64, now: i64) -> Result<(), Error> {
+        let _segments_stay = self.removing();
+        if self.view().segments.contains_key(&base_offset) {
+            self.ensure_snapshot(base_offset, now)?;
+            self.sync_snapshot(base_offset)?;
+        }
+        Ok(())
     }
 
     /// False if the log was truncated since.

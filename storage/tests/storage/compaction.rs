@@ -680,6 +680,58 @@ fn a_power_cut_keeps_the_markers_that_a_compaction_has_acted_on() {
     }
 }
 
+/// Recovery replays the log from the newest snapshot. An older one has a transaction as open whose marker is gone.
+#[test]
+fn a_power_cut_reopens_no_transaction_whose_marker_was_compacted() {
+    for seed in 0..100 {
+        let disk = FaultyDisk::new(seed, Path::new(ROOT));
+        let reopen = || {
+            let directory = open(disk.disk(), Path::new(ROOT));
+            let log = directory.open_log(NAME, config(), NOW).unwrap();
+            (directory, log)
+        };
+        let (directory, log) = reopen();
+        // Two of these keep their segments apart, and so the snapshot between them.
+        let large = |key| keyed(NOW, &[(key, Some(&"x".repeat(1100)))]);
+        log.append(&large("first"), 0, NOW).unwrap();
+        log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW)
+            .unwrap();
+        seal(&log, NOW);
+        // With a new epoch, as in transaction version 2, the producer's last batch need not stay.
+        log.append_from(&marker(1, 1, 0, true), 0, COORDINATOR, NOW)
+            .unwrap();
+        log.append(&large("a"), 0, NOW).unwrap();
+        for now in [NOW, NOW + 2000, NOW + 4000] {
+            seal(&log, now);
+            compact(&directory, &log, now);
+        }
+        drop((log, directory));
+        disk.lose_power();
+        let (_directory, log) = reopen();
+        let stable_offset = log.last_stable_offset(log.end_offset(), NOW).unwrap();
+        assert_eq!(stable_offset, log.end_offset(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_transaction_that_a_truncation_has_reopened_is_not_compacted() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = open(disk::real(), root.path());
+    let log = directory.open_log(NAME, config(), NOW).unwrap();
+    log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW)
+        .unwrap();
+    log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW)
+        .unwrap();
+    seal(&log, NOW);
+    end(&log, 1, true);
+    let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
+    log.truncate(log.end_offset() - 1, NOW).unwrap();
+    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue)
+        .unwrap();
+    end(&log, 1, false);
+    assert_eq!(content(&log).get("a").map(String::as_str), Some("old"));
+}
+
 #[test]
 fn with_little_memory_it_takes_more_than_one_turn() {
     let root = tempfile::tempdir().unwrap();
