@@ -86,7 +86,9 @@ pub(super) fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
         let DeleteBefore(offset) = job.task;
         // It deletes files, which may wait for the disk.
         drop(task::spawn_blocking(move || {
-            if let Err(err) = job.partition.delete_records(offset) {
+            // The snapshots that replace the deleted records must be durable first.
+            let flushed = job.partition.log().flush().map_err(Into::into);
+            if let Err(err) = flushed.and_then(|_| job.partition.delete_records(offset)) {
                 warn!(
                     target: LOG,
                     partition = %job.partition.name(), %err, "cannot delete old states of share groups"

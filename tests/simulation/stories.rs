@@ -7,6 +7,7 @@ mod metadata;
 mod outages;
 mod quotas;
 mod repairs;
+mod share_state;
 mod silence;
 mod stalls;
 
