@@ -455,6 +455,11 @@ impl Directory {
         let old_name = log.name();
         if state == State::Live {
             self.volume.forget_on_disk(&new_name)?;
+            // Under its other name the log has no place in the checkpoints. Recovery needs them as soon as it finds this name.
+            let flushed = log.flush()?;
+            self.volume
+                .set_returning(&new_name, log.start_offset(), flushed);
+            self.volume.write_positions()?;
         }
         log.rename(self.volume.root.join(&new_name))?;
         let mut logs = self.volume.logs();
@@ -469,9 +474,6 @@ impl Directory {
             self.volume.forget(&old_name);
         } else {
             self.volume.move_positions(&old_name, &new_name);
-            // Under its other name the log had no place in the file, and its deleted records must stay deleted.
-            log.sync_start()?;
-            self.volume.write_start_offsets()?;
         }
         Ok(new_name)
     }

@@ -26,6 +26,7 @@ use storage::{
 
 use crate::{
     common::{NOW, batch, directory, identity, offsets, small},
+    faulty::{Fault, FaultyDisk},
     watched::{Call, watched},
 };
 
@@ -95,7 +96,10 @@ fn a_log_that_is_moved_to_where_its_namesake_was_has_nothing_of_it() {
     let copy = directory.open_log(&copy, small(), NOW).unwrap();
     fill(&copy, 1);
     directory.rename(&copy, NAME, State::Live).unwrap();
-    assert_eq!(naming(root.path(), NAME), [""; 0]);
+    assert_eq!(naming(root.path(), NAME), [CHECKPOINTS[0]]);
+    let recovery_points =
+        checkpoint::read_offsets(&*disk::real(), &root.path().join(CHECKPOINTS[0]));
+    assert_eq!(recovery_points.unwrap()[NAME], 10);
 }
 
 #[test]
@@ -108,18 +112,42 @@ fn a_compacted_log_made_anew_is_not_taken_for_compacted_after_a_clean_stop() {
     assert_eq!(naming(root.path(), NAME), [""; 0]);
 }
 
+/// Without its recovery point, recovery would take a gap between two segments for a loss. Without its start offset, deleted records return.
 #[test]
-fn records_deleted_from_a_log_that_is_moved_stay_deleted_after_a_kill() {
-    let root = tempfile::tempdir().unwrap();
-    let old = directory(root.path());
-    let copy = State::Future.name_of(NAME);
-    let copy = old.open_log(&copy, small(), NOW).unwrap();
-    fill(&copy, 3);
-    copy.delete_records(25).unwrap();
-    old.rename(&copy, NAME, State::Live).unwrap();
-    drop((copy, old));
-    let log = directory(root.path()).open_log(NAME, small(), NOW).unwrap();
-    assert_eq!((log.start_offset(), log.end_offset()), (25, 30));
+fn a_moved_log_has_its_checkpoints_whenever_it_has_its_name() {
+    let root = Path::new("/data");
+    for calls in 1.. {
+        let disk = FaultyDisk::new(calls, root);
+        let old = open(disk.disk(), root);
+        let copy = old
+            .open_log(&State::Future.name_of(NAME), small(), NOW)
+            .unwrap();
+        fill(&copy, 3);
+        copy.delete_records(25).unwrap();
+        copy.flush().unwrap();
+        disk.fail_in(calls, Fault::Die);
+        let is_done = old.rename(&copy, NAME, State::Live).is_ok();
+        drop((copy, old));
+        disk.lose_power();
+        let new = open(disk.disk(), root);
+        if is_done || new.logs().unwrap().iter().any(|it| it.name == NAME) {
+            let recovery_points =
+                checkpoint::read_offsets(&*disk.disk(), &root.join(CHECKPOINTS[0])).unwrap();
+            let log = new.open_log(NAME, small(), NOW).unwrap();
+            assert_eq!(
+                (
+                    log.start_offset(),
+                    log.end_offset(),
+                    recovery_points.get(NAME)
+                ),
+                (25, 30, Some(&30)),
+                "call {calls}"
+            );
+        }
+        if is_done {
+            break;
+        }
+    }
 }
 
 #[test]
