@@ -215,7 +215,12 @@ fn a_broker_of_a_cluster_adds_a_listener_too() {
     alter(&second, "2", &configs).expect("a new listener");
     // It hears of the change a moment after the controller has answered.
     let running = second.running.as_ref().expect("it runs");
-    until(|| running.address("NEW").is_some());
+    // The port is bound before it listens.
+    until(|| {
+        running
+            .address("NEW")
+            .is_some_and(|it| Client::try_connect(it).is_ok())
+    });
     let mut client = connect(&second, "NEW").expect("it is open");
     until(|| ports(&mut client).len() == 1);
     assert_eq!(ports(&mut first.client()).len(), 2);
