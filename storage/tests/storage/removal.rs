@@ -112,6 +112,20 @@ fn a_compacted_log_made_anew_is_not_taken_for_compacted_after_a_clean_stop() {
     assert_eq!(naming(root.path(), NAME), [""; 0]);
 }
 
+#[test]
+fn records_deleted_from_a_log_that_is_moved_stay_deleted_after_a_kill() {
+    let root = tempfile::tempdir().unwrap();
+    let old = directory(root.path());
+    let copy = State::Future.name_of(NAME);
+    let copy = old.open_log(&copy, small(), NOW).unwrap();
+    fill(&copy, 3);
+    copy.delete_records(25).unwrap();
+    old.rename(&copy, NAME, State::Live).unwrap();
+    drop((copy, old));
+    let log = directory(root.path()).open_log(NAME, small(), NOW).unwrap();
+    assert_eq!((log.start_offset(), log.end_offset()), (25, 30));
+}
+
 /// Without its recovery point, recovery would take a gap between two segments for a loss. Without its start offset, deleted records return.
 #[test]
 fn a_moved_log_has_its_checkpoints_whenever_it_has_its_name() {
