@@ -2,28 +2,29 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use super::{Error, Partition, readers::Event};
+use super::{Error, Home, Partition, readers::Event};
+
+/// A log start offset on its way into the checkpoint.
+pub(super) struct PendingStart {
+    home: Arc<Home>,
+    offset: i64,
+    truncations: u64,
+}
 
 /// Makes the log start offsets of these partitions durable, with one write for each log directory. Returns an outcome for each
 /// partition, in their order. Waits for the disk.
 pub fn checkpoint_start_offsets(partitions: &[Arc<Partition>]) -> Vec<Result<(), Error>> {
-    let starts = partitions.iter().map(|partition| {
-        // Under the lock, the directory knows of every start offset that the log has.
-        let _held = partition.lock()?;
-        let home = partition.home();
-        Ok((Arc::clone(&home.directory), home.log.start_offset()))
-    });
-    let starts: Vec<Result<_, Error>> = starts.collect();
+    let starts = Vec::from_iter(partitions.iter().map(|it| it.start_to_checkpoint()));
     let mut written = Vec::new();
     let outcomes = partitions.iter().zip(starts);
     let outcomes = outcomes.map(|(partition, start)| {
-        let (directory, start) = start?;
+        let start = start?;
+        let directory = &start.home.directory;
         if !written.contains(&directory.id()) {
             directory.checkpoint_start_offsets()?;
             written.push(directory.id());
         }
-        partition.durable_start.store(start, Ordering::Relaxed);
-        Ok(())
+        partition.note_checkpointed(&start)
     });
     outcomes.collect()
 }
@@ -64,5 +65,27 @@ impl Partition {
             self.readers.notify(Event::Other);
         }
         Ok(deleted)
+    }
+
+    pub(super) fn start_to_checkpoint(&self) -> Result<PendingStart, Error> {
+        // Under the lock, the directory knows of every start offset that the log has.
+        let _held = self.lock()?;
+        let home = self.home.load_full();
+        Ok(PendingStart {
+            offset: home.log.start_offset(),
+            truncations: home.log.truncations(),
+            home,
+        })
+    }
+
+    pub(super) fn note_checkpointed(&self, start: &PendingStart) -> Result<(), Error> {
+        let _held = self.lock()?;
+        // A truncation in the meantime may have written a lower start offset, also in a directory that the log has moved to.
+        if Arc::ptr_eq(&start.home, &self.home.load())
+            && start.home.log.truncations() == start.truncations
+        {
+            self.durable_start.store(start.offset, Ordering::Relaxed);
+        }
+        Ok(())
     }
 }

@@ -444,7 +444,8 @@ mod tests {
         follower.lead(leadership(2, 4), 0);
         follower.log().truncate_fully(1, 0).unwrap();
         follower.high_watermark.reset(1);
-        follower.durable_start.store(1, Ordering::Relaxed);
+        let start = follower.start_to_checkpoint().unwrap();
+        follower.note_checkpointed(&start).unwrap();
 
         let wanted = Wanted {
             leader_epoch: 4,
@@ -461,6 +462,10 @@ mod tests {
             (position.log_start_offset, follower.log().start_offset()),
             (0, 1)
         );
+
+        // A checkpoint that began before the append may end after it.
+        follower.note_checkpointed(&start).unwrap();
+        assert_eq!(follower.position(), position);
     }
 
     /// Nobody asks a follower how far consumers may read, which is when a leader forgets them.

@@ -311,7 +311,8 @@ impl Fetcher {
     async fn fetch(&mut self, commands: &mut UnboundedReceiver<Command>) -> Result<(), End> {
         for key in self.starts.poll() {
             if let Some((partition, _)) = self.partitions.get(&key) {
-                self.source.moved(key, partition.position());
+                let partition = Arc::clone(partition);
+                self.moved(key, &partition, partition.position());
             }
         }
         let ask = self.source.ask(self.woken_at);
