@@ -6,7 +6,8 @@
 //! - The answer's epoch is the newest one not above the epoch asked for; its end is the start of the next
 //!   epoch, or the log's end. An epoch we have not had yet has neither (-1, -1).
 //! - `current_leader_epoch` fences clients whose metadata is older or newer than ours.
-//! - A follower can request the partition's producer state or its purges with it, which the log's batches do not always tell.
+//! - A follower can request the partition's producer state or its purges with it, which the log's batches do not always tell. A repair
+//!   requests the producer state from followers too.
 //!
 //! Versions: v3 who is asking, v4 flexible.
 

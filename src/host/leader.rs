@@ -21,7 +21,7 @@ use replication::{
     admission,
     partition::{Error as PartitionError, Isolation, Partition, Source},
 };
-use storage::producers::Origin;
+use storage::producers::{Origin, Producers};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -244,6 +244,27 @@ impl Leader<'_> {
 
     /// Sends OffsetForLeaderEpoch to the leader, which is another broker. Returns the epoch's end, if the leader's log has the epoch.
     pub(crate) async fn end_of_epoch(&self, epoch: i32) -> Result<Option<i64>, ErrorCode> {
+        let response = self.call(&self.epoch_request(epoch)).await?;
+        let results = response.topics.into_iter().flat_map(|it| it.partitions);
+        let found = only(results, |it| it.error_code)?;
+        Ok((found.leader_epoch == epoch).then_some(found.end_offset))
+    }
+
+    /// The producer state of any other replica, if that sends it. A follower does so beside its NOT_LEADER_OR_FOLLOWER.
+    pub(crate) async fn producer_state(&self, broker: i32) -> Result<Option<Producers>, ErrorCode> {
+        let request = self
+            .epoch_request(self.leader_epoch)
+            .with_unknown_tagged_field(tag::PRODUCER_STATE, Bytes::new());
+        let response = self
+            .host
+            .router()
+            .call(Route::Broker(broker), &request)
+            .await?;
+        let snapshot = response.unknown_tagged_fields.get(&tag::PRODUCER_STATE);
+        Ok(snapshot.and_then(|it| Producers::decode(it).ok()))
+    }
+
+    fn epoch_request(&self, epoch: i32) -> OffsetForLeaderEpochRequest {
         let partition = OffsetForLeaderPartition::default()
             .with_partition(self.index)
             .with_current_leader_epoch(self.leader_epoch)
@@ -251,13 +272,9 @@ impl Leader<'_> {
         let topic = OffsetForLeaderTopic::default()
             .with_topic(self.name())
             .with_partitions(vec![partition]);
-        let request = OffsetForLeaderEpochRequest::default()
+        OffsetForLeaderEpochRequest::default()
             .with_replica_id(BrokerId(self.host.node_id()))
-            .with_topics(vec![topic]);
-        let response = self.call(&request).await?;
-        let results = response.topics.into_iter().flat_map(|it| it.partitions);
-        let found = only(results, |it| it.error_code)?;
-        Ok((found.leader_epoch == epoch).then_some(found.end_offset))
+            .with_topics(vec![topic])
     }
 
     /// Succeeds if no other member of the ISR knows a later leader epoch. The next leader would be one of them, so nothing was committed

@@ -536,6 +536,16 @@ impl Producers {
             .any(|(_, id)| !other.is_open(*id))
     }
 
+    /// The epoch, the last sequence and the last offset of each producer that has a batch.
+    pub(crate) fn last_batches(&self) -> BTreeMap<i64, (i16, i32, i64)> {
+        let last = |it: &Producer| {
+            it.batches
+                .back()
+                .map(|batch| (it.epoch, batch.last_sequence, batch.last_offset))
+        };
+        BTreeMap::from_iter(self.iter().filter_map(|(id, it)| Some((id, last(it)?))))
+    }
+
     /// Forgets the open transactions of the producers that have none in `other`.
     pub(crate) fn keep_transactions_of(&mut self, other: &Producers) {
         let is_open = |id: &i64| other.is_open(*id);

@@ -4,10 +4,16 @@ use std::sync::{Arc, mpsc};
 
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::partition::Partition;
-use storage::log::{Replica, Unrepaired};
+use storage::{
+    log::{Replica, Unrepaired},
+    producers::Producers,
+};
 
 use super::Scrubber;
-use crate::{host::Host, services::tiering::Tiering};
+use crate::{
+    host::{Host, leader::Leader},
+    services::tiering::Tiering,
+};
 
 const FETCH_MAX_BYTES: i32 = 1 << 20;
 
@@ -52,27 +58,46 @@ impl Remote {
             let tiering = self.tiering.as_ref().ok_or(ErrorCode::CorruptMessage)?;
             return tiering.read_copy(&self.partition, offset).await;
         };
+        self.client(broker)?
+            .fetch_to_repair(broker, offset, FETCH_MAX_BYTES)
+            .await
+    }
+
+    fn client(&self, broker: i32) -> Result<Leader<'_>, ErrorCode> {
         let name = self.partition.name();
         let leader = self.host.leader(&name.topic, name.index)?;
         if leader.topic_id != name.topic_id || !self.host.image().is_active(broker) {
             return Err(ErrorCode::ReplicaNotAvailable);
         }
-        leader
-            .fetch_to_repair(broker, offset, FETCH_MAX_BYTES)
-            .await
+        Ok(leader)
+    }
+
+    fn block_on<T: Send + 'static>(
+        &self,
+        call: impl Future<Output = Result<T, ErrorCode>> + Send + 'static,
+    ) -> Result<T, Unrepaired> {
+        let (sender, outcome) = mpsc::channel();
+        self.host
+            .spawn(async move { drop(sender.send(call.await)) });
+        match outcome.recv() {
+            Ok(Ok(value)) => Ok(value),
+            Ok(Err(ErrorCode::CorruptMessage)) => Err(Unrepaired::NoCopy),
+            Ok(Err(_)) | Err(_) => Err(Unrepaired::Unavailable),
+        }
     }
 }
 
 impl Replica for Remote {
     fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired> {
-        let ((sender, outcome), remote) = (mpsc::channel(), self.clone());
-        self.host
-            .spawn(async move { drop(sender.send(remote.read(offset).await)) });
-        match outcome.recv() {
-            Ok(Ok(batches)) => Ok(batches),
-            Ok(Err(ErrorCode::CorruptMessage)) => Err(Unrepaired::NoCopy),
-            Ok(Err(_)) | Err(_) => Err(Unrepaired::Unavailable),
-        }
+        let remote = self.clone();
+        self.block_on(async move { remote.read(offset).await })
+    }
+
+    fn producer_state(&self) -> Result<Option<Producers>, Unrepaired> {
+        let (Some(broker), remote) = (self.broker, self.clone()) else {
+            return Ok(None);
+        };
+        self.block_on(async move { remote.client(broker)?.producer_state(broker).await })
     }
 
     fn is_in_sync(&self) -> bool {

@@ -4,6 +4,8 @@
 //! - Two logs with the same leader epoch at an offset have the same history up to there. Other batches are refused.
 //! - Replicas compact at their own times. A part of one log within another could bring back a deleted key, so a compacted log that
 //!   differs in the damaged range is [copied anew](Log::copy_anew) as a whole.
+//! - No replica serves batches below the log start offset. If one of them is damaged, the copy omits them all, and the segment's snapshot
+//!   gets the producer state of another ISR member in their place.
 
 mod anew;
 mod copy;
@@ -13,11 +15,16 @@ use std::{slice, sync::atomic::Ordering};
 use protocol::batch::{Batch, Header};
 
 use self::copy::Copy;
-use super::{Findings, Log, first_gap};
+use super::{Findings, Log, Writer, first_gap};
 use crate::{
+    aborted::Aborts,
+    checkpoint,
     compaction::Pace,
     error::Error,
+    files::file_name,
+    producers::Producers,
     read::{Damage, Part, Walk},
+    recovery::SNAPSHOT,
 };
 
 /// Another copy of a log's records.
@@ -28,6 +35,12 @@ pub trait Replica {
     /// # Errors
     /// [`Unrepaired::NoCopy`] if it lacks them too, or [`Unrepaired::Unavailable`].
     fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired>;
+
+    /// `None` if it does not send the state, as Apache Kafka.
+    ///
+    /// # Errors
+    /// [`Unrepaired::Unavailable`].
+    fn producer_state(&self) -> Result<Option<Producers>, Unrepaired>;
 
     fn is_in_sync(&self) -> bool;
 }
@@ -87,11 +100,20 @@ impl Log {
         let (_, size, expected) = self
             .segment_at(segment.base_offset)
             .ok_or(Unrepaired::Stale)?;
+        let start = self.start_offset().min(expected.end_offset);
+        let deleted_state = match findings.damages.iter().any(|it| it.offsets.start < start) {
+            true => producer_state_of_any(replicas)?.map(|it| it.before(start)),
+            false => None,
+        };
+        let (first_offset, aborts) = match &deleted_state {
+            Some(producers) => (start, Aborts::after(producers.clone())),
+            None => (segment.base_offset, self.aborts_from(segment, now)?),
+        };
         let mut copy = Copy::begin(
             self,
             sources,
-            expected.end_offset,
-            self.aborts_from(segment, now)?,
+            first_offset..expected.end_offset,
+            aborts,
             now,
             pace,
         )?;
@@ -123,16 +145,19 @@ impl Log {
         ) {
             self.fetch_patch(findings, lost_end, replica, |it| copy.push(it.header(), it))?;
         }
+        if let Some(producers) = &deleted_state {
+            self.store_deleted_state(findings, producers, now)?;
+        }
         copy.finish(findings.truncations, None)?;
-        let has_missed_marker = self
-            .producer_state(now)?
-            .has_ended_in(&copy.aborts.producers, expected.end_offset);
-        if (has_missed_marker || segment.was_replayed.load(Ordering::Relaxed))
+        let (own, copied) = (self.producer_state(now)?, &copy.aborts.producers);
+        let is_wrong = own.has_ended_in(copied, expected.end_offset)
+            || deleted_state
+                .is_some_and(|it| own.before(start).last_batches() != it.last_batches());
+        if (is_wrong || segment.was_replayed.load(Ordering::Relaxed))
             && findings.damages.iter().any(|it| it.header.is_none())
         {
             // The producer state may lack what the damaged batches say.
-            self.forget_producers(&mut *self.writer()?, segment.base_offset)?;
-            self.load_producers(now)?;
+            self.reload_producers(segment.base_offset, now)?;
         }
         Ok(())
     }
@@ -140,6 +165,52 @@ impl Log {
     /// How often segments were repaired since the log was opened.
     pub fn repair_count(&self) -> u64 {
         self.repair_count.load(Ordering::Relaxed)
+    }
+
+    /// Makes `producers` the snapshot of the segment, before its copy takes its place.
+    fn store_deleted_state(
+        &self,
+        findings: &Findings,
+        producers: &Producers,
+        now: i64,
+    ) -> Result<(), Unrepaired> {
+        // The new snapshot fits only the copy, so the state must not be loaded from it and the old segment.
+        self.load_producers(now)?;
+        let _no_change = self.removing();
+        if !self.still_has(slice::from_ref(&findings.segment), findings.truncations) {
+            return Err(Unrepaired::Stale);
+        }
+        Ok(self.replace_snapshot(
+            &mut *self.writer()?,
+            findings.segment.base_offset,
+            producers,
+        )?)
+    }
+
+    /// Replays the log from the segment at `base_offset` on.
+    fn reload_producers(&self, base_offset: i64, now: i64) -> Result<(), Error> {
+        let no_change = self.removing();
+        // Retention may have removed that segment, and nothing can replace the snapshot of the first one.
+        let from = base_offset.max(self.view().first_base_offset());
+        self.forget_producers(&mut *self.writer()?, from)?;
+        drop(no_change);
+        // A power cut must not bring back the snapshots with the wrong state.
+        self.place.sync_dir()?;
+        self.load_producers(now)
+    }
+
+    /// Writes the snapshot at `offset` durably.
+    fn replace_snapshot(
+        &self,
+        writer: &mut Writer,
+        offset: i64,
+        producers: &Producers,
+    ) -> Result<(), Error> {
+        let replace = |path: &_| checkpoint::replace(self.place.disk(), path, &producers.encode());
+        self.place
+            .at("write", &file_name(offset, SNAPSHOT), replace)?;
+        writer.snapshots.insert(offset);
+        Ok(())
     }
 
     /// Rolls the log unless its active segment begins after `offset`.
@@ -249,4 +320,16 @@ impl Log {
             false => Err(Unrepaired::NoCopy),
         }
     }
+}
+
+/// Only a member of the ISR is known to have had all deleted batches.
+fn producer_state_of_any(replicas: &[&dyn Replica]) -> Result<Option<Producers>, Unrepaired> {
+    let mut outcome = Ok(None);
+    for replica in replicas.iter().filter(|it| it.is_in_sync()) {
+        match replica.producer_state() {
+            Ok(Some(producers)) => return Ok(Some(producers)),
+            other => outcome = outcome.and(other),
+        }
+    }
+    outcome
 }

@@ -18,6 +18,7 @@ use storage::{
     disk::{Mode, write_all},
     error::Error,
     log::{Log, Replica, Unrepaired},
+    producers::Producers,
 };
 
 use crate::{
@@ -227,6 +228,49 @@ fn a_damaged_leader_epoch_above_the_recovery_point_raises_no_epoch_of_the_log() 
 }
 
 #[test]
+fn damage_below_the_start_offset_loses_no_sequence_and_no_marker() {
+    let good = Node::open(FaultyDisk::new(0, ROOT.as_ref()), small());
+    let append = |mut batch: Builder| {
+        batch.push(NOW, None, Some(b"v"), &[]);
+        good.log.append(&batch.build().unwrap(), 0, NOW).unwrap();
+    };
+    append(Builder::new().producer(1, 0, 0));
+    append(Builder::new().producer(1, 0, 1));
+    append(Builder::new().producer(2, 0, 0).transactional());
+    good.log.append(&marker(2, 0, 0, true), 0, NOW).unwrap();
+    append(Builder::new().producer(3, 0, 0).transactional());
+    append(Builder::new().producer(4, 0, 0));
+    good.log.delete_records(5).unwrap();
+    good.directory.checkpoint_start_offsets().unwrap();
+
+    let producers = |node: &Node| {
+        let all = node.log.producers(NOW).unwrap().into_iter();
+        BTreeMap::from_iter(all.map(|(id, it)| {
+            (
+                id,
+                (it.batches.back().copied(), it.current_txn_first_offset),
+            )
+        }))
+    };
+    let path = &good.files("log")[0];
+    for (position, header) in headers(&good.bytes(path)).into_iter().take(5) {
+        // The bit is in the producer id. A clean stop writes the wrong state into a snapshot.
+        let [running, stopped] = [(); 2].map(|()| good.with_flip(path, position + 50, 4));
+        stopped.log.append(&marker(4, 0, 0, true), 0, NOW).unwrap();
+        stopped.directory.recovered().unwrap();
+        stopped.directory.close(0).unwrap();
+        for (case, node) in [running, stopped.restarted(|_| ())].iter().enumerate() {
+            let case = format!("offset {}, case {case}", header.base_offset);
+            assert_eq!(scrub(&node.log, &[&good]).unwrap(), 1, "{case}");
+            for node in [node, &node.restarted(FaultyDisk::lose_power)] {
+                assert_eq!(producers(node), producers(&good), "{case}");
+                assert_eq!(scrub(&node.log, &[]).unwrap(), 0, "{case}");
+            }
+        }
+    }
+}
+
+#[test]
 fn batches_of_another_history_repair_nothing() {
     let (good, other) = (
         Node::filled(small()),
@@ -429,6 +473,10 @@ impl Replica for Node {
             .read(offset, 500, true, i64::MAX)
             .and_then(|it| it.read());
         bytes.map(whole_batches).or(Err(Unrepaired::NoCopy))
+    }
+
+    fn producer_state(&self) -> Result<Option<Producers>, Unrepaired> {
+        Ok(Some(self.log.producer_state(NOW)?))
     }
 
     fn is_in_sync(&self) -> bool {

@@ -125,6 +125,32 @@ fn a_coordinator_loses_no_offset_that_another_replica_has() {
 }
 
 #[test]
+fn a_producer_goes_on_although_its_last_batch_is_deleted_and_damaged() {
+    simulate(|| {
+        let mut cluster = Cluster::start(THREE);
+        connect(1).create_topic_replicated("t", &[1, 2], &[]);
+        let produce = |id, sequence| {
+            let mut batch = Builder::new().producer(7, 0, sequence);
+            batch.push(clock::now(), None, Some(b"v"), &[]);
+            let response = connect(id).produce("t", 0, batch.build().unwrap().bytes().clone());
+            response.responses[0].partition_responses[0].error_code
+        };
+        until_equal(|| produce(1, 0), 0);
+        assert_eq!(produce(1, 1), 0);
+        let volume = volume(&cluster, 2);
+        let path = &volume.files("t-0", "log")[0];
+        let last_byte = volume.bytes(path).unwrap().len() - 1;
+        write(&cluster, "t", "k", Some("v"));
+        connect(1).delete_records("t", 2);
+        cluster.nodes[&2].kill();
+        volume.flip(path, last_byte, 0);
+        restart(&mut cluster, 2, |_| ());
+        until_equal(|| metric(2, "sordini_scrub_repaired_total"), Some(1.0));
+        restart(&mut cluster, 1, |_| until_equal(|| produce(2, 2), 0));
+    });
+}
+
+#[test]
 fn the_scrub_keeps_its_rate_and_goes_on_after_a_restart() {
     simulate(|| {
         let mut cluster = Cluster::start_with(Roles::combined(&[1]), 1, |_| {

@@ -2,8 +2,7 @@
 
 use super::{Replica, Unrepaired, copy::Copy};
 use crate::{
-    aborted::Aborts, checkpoint, compaction::Pace, epochs::Epochs, error::Error, files::file_name,
-    log::Log, producers::Producers, recovery::SNAPSHOT,
+    aborted::Aborts, compaction::Pace, epochs::Epochs, error::Error, log::Log, producers::Producers,
 };
 
 #[doc(hidden)]
@@ -29,7 +28,7 @@ impl Log {
         let mut copy = Copy::begin(
             self,
             &sources,
-            end,
+            start..end,
             Aborts::after(Producers::default()),
             now,
             pace,
@@ -97,10 +96,7 @@ impl Log {
         let mut producers = self.producers_at(offset, &mut writer.snapshots, now)?;
         producers.keep_transactions_of(copied);
         self.forget_producers(&mut writer, offset)?;
-        let replace = |path: &_| checkpoint::replace(self.place.disk(), path, &producers.encode());
-        self.place
-            .at("write", &file_name(offset, SNAPSHOT), replace)?;
-        writer.snapshots.insert(offset);
+        self.replace_snapshot(&mut writer, offset, &producers)?;
         self.producers_of(&mut writer, now).map(drop)
     }
 }

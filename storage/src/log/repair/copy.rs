@@ -3,6 +3,7 @@
 use std::{
     io::IoSlice,
     mem,
+    ops::Range,
     sync::{Arc, atomic::Ordering},
 };
 
@@ -31,7 +32,7 @@ pub(super) struct Copy<'a, 'b> {
     segments: Vec<Arc<Segment>>,
     active: Active,
     next_offset: i64,
-    end_offset: i64,
+    offsets: Range<i64>,
     /// The batches for the next write.
     headers: Vec<Header>,
     bytes: Vec<u8>,
@@ -41,18 +42,18 @@ pub(super) struct Copy<'a, 'b> {
 }
 
 impl<'a, 'b> Copy<'a, 'b> {
-    /// `sources` are closed, and end at `end_offset`. The caller keeps compaction off, whose copies have the same names.
+    /// `sources` are closed, and end where `offsets` do. The caller keeps compaction off, whose copies have the same names.
     pub(super) fn begin(
         log: &'a Log,
         sources: &'a [Arc<Segment>],
-        end_offset: i64,
+        offsets: Range<i64>,
         aborts: Aborts,
         now: i64,
         pace: Pace<'b>,
     ) -> Result<Self, Unrepaired> {
         let (first, ahead) = sources.split_first().ok_or(Unrepaired::Stale)?;
         check_room(log, first.size())?;
-        log.prepare_swap(end_offset)?;
+        log.prepare_swap(offsets.end)?;
         let active = Active::create_cleaned(&log.place, first.base_offset, &log.config(), now)?;
         Ok(Self {
             log,
@@ -61,7 +62,7 @@ impl<'a, 'b> Copy<'a, 'b> {
             segments: vec![Arc::clone(&active.segment)],
             active,
             next_offset: first.base_offset,
-            end_offset,
+            offsets,
             headers: Vec::new(),
             bytes: Vec::new(),
             aborts,
@@ -70,10 +71,13 @@ impl<'a, 'b> Copy<'a, 'b> {
         })
     }
 
-    /// Appends the batch with the base offset and the leader epoch of `header`.
+    /// Appends the batch with the base offset and the leader epoch of `header`, unless it lies before the offsets of the copy.
     pub(super) fn push(&mut self, header: &Header, batch: &Batch) -> Result<(), Unrepaired> {
+        if header.last_offset() < self.offsets.start {
+            return Ok(());
+        }
         self.advance_to(header.last_offset())?;
-        if header.base_offset < self.next_offset || self.end_offset < header.next_offset() {
+        if header.base_offset < self.next_offset || self.offsets.end < header.next_offset() {
             return Err(Unrepaired::NoCopy);
         }
         if SEGMENT_BYTES_MAX < self.active.size + (self.bytes.len() + header.size) as u64 {
