@@ -17,7 +17,7 @@ use crate::{
     clients::{GROUPS, consumer::id_of},
     common::values,
     node::Node,
-    setup::COMPACTED,
+    setup::{COMPACTED, Partition},
 };
 
 /// A partition's name, a base offset and a leader epoch.
@@ -33,6 +33,8 @@ pub(crate) struct Copies {
     at_leaving: BTreeMap<(String, i32), BTreeSet<BatchId>>,
     /// How far DeleteRecords was acknowledged when each replica last joined the ELR.
     deleted_before_elr: BTreeMap<(String, i32), i64>,
+    /// The same for each partition when the metadata was last read. A later acknowledgement may be the result of a change that is read now.
+    deleted_at_last_read: BTreeMap<Partition, i64>,
 }
 
 impl Copies {
@@ -43,6 +45,7 @@ impl Copies {
             members: Members::new(),
             at_leaving: BTreeMap::new(),
             deleted_before_elr: BTreeMap::new(),
+            deleted_at_last_read: BTreeMap::new(),
         }
     }
 
@@ -52,8 +55,7 @@ impl Copies {
             let deletion = history
                 .deletions
                 .iter_mut()
-                .find(|(it, _)| it.to_string() == partition)
-                .map(|(_, it)| it);
+                .find(|(it, _)| it.to_string() == partition);
             match event {
                 Event::Left => {
                     let held = batches(&nodes[&id], |it| it == partition);
@@ -61,19 +63,25 @@ impl Copies {
                         .insert((partition, id), held.into_keys().collect());
                 }
                 Event::JoinedElr => {
-                    _ = self
-                        .deleted_before_elr
-                        .insert((partition, id), deletion.map_or(0, |it| it.acknowledged))
+                    let known = deletion.and_then(|(it, _)| self.deleted_at_last_read.get(it));
+                    self.deleted_before_elr
+                        .insert((partition, id), known.copied().unwrap_or(0));
                 }
                 Event::ElectedFromElr => {
                     let known = self.deleted_before_elr[&(partition, id)];
-                    if let Some(deletion) = deletion.filter(|it| known < it.acknowledged) {
+                    if let Some((_, deletion)) = deletion.filter(|(_, it)| known < it.acknowledged)
+                    {
                         deletion.acknowledged = known;
                         history.count(Exception::MissedDeletion);
                     }
                 }
             }
         }
+        let deletions = &judge.history().deletions;
+        self.deleted_at_last_read = deletions
+            .iter()
+            .map(|(partition, it)| (*partition, it.acknowledged))
+            .collect();
     }
 
     /// Why a node's copy of a batch does not keep it from being lost. `snapshot` is the node whose disks are restored from one.
@@ -256,7 +264,6 @@ fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, B
     let logs = node.disks.0.iter().flat_map(|it| it.segments(&is_wanted));
     for (name, segments) in logs {
         let mut next_offset = segments.first().map_or(0, |(base_offset, _)| *base_offset);
-        let mut rest = Bytes::from(Vec::from_iter(segments.into_iter().map(|(_, it)| it)).concat());
         // A repair leaves out damaged batches whose records are deleted.
         let deleted_end = || {
             node.disks
@@ -264,19 +271,28 @@ fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, B
                 .iter()
                 .find_map(|it| it.deleted_and_synced(&name))
         };
-        while let Ok(header) = Header::parse(&rest)
-            && header.size <= rest.len()
-            && (header.base_offset <= next_offset
-                || Some(header.base_offset) <= deleted_end()
-                || name.starts_with(COMPACTED)
-                || is_internal(&name))
-            && let Ok(batch) = Batch::parse(rest.split_to(header.size))
-        {
-            next_offset = header.next_offset();
-            batches.insert(
-                (name.clone(), header.base_offset, header.leader_epoch),
-                batch,
-            );
+        for (_, bytes) in segments {
+            let (mut rest, mut floor) = (Bytes::from(bytes), 0);
+            // The CRC does not cover the base offset, whose first bytes can be in a sector that was never written.
+            while let Ok(header) = Header::parse(&rest)
+                && header.size <= rest.len()
+                && floor <= header.base_offset
+                && (header.base_offset <= next_offset
+                    || Some(header.base_offset) <= deleted_end()
+                    || name.starts_with(COMPACTED)
+                    || is_internal(&name))
+                && let Ok(batch) = Batch::parse(rest.slice(..header.size))
+            {
+                rest = rest.slice(header.size..);
+                (floor, next_offset) = (header.next_offset(), header.next_offset());
+                batches.insert(
+                    (name.clone(), header.base_offset, header.leader_epoch),
+                    batch,
+                );
+            }
+            if !rest.is_empty() {
+                break;
+            }
         }
     }
     batches
