@@ -82,7 +82,7 @@ impl Auditor {
         world.judge.delete_topic(topic);
         self.create_topics(world);
         for partition in Partition::of(&[topic]).repeat(3) {
-            self.write(world, deadline, partition, "");
+            self.write(world, deadline, partition);
         }
     }
 
@@ -130,14 +130,27 @@ impl Auditor {
     /// A broken node that has long been in no ISR must not hold up the partitions that have two other replicas.
     pub(crate) fn expect_writes_without(&mut self, world: &mut World, casualty: i32) {
         info!("AUDIT without node {casualty}");
-        let deadline = now() + RECOVERY_MAX;
+        let (deadline, waits_at) = (now() + RECOVERY_MAX, now() + OPERATOR_DELAY);
+        let outdated = &world.round.started_without_disk - &[casualty].into();
         for partition in Partition::of(&[PLAIN]) {
-            self.write(
-                world,
-                deadline,
-                partition,
-                &format!(" without node {casualty}"),
-            );
+            let name = partition.to_string();
+            self.expect(world, deadline, async |client| {
+                let may_wait = client.metadata.get(&name).is_some_and(|it| {
+                    let is_replica = |id: &i32| it.replica_nodes.contains(&BrokerId(*id));
+                    it.isr_nodes.is_empty()
+                        && is_replica(&casualty)
+                        && outdated.iter().any(is_replica)
+                });
+                if may_wait && waits_at < now() {
+                    client.judge.count(Exception::OfflineDirectory);
+                } else if write_once(client, partition).await.is_none() {
+                    let state = describe(client, &name);
+                    return Err(format!(
+                        "{name} takes no write without node {casualty}: {state}"
+                    ));
+                }
+                Ok(())
+            });
         }
     }
 
@@ -147,11 +160,7 @@ impl Auditor {
         self.expect_full_isrs(world, deadline);
         let audits = Vec::from_iter(Partition::all().into_iter().map(|partition| {
             let promises = world.judge.promises(partition);
-            (
-                partition,
-                promises,
-                self.write(world, deadline, partition, ""),
-            )
+            (partition, promises, self.write(world, deadline, partition))
         }));
         let hangs_at = now() + TRANSACTION_MAX;
         // A transaction that one read shows as committed must be in all others.
@@ -184,18 +193,12 @@ impl Auditor {
         compare_replicas(partition, &replicas, offsets);
     }
 
-    fn write(
-        &mut self,
-        world: &mut World,
-        deadline: Duration,
-        partition: Partition,
-        circumstance: &str,
-    ) -> i64 {
+    fn write(&mut self, world: &mut World, deadline: Duration, partition: Partition) -> i64 {
         self.expect(world, deadline, async |client| {
             let written = write_once(client, partition).await;
             written.ok_or_else(|| {
                 format!(
-                    "{partition} takes no write{circumstance}: {}",
+                    "{partition} takes no write: {}",
                     describe(client, &partition.to_string())
                 )
             })

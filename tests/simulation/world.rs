@@ -13,7 +13,7 @@ use tracing::info;
 use crate::{
     audit::Auditor,
     clients::{self, Pace},
-    disk::Volume,
+    disk::{Health, Volume},
     faults::{self, Fault},
     judge::{Copies, Judge},
     node::{Node, host},
@@ -45,6 +45,8 @@ pub(crate) struct World {
 pub(crate) struct Round {
     /// Nodes with a disk that was full or has failed, so that they may exit by themselves.
     pub(crate) may_fail: BTreeSet<i32>,
+    /// Nodes that have started while one of their several disks had failed.
+    pub(crate) started_without_disk: BTreeSet<i32>,
     /// The node with an empty or restored disk.
     pub(crate) replaced: Option<i32>,
     /// A node that stays broken until the others have served without it.
@@ -133,6 +135,10 @@ impl World {
                 if *self.starts.entry(*id).or_insert(now() + delay) <= now() {
                     info!("node {id} starts");
                     self.starts.remove(id);
+                    let has_failed = |it: &Volume| matches!(it.state().health, Health::Failed(_));
+                    if 1 < self.setup.disks && node.disks.0.iter().any(has_failed) {
+                        self.round.started_without_disk.insert(*id);
+                    }
                     node.start();
                 }
             }

@@ -12,6 +12,8 @@ pub(crate) enum Exception {
     CoordinatorState,
     /// A partition has waited for the operator, after the disk of one of its replicas was replaced. This excuses no loss.
     ForcedElection,
+    /// A partition has waited for a broken node, after another replica's node had started with a failed disk. This excuses no loss.
+    OfflineDirectory,
     /// The new leader has been in the ELR since before a DeleteRecords was acknowledged. This excuses no loss.
     MissedDeletion,
     /// The start offset has gone with the disk of the only member. This excuses no loss.
@@ -19,12 +21,13 @@ pub(crate) enum Exception {
 }
 
 impl Exception {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::EveryDisk,
         Self::OutsideIsr,
         Self::Snapshot,
         Self::CoordinatorState,
         Self::ForcedElection,
+        Self::OfflineDirectory,
         Self::MissedDeletion,
         Self::DestroyedDeletion,
     ];
@@ -48,6 +51,9 @@ impl Exception {
             }
             Self::DestroyedDeletion => {
                 "Deleted records also return if the only member of the ISR returns on an older snapshot, or loses the only disk that had the deletion"
+            }
+            Self::OfflineDirectory => {
+                "So it does if that member returns with a log directory that was offline at its last start"
             }
             Self::ForcedElection => {
                 "A partition can wait for an operator if a replica that may have had more is empty or restored"
