@@ -1,6 +1,9 @@
 //! The checks after the faults of a round have ended. The other clients go on meanwhile.
 
-use std::{collections::BTreeSet, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use client::scrub::Call;
 use kafka_protocol::messages::BrokerId;
@@ -17,7 +20,7 @@ use crate::{
         consumer::read_all,
         producer::{produce, write_once},
     },
-    judge::{Exception, compare_replicas, is_internal},
+    judge::{Exception, compare_replicas, is_internal, last_roll},
     setup::{COMPACTED, PLAIN, Partition, TOPICS},
     world::World,
 };
@@ -34,6 +37,9 @@ const TRANSACTION_MAX: Duration = Duration::from_secs(100);
 pub(crate) struct Auditor {
     client: Client,
     runtime: Runtime,
+    /// Where any replica of each internal partition has last rolled. None fills a segment in a run, but a repair rolls one. That is then
+    /// compacted, and new replicas may copy it.
+    rolls: BTreeMap<String, i64>,
 }
 
 impl Auditor {
@@ -41,6 +47,7 @@ impl Auditor {
         Self {
             client: Client::new(&world.setup, &world.judge, Duration::from_secs(2)),
             runtime: clients::runtime(),
+            rolls: BTreeMap::new(),
         }
     }
 
@@ -175,10 +182,12 @@ impl Auditor {
         for ((partition, promises, end_offset), read) in audits.into_iter().zip(reads) {
             world.judge.audit(partition, promises, &read, end_offset);
             let start = read.offsets.start.max(world.judge.deleted_below(partition));
-            self.compare(world, &partition.to_string(), Some(start..end_offset));
+            self.compare(world, &partition.to_string(), start, Some(end_offset));
         }
         for internal in self.client.metadata.keys().filter(|it| is_internal(it)) {
-            self.compare(world, internal, None);
+            let rolled = self.rolls.entry(internal.clone()).or_default();
+            *rolled = last_roll(internal, &world.nodes).max(*rolled);
+            self.compare(world, internal, self.rolls[internal], None);
         }
         for group in GROUPS {
             let has_gone_on =
@@ -187,10 +196,10 @@ impl Auditor {
         }
     }
 
-    fn compare(&self, world: &World, partition: &str, offsets: Option<Range<i64>>) {
+    fn compare(&self, world: &World, partition: &str, start: i64, end: Option<i64>) {
         let isr = self.client.metadata[partition].isr_nodes.iter();
         let replicas = Vec::from_iter(isr.map(|it| &world.nodes[&it.0]));
-        compare_replicas(partition, &replicas, offsets);
+        compare_replicas(partition, &replicas, start, end);
     }
 
     fn write(&mut self, world: &mut World, deadline: Duration, partition: Partition) -> i64 {

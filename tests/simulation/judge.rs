@@ -16,7 +16,7 @@ use protocol::error::ErrorCode;
 use simulator::now;
 
 pub(crate) use self::{
-    copies::{Copies, compare_replicas, is_internal},
+    copies::{Copies, compare_replicas, is_internal, last_roll},
     exceptions::Exception,
 };
 use crate::{

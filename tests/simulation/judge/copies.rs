@@ -1,9 +1,6 @@
 //! The batches that the disks hold. The judge reads the segments itself, so that a fault of recovery cannot hide a loss.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use protocol::batch::{Batch, Header};
@@ -187,8 +184,16 @@ impl History {
     }
 }
 
-/// In-sync replicas must have the same batches at these offsets, or else in the part that is in the active segments of all.
-pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Option<Range<i64>>) {
+/// The highest base offset of the partition's segments on these nodes.
+pub(crate) fn last_roll(partition: &str, nodes: &BTreeMap<i32, Node>) -> i64 {
+    let volumes = nodes.values().flat_map(|it| &it.disks.0);
+    let logs = volumes.flat_map(|it| it.segments(|name| name == partition));
+    let starts = logs.filter_map(|(_, segments)| Some(segments.last()?.0));
+    starts.max().unwrap_or(0)
+}
+
+/// In-sync replicas must have the same batches from `start` until `end`, or else until the end of the shortest log.
+pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], start: i64, end: Option<i64>) {
     let logs = Vec::from_iter(
         replicas
             .iter()
@@ -197,13 +202,7 @@ pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], offsets: Opt
     let ends = logs
         .iter()
         .map(|it| it.values().last().map_or(0, |it| it.header().next_offset()));
-    // No internal topic fills a segment in a run, but a repair rolls one, which is then compacted.
-    let offsets = offsets.unwrap_or_else(|| {
-        let volumes = replicas.iter().flat_map(|it| &it.disks.0);
-        let logs = volumes.flat_map(|it| it.segments(|name| name == partition));
-        let starts = logs.filter_map(|(_, segments)| Some(segments.last()?.0));
-        starts.max().unwrap_or(0)..ends.min().unwrap_or(0)
-    });
+    let offsets = start..end.or(ends.min()).unwrap_or(0);
     // Each replica compacts at its own time.
     let is_compacted = partition.starts_with(COMPACTED);
     let identities = |log: &BTreeMap<BatchId, Batch>| {
