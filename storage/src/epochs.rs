@@ -63,12 +63,15 @@ impl Epochs {
         count.checked_sub(1).map(|at| self.entries[at].0)
     }
 
+    /// The epoch of the batch's offsets. The entries begin at the log start offset, which can lie inside the batch.
+    pub(crate) fn of(&self, batch: &Header) -> Option<i32> {
+        self.at(batch.base_offset)
+            .or_else(|| self.at(batch.last_offset()))
+    }
+
     /// Whether the batch names another epoch than its offset has here. -1 names none.
     pub(crate) fn contradict(&self, batch: &Header) -> bool {
-        batch.leader_epoch != -1
-            && self
-                .at(batch.base_offset)
-                .is_some_and(|it| it != batch.leader_epoch)
+        batch.leader_epoch != -1 && self.of(batch).is_some_and(|it| it != batch.leader_epoch)
     }
 
     /// Whether the batch can be of this log's history. A follower learns of an epoch only by the first batch that compaction has left of

@@ -164,10 +164,8 @@ impl Scan<'_> {
                     let is_noted =
                         header.next_offset() <= flushed || !power_lost && walk.position() < end;
                     if is_noted && walk.has_stray_epoch(at, &header, &self.checkpointed)? {
-                        header.leader_epoch = self
-                            .checkpointed
-                            .at(header.base_offset)
-                            .unwrap_or(header.leader_epoch);
+                        header.leader_epoch =
+                            self.checkpointed.of(&header).unwrap_or(header.leader_epoch);
                         self.place.suspect(segment.base_offset);
                     }
                     // The checkpoint begins at the start offset, and no earlier batch has a later epoch.
@@ -183,8 +181,7 @@ impl Scan<'_> {
                         && next_base.is_none()
                         && end_offset < header.base_offset;
                     // Epochs never descend. Believing a raised one would put the log ahead of the cluster's metadata.
-                    let (noted, mut has_raised_epoch) =
-                        (self.checkpointed.at(header.base_offset), false);
+                    let (noted, mut has_raised_epoch) = (self.checkpointed.of(&header), false);
                     if !is_noted
                         && leader_epoch < header.leader_epoch
                         && noted != Some(header.leader_epoch)

@@ -200,6 +200,20 @@ fn a_damaged_leader_epoch_below_the_start_offset_raises_no_epoch_of_the_log() {
 }
 
 #[test]
+fn a_damaged_leader_epoch_is_repaired_in_a_batch_that_begins_below_the_start_offset() {
+    let good = Node::open(FaultyDisk::new(0, ROOT.as_ref()), small());
+    fill(&good.log, 1);
+    good.log.delete_records(1).unwrap();
+    good.directory.close(0).unwrap();
+    // The epoch is raised, or lowered.
+    for position in [12, 15] {
+        let node = good.with_flip(&good.files("log")[0], position, 0);
+        assert_eq!(scrub(&node.log, &[&good]).unwrap(), 1);
+        node.check_equals(&good, &format!("byte {position}"));
+    }
+}
+
+#[test]
 fn a_damaged_leader_epoch_above_the_recovery_point_raises_no_epoch_of_the_log() {
     let good = Node::open(FaultyDisk::new(0, ROOT.as_ref()), small());
     fill(&good.log, 0);
