@@ -141,12 +141,13 @@ impl Auditor {
         let outdated = &world.round.started_without_disk - &[casualty].into();
         for partition in Partition::of(&[PLAIN]) {
             let name = partition.to_string();
+            let last_isr = world.copies.last_isr(&name);
+            let is_last_outdated = last_isr.iter().any(|id| outdated.contains(id));
             self.expect(world, deadline, async |client| {
                 let may_wait = client.metadata.get(&name).is_some_and(|it| {
-                    let is_replica = |id: &i32| it.replica_nodes.contains(&BrokerId(*id));
-                    it.isr_nodes.is_empty()
-                        && is_replica(&casualty)
-                        && outdated.iter().any(is_replica)
+                    is_last_outdated
+                        && it.isr_nodes.is_empty()
+                        && it.replica_nodes.contains(&BrokerId(casualty))
                 });
                 if may_wait && waits_at < now() {
                     client.judge.count(Exception::OfflineDirectory);

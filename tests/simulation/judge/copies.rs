@@ -81,6 +81,11 @@ impl Copies {
             .collect();
     }
 
+    /// The partition's last ISR that was not empty.
+    pub(crate) fn last_isr(&self, partition: &str) -> &[i32] {
+        self.members.last_isr(partition)
+    }
+
     /// Why a node's copy of a batch does not keep it from being lost. `snapshot` is the node whose disks are restored from one.
     fn exception(&self, id: &BatchId, holder: i32, snapshot: Option<i32>) -> Option<Exception> {
         let at_leaving = self.at_leaving.get(&(id.0.clone(), holder));

@@ -12,7 +12,7 @@ pub(crate) enum Exception {
     CoordinatorState,
     /// A partition has waited for the operator, after the disk of one of its replicas was replaced. This excuses no loss.
     ForcedElection,
-    /// A partition has waited for a broken node, after another replica's node had started with a failed disk. This excuses no loss.
+    /// A partition has waited for a broken node, after the last member of its ISR had started with a failed disk. This excuses no loss.
     OfflineDirectory,
     /// The new leader has been in the ELR since before a DeleteRecords was acknowledged. This excuses no loss.
     MissedDeletion,

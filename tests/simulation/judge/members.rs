@@ -17,6 +17,8 @@ pub(super) struct Members {
     positions: BTreeMap<i32, usize>,
     /// By the partition's name.
     current: BTreeMap<String, BTreeSet<i32>>,
+    /// Each partition's last ISR that was not empty.
+    last_isr: BTreeMap<String, Vec<i32>>,
 }
 
 /// What has happened to a replica.
@@ -33,6 +35,7 @@ impl Members {
             image: ClusterImage::empty(""),
             positions: BTreeMap::new(),
             current: BTreeMap::new(),
+            last_isr: BTreeMap::new(),
         }
     }
 
@@ -53,6 +56,10 @@ impl Members {
     pub(super) fn is_alone_in_isr(&self, partition: Partition, id: i32) -> bool {
         let info = self.image.partition(partition.topic, partition.index);
         info.is_some_and(|it| it.isr == [id]) || self.is_only(&partition.to_string(), id)
+    }
+
+    pub(super) fn last_isr(&self, partition: &str) -> &[i32] {
+        self.last_isr.get(partition).map_or(&[], Vec::as_slice)
     }
 
     /// Reads what the node has appended. Each event comes with its partition and its broker.
@@ -79,6 +86,9 @@ impl Members {
             for topic in self.image.topics_changed_since(&before) {
                 for (index, it) in &topic.partitions {
                     let name = format!("{}-{index}", topic.name);
+                    if !it.isr.is_empty() {
+                        self.last_isr.insert(name.clone(), it.isr.clone());
+                    }
                     let was_eligible = |id: &i32| {
                         before
                             .partition(&topic.name, *index)
