@@ -1,6 +1,6 @@
 //! Many large requests at once stay within the budget for requests, and all of them get a response.
 
-use std::{thread, time::Duration};
+use std::{sync::mpsc, thread, time::Duration};
 
 use kafka_protocol::messages::ProduceRequest;
 
@@ -9,8 +9,8 @@ use crate::common::produce_request;
 
 const MIB: u64 = 1 << 20;
 
-/// The last response waits for all others, which takes minutes with a debug build on a busy machine.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(600);
+/// From one response to the next. The last request waits for all others, which can take a debug build more than ten minutes.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[test]
 fn sixteen_requests_of_90_mb_are_served_under_a_cap_of_a_gibibyte() {
@@ -40,18 +40,24 @@ fn of_size(size: usize) -> ProduceRequest {
 
 /// Sends the request on `count` connections at once. Returns the broker's peak resident memory.
 fn flood(broker: &Broker, count: usize, request: &ProduceRequest) -> u64 {
-    let frame = broker.client().encode(9, request);
+    let frame = broker.client().encode(9, request).freeze();
     let prefix = u32::try_from(frame.len()).expect("a size").to_be_bytes();
-    let mut clients: Vec<_> = (0..count).map(|_| broker.client()).collect();
-    thread::scope(|scope| {
-        for client in &mut clients {
-            client.set_patience(RESPONSE_TIMEOUT);
-            scope.spawn(|| {
-                client.send_raw(&prefix).expect("the broker reads");
-                client.send_raw(&frame).expect("the broker reads");
-                client.receive_frame().expect("a response");
-            });
-        }
-    });
+    let clients: Vec<_> = (0..count).map(|_| broker.client()).collect();
+    let (sender, responses) = mpsc::channel();
+    for mut client in clients {
+        let (frame, sender) = (frame.clone(), sender.clone());
+        client.set_patience(Duration::MAX);
+        // After a failure the broker is killed, which ends the thread.
+        thread::spawn(move || {
+            let sent = client.send_raw(&prefix).and(client.send_raw(&frame));
+            _ = sender.send(sent.and_then(|()| client.receive_frame()).map(|_| client));
+        });
+    }
+    // Idle connections count for the peak too.
+    let mut served = Vec::new();
+    while served.len() < count {
+        let next = responses.recv_timeout(RESPONSE_TIMEOUT);
+        served.push(next.expect("no deadlock").expect("a response"));
+    }
     broker.peak_bytes()
 }
