@@ -330,6 +330,7 @@ fn a_program_that_keeps_writing_does_not_get_the_ballast() {
         "{}",
         nodes.log(1)
     );
+    assert!(0 < ballast_bytes(&nodes, 1));
 }
 
 #[test]
@@ -647,8 +648,12 @@ fn start(nodes: &mut Nodes, settings: &[&str]) {
 }
 
 fn until_ballast(nodes: &Nodes, id: i32) {
+    until(|| 0 < ballast_bytes(nodes, id));
+}
+
+fn ballast_bytes(nodes: &Nodes, id: i32) -> u64 {
     let path = nodes.home(id).join(METADATA).join(".sordini_ballast");
-    until(|| path.metadata().is_ok_and(|it| 0 < it.len()));
+    path.metadata().map_or(0, |it| it.len())
 }
 
 /// The default.

@@ -20,7 +20,7 @@ use crate::{
 const NAME: &str = ".sordini_ballast";
 
 /// The least that is given up or added at a time.
-const PIECE: u64 = 64 << 10;
+pub(super) const PIECE: u64 = 64 << 10;
 
 /// The ballast of all directories on a file system.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Class, FileSystem, existing, is_out_of_space};
+use super::{Class, FileSystem, ballast::PIECE, existing, is_out_of_space};
 use crate::{
     directory::names::live_name,
     disk::{Disk, Entry, File, Lock, Mode, Space},
@@ -19,6 +19,10 @@ use crate::{
 
 /// What a new file or directory is taken to cost.
 const BLOCK: u64 = 4096;
+
+/// The free space that a change of a directory needs at once. XFS reserves about 180 KiB before it creates a file. A smaller piece of
+/// ballast would not help, and a program that keeps writing would take each piece before the next.
+const DIRECTORY_CHANGE: u64 = 256 << 10;
 
 /// A log of clients' records gets ballast only for writes up to this size, such as transaction markers.
 const SMALL_WRITE_MAX: u64 = 512;
@@ -97,7 +101,7 @@ impl Spaces {
 
     fn retrying<T>(&self, path: &Path, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match self.of(path) {
-            Some(file_system) => file_system.retrying(Class::Metadata, BLOCK, call),
+            Some(file_system) => file_system.retrying(Class::Metadata, DIRECTORY_CHANGE, call),
             None => call(),
         }
     }
@@ -113,6 +117,7 @@ impl FileSystem {
     ) -> io::Result<T> {
         // The call is repeated right after a piece is given up, before another writer takes it. A commit comes only if that fails.
         let mut is_uncommitted = false;
+        let mut piece = size.max(PIECE);
         loop {
             match call() {
                 Err(err) if is_out_of_space(&err) && is_uncommitted => {
@@ -126,9 +131,11 @@ impl FileSystem {
                         Class::Records | Class::State => self.ballast.kept_for_metadata(),
                         Class::Metadata => 0,
                     };
-                    if !self.ballast.give_up(size, kept) {
+                    if !self.ballast.give_up(piece, kept) {
                         return Err(err);
                     }
+                    // If this piece does not help, another writer is faster than the retry, and would take an equal one too.
+                    piece = piece.saturating_mul(2).min(self.ballast.size());
                     is_uncommitted = true;
                 }
                 done => return done,
@@ -148,7 +155,8 @@ impl Disk for Spaces {
         let Some(file_system) = self.of(path) else {
             return self.disk.open(path, mode);
         };
-        let file = file_system.retrying(Class::Metadata, BLOCK, || self.disk.open(path, mode))?;
+        let open = || self.disk.open(path, mode);
+        let file = file_system.retrying(Class::Metadata, DIRECTORY_CHANGE, open)?;
         if mode != Mode::Open {
             file_system.spend(BLOCK);
         }
