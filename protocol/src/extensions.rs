@@ -42,7 +42,7 @@ tags! {
     RAISE_LEADER_EPOCH = 20_007 in AlterPartition;
     /// In the request: the node to call back, if any. In the response: the outcome, and the state of the node that responds.
     CALL_BACK = 20_008 in DescribeCluster;
-    /// In a follower's request: empty. In the response: the producer state of the first partition, as a `.snapshot` file.
+    /// In the request of a follower or a repair: empty. In the response: the producer state of the first partition, as a `.snapshot` file.
     PRODUCER_STATE = 20_009 in OffsetForLeaderEpoch;
     /// The start offset and the high watermark of each log in `LOG_REPORTS`.
     LOG_OFFSETS = 20_010 in BrokerHeartbeat;
