@@ -584,11 +584,7 @@ impl PartitionWrite {
         broker: &Broker,
     ) -> Self {
         let index = batch.index;
-        let order = Order {
-            broker,
-            topic,
-            index,
-        };
+        let mut order = Order::new(broker, topic, index);
         let (partition, origin) = match batch.target {
             Ok(target) => target,
             Err(error) => {

@@ -17,6 +17,8 @@ const GENERATION_SIZE: usize = 50_000;
 pub(crate) struct RefusedBatch {
     pub(crate) last_sequence: i32,
     pub(crate) code: ErrorCode,
+    /// How often the producer had repeated its batches in flight by then.
+    pub(crate) retries: u8,
 }
 
 /// It keeps the hashes of the keys, because a client chooses how long a topic's name is.
@@ -51,6 +53,7 @@ mod tests {
         let batch = RefusedBatch {
             last_sequence: 0,
             code: ErrorCode::UnknownTopicId,
+            retries: 0,
         };
         let count = 2 * GENERATION_SIZE + 1;
         (0..count).for_each(|key| refused.insert(key, batch));

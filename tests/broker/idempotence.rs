@@ -145,7 +145,6 @@ fn the_batches_behind_one_that_came_before_the_election_are_retried_too() {
             assert_eq!(produce(&mut client, sequence), RETRY);
         }
         check_offsets(&second, written..written + 5);
-        assert_eq!(produce(&mut client, 100), Err(OutOfOrderSequenceNumber));
     }
 }
 
@@ -188,6 +187,33 @@ fn no_batch_overtakes_one_that_went_to_the_previous_leader() {
     until_equal(|| leader(&mut first.client(), "t"), Some(2));
     assert_eq!(produce(&mut first.client(), 0), Err(NotLeaderOrFollower));
     check_offsets(&second, 0..5);
+}
+
+/// librdkafka can write to a new leader before it has queued the batch again that the old one has refused.
+#[test]
+fn a_known_producer_has_two_retries_for_a_batch_that_went_to_the_previous_leader() {
+    let (first, second) = two_brokers(&[1, 2]);
+    check_offsets(&first, 0..3);
+    move_to(&second, 2);
+    let mut client = second.client();
+    // The new leader may have appended a part of the old one's batches.
+    for missing in [3, 7] {
+        let outcomes = [1, 2, 1, 2].map(|later| produce(&mut client, missing + later));
+        assert_eq!(outcomes, [RETRY; 4]);
+        check_offsets(&second, missing..missing + 4);
+    }
+}
+
+#[test]
+fn a_new_leader_reports_a_gap_that_two_retries_have_not_closed() {
+    let (first, second) = two_brokers(&[1, 2]);
+    check_offsets(&first, 0..3);
+    move_to(&second, 2);
+    let mut client = second.client();
+    for expected in [RETRY, RETRY, Err(OutOfOrderSequenceNumber)] {
+        let outcomes = [4, 5].map(|sequence| produce(&mut client, sequence));
+        assert_eq!(outcomes, [expected; 2]);
+    }
 }
 
 /// The Java client may write many batches to a new leader before it gives up on a frozen one.

@@ -5,11 +5,11 @@
 //! partition recognises its retries. So a batch gets a retriable error instead:
 //!
 //! - if it directly follows a batch that this broker has refused with a retriable error;
-//! - if it would be its producer's first batch here, and earlier ones may have gone to the previous leader;
+//! - if earlier ones may have gone to the previous leader;
 //! - or if this broker has no lease, so that earlier ones may have gone to the next leader.
 //!
-//! Clients retry in order, so the first batch that comes again has no other before it, and the log decides on it as Apache Kafka does. A
-//! producer that has expired or has given up a batch therefore loses one retry. Without a lease, one that has given up a batch waits.
+//! If the missing batch does not come, the log decides as Apache Kafka does. A producer that has expired therefore loses one retry, and
+//! one that has given up a batch up to [`GAP_RETRIES`]. Without a lease, the latter waits.
 //!
 //! A batch in sequence costs nothing here, unless it begins a transaction.
 
@@ -29,17 +29,34 @@ use crate::{
     request::Error,
 };
 
-/// The batches for one partition. The topic is named as in the request, because this broker may not know it yet.
+/// The retries that a known producer gets to close a gap after a change of leader.
+///
+/// librdkafka can write to the new leader before another of its threads has queued the refused batch again. Two back-offs give that
+/// thread 0.3 s. Sarama and the console producer retry three times, and need the last retry for a new epoch if the gap stays.
+const GAP_RETRIES: u8 = 2;
+
+/// One batch for one partition. The topic is named as in the request, because this broker may not know it yet.
 pub(super) struct Order<'a> {
-    pub(super) broker: &'a Broker,
-    pub(super) topic: (&'a TopicName, Uuid),
-    pub(super) index: i32,
+    broker: &'a Broker,
+    topic: (&'a TopicName, Uuid),
+    index: i32,
+    /// As [`RefusedBatch::retries`]. It is 0 unless the batch is out of order.
+    retries: u8,
 }
 
-impl Order<'_> {
+impl<'a> Order<'a> {
+    pub(super) fn new(broker: &'a Broker, topic: (&'a TopicName, Uuid), index: i32) -> Self {
+        Self {
+            broker,
+            topic,
+            index,
+            retries: 0,
+        }
+    }
+
     /// Appends a batch by `append`, unless it would overtake an earlier one.
     pub(super) fn append(
-        &self,
+        &mut self,
         (partition, origin): (&Partition, Origin),
         header: &Header,
         append: impl Fn(Checks) -> Result<Appended, PartitionError>,
@@ -67,6 +84,7 @@ impl Order<'_> {
             // The producer must resolve a permanent error first, as if the log knew it.
             Some(refused) if follows(header, refused) => Ok(outcome?),
             _ if 0 <= last && self.may_have_a_successor(partition) => Err(Error::MayBeReplaced),
+            _ if 0 <= last && self.gap_may_close(partition, header) => Err(Error::Overtaking),
             _ if 0 <= last => Ok(outcome?),
             Some(refused) if is_repeated(header, refused.last_sequence) => {
                 Ok(append(origin.into())?)
@@ -86,6 +104,7 @@ impl Order<'_> {
             let refused = RefusedBatch {
                 last_sequence: header.last_sequence(),
                 code: err.code(),
+                retries: self.retries,
             };
             self.broker
                 .lock_refused_batches()
@@ -94,13 +113,25 @@ impl Order<'_> {
     }
 
     /// Returns the producer's last refused batch, or the error that this batch inherits from it.
-    fn take_refused(&self, header: &Header) -> Result<Option<RefusedBatch>, Error> {
+    fn take_refused(&mut self, header: &Header) -> Result<Option<RefusedBatch>, Error> {
         let refused = self.broker.lock_refused_batches().remove(self.key(header));
+        self.retries = match refused {
+            Some(it) if follows(header, it) => it.retries,
+            Some(it) if is_repeated(header, it.last_sequence) => it.retries.saturating_add(1),
+            _ => 0,
+        };
         match refused.filter(|it| follows(header, *it)).map(|it| it.code) {
             Some(ErrorCode::UnknownProducerId) => Err(Error::SequenceReused),
             Some(code) if code.is_retriable() => Err(Error::Overtaking),
             _ => Ok(refused),
         }
+    }
+
+    /// A transactional producer need not wait: it aborts before it takes a new epoch.
+    fn gap_may_close(&self, partition: &Partition, header: &Header) -> bool {
+        !header.is_transactional()
+            && self.retries < GAP_RETRIES
+            && self.may_have_had_another_leader(partition)
     }
 
     fn may_have_had_another_leader(&self, partition: &Partition) -> bool {

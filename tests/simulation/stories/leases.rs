@@ -81,7 +81,7 @@ fn a_leader_that_is_cut_off_does_not_judge_sequences() {
         cut_off(1);
         until_equal(|| write(2, 1), None);
         assert_eq!(write(1, 2), Some(ErrorCode::NotLeaderOrFollower));
-        assert_eq!(write(2, 9), Some(ErrorCode::OutOfOrderSequenceNumber));
+        until_equal(|| write(2, 9), Some(ErrorCode::OutOfOrderSequenceNumber));
     });
 }
 
