@@ -352,10 +352,13 @@ fn neither_commits_nor_new_topics_use_up_the_disk() {
         it.topics[0].partitions[0].error_code
     });
     assert!(0 < metric(&nodes, "kafka_server_replicamanager_offlinereplicacount"));
-    while client.call(8, &commit("flood", 4000)).topics[0].partitions[0].error_code == 0 {}
+    // On XFS, the first refusal can end when the node has counted the preallocated space again.
+    until(|| {
+        while client.call(8, &commit("flood", 4000)).topics[0].partitions[0].error_code == 0 {}
+        nodes.log(1).contains("reserve is used up")
+    });
     let refused = client.call(7, &Client::new_topic("more", 1, &[]));
     assert_eq!(refused.topics[0].error_code, POLICY_VIOLATION);
-    nodes.until_told(&[1], "reserve is used up");
     assert!(0 < disk.usable_bytes());
 
     delete(&mut client, "flood");
