@@ -321,7 +321,7 @@ fn two_brokers(replicas: &[i32]) -> (TestBroker, TestBroker) {
 }
 
 /// Makes this broker the only replica.
-fn move_to(broker: &TestBroker, id: i32) {
+pub(crate) fn move_to(broker: &TestBroker, id: i32) {
     let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(id)]));
     let topic = ReassignableTopic::default()
         .with_name(topic_name("t"))

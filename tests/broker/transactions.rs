@@ -18,8 +18,9 @@ use kafka_protocol::messages::{
 use protocol::{batch::Builder, error::ErrorCode, messages::TxnOffsetCommitResponse};
 use uuid::Uuid;
 
-use crate::common::{
-    self, Client, TestBroker, fetch_request, produce_request, topic_name, wait::until,
+use crate::{
+    common::{self, Client, TestBroker, fetch_request, produce_request, topic_name, wait::until},
+    idempotence::move_to,
 };
 
 const SETTINGS: [(&str, &str); 3] = [
@@ -397,6 +398,22 @@ fn the_second_batch_of_a_producer_does_not_overtake_the_first() {
     assert_eq!(produce(0), (0, 0));
     assert_eq!(produce(1), (0, 1));
     assert_eq!(produce(3), overtaking);
+}
+
+/// An idempotent producer without transactions would get two retries first.
+#[test]
+fn a_new_leader_reports_a_gap_in_a_transaction_at_once() {
+    let first = TestBroker::start_with_controller(&SETTINGS);
+    let mut client = first.client();
+    client.create_topic("t", 1);
+    find_coordinators(&mut client);
+    let producer = Producer::new(&mut client, "p");
+    assert_eq!(producer.add(&mut client, "t", &[0]), [0]);
+    assert_eq!(producer.produce(&mut client, 9, ("t", 0), 0, "x"), (0, 0));
+    let second = first.join(&SETTINGS);
+    move_to(&second, 2);
+    let produced = producer.produce(&mut second.client(), 9, ("t", 0), 2, "x");
+    assert_eq!(produced, (ErrorCode::OutOfOrderSequenceNumber.code(), -1));
 }
 
 /// It would begin a transaction that nobody ends, and hold back all readers for good.
