@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -103,14 +104,34 @@ func (r *records) produceInTransactions() {
 			value = fmt.Sprint(written.Load())
 		}
 		Check(producer.BeginTransaction())
-		err := producer.ProduceSync(always, oneForEachPartition(transactionalTopic, value)...).FirstErr()
+		batch := oneForEachPartition(transactionalTopic, value)
+		err := producer.ProduceSync(always, batch...).FirstErr()
 		require(err == nil, "the transactional producer failed: %v", err)
 		// Most stops of a node then meet an open transaction.
 		time.Sleep(transactionPause)
 		err = producer.EndTransaction(always, kgo.TransactionEndTry(commits))
-		require(err == nil, "a transaction did not end: %v", err)
+		if _, isOfNetwork := errors.AsType[*net.OpError](err); isOfNetwork {
+			// franz-go can give up its search for the coordinator while a broker is down, and then allows only an abort.
+			// That has no effect if the commit has reached the coordinator.
+			Eventually(func() { Check(producer.EndTransaction(always, kgo.TryAbort)) })
+			commits = commits && isCommitted(batch[0])
+		} else {
+			require(err == nil, "a transaction did not end: %v", err)
+		}
 		if commits {
 			written.Add(1)
+		}
+	}
+}
+
+// isCommitted waits for the marker of the record's transaction. The ledger notices if another partition has the other outcome.
+func isCommitted(record *kgo.Record) bool {
+	start := map[string]map[int32]kgo.Offset{record.Topic: {record.Partition: kgo.NewOffset().At(record.Offset)}}
+	reader := application(kgo.ConsumePartitions(start))
+	defer reader.Close()
+	for {
+		for first := range reader.PollFetches(always).RecordsAll() {
+			return first.Offset == record.Offset
 		}
 	}
 }
