@@ -85,8 +85,9 @@ class Node:
     def has_logged(self, text: str) -> bool:
         return text in self.logs[-1].read_text(errors="replace")
 
-    def has_in_metadata_log(self, text: str) -> bool:
-        return any(text.encode() in segment.read_bytes() for segment in self.metadata.glob("*.log"))
+    def has_in_log(self, partitions: str, text: str) -> bool:
+        """`partitions` is a pattern for the names of their directories."""
+        return any(text.encode() in segment.read_bytes() for segment in self.metadata.parent.glob(f"{partitions}/*.log"))
 
     def until(self, what: str, holds: Callable[[], bool], timeout_s: float = run.WAIT_TIMEOUT) -> None:
         deadline = time.monotonic() + timeout_s

@@ -7,6 +7,7 @@
 //	steady SECONDS      fails if a leader or an ISR changes during this time
 //	active              prints the id of the active controller
 //	raised FEATURE N    expects this level of a feature from now on
+//	init-ids BROKER     sends InitProducerId for the transactional ids pending-N to this broker, and does not wait for the responses
 //	write-gap TIME      prints the longest time since TIME without an acknowledged write, on the worst partition
 //	admin-gap TIME      prints the longest time since TIME without an acknowledged change, on the worst broker
 //	next-change TIME    prints how long after TIME any broker acknowledged a change
@@ -66,6 +67,9 @@ func main() {
 			fmt.Println(metadata.activeController())
 		case "raised":
 			metadata.expect("feature "+words[1], words[2])
+			fmt.Println("ok")
+		case "init-ids":
+			initTransactionalIDs(int(number(1)))
 			fmt.Println("ok")
 		case "write-gap":
 			fmt.Println(longestGap(records.acknowledged[:], number(1)))

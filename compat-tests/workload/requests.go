@@ -4,6 +4,8 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"os"
 	"reflect"
 	"slices"
 	"time"
@@ -51,6 +53,19 @@ func send(broker *kgo.Broker, request kmsg.Request) (kmsg.Response, error) {
 		return nil, err
 	}
 	return response, kerr.ErrorForCode(errorCode(reflect.ValueOf(response).Elem()))
+}
+
+// Three consecutive ids belong to the three partitions of __transaction_state. Each has a connection of its own, because a broker
+// handles one request of a connection at a time.
+func initTransactionalIDs(broker int) {
+	for at := range 3 {
+		request := kmsg.NewPtrInitProducerIDRequest()
+		request.TransactionalID, request.TransactionTimeoutMillis = kmsg.StringPtr(fmt.Sprint("pending-", at)), 60_000
+		go func() {
+			_, err := send(connect()[broker-*firstBroker], request)
+			fmt.Fprintf(os.Stderr, "InitProducerId of %s: %v\n", *request.TransactionalID, err)
+		}()
+	}
 }
 
 func errorCode(value reflect.Value) (code int16) {
