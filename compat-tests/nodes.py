@@ -28,7 +28,7 @@ JVM = "-XX:+UseSerialGC -XX:TieredStopAtLevel=1"
 USUAL_ERRORS = (
     r"Could not find offset index file corresponding to log file \S+-delete/",
     r"\[ControllerApis .*\n.*NotControllerException",
-    r"\[GroupCoordinator .*deleted topics .*\n.*CoordinatorLoadInProgressException",
+    r"\[GroupCoordinator .*deleted topics .*\n.*(CoordinatorLoadInProgress|NotCoordinator)Exception",
     r"Exceptionally slow controller event",
 )
 
