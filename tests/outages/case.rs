@@ -29,7 +29,7 @@ const DISKS: [Disk; 8] = [
     Stopped, Killed, LostPower, Remounted, Empty, Backup, Snapshot, Never,
 ];
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Case {
     /// Of nodes 1, 2 and 3, as far as there are any.
     pub(crate) disks: Vec<Disk>,

@@ -26,7 +26,7 @@ mod stories;
 use std::{collections::BTreeMap, env, sync::Mutex, thread};
 
 use case::{Case, Disk::*};
-use cluster::{Cluster, Program};
+use cluster::{Cluster, Program, is_synced, min_isr};
 use judge::{Outcome, Step};
 
 #[test]
@@ -97,14 +97,14 @@ fn every_outage() {
 
 #[test]
 #[ignore = "make verify runs it"]
-fn apache_kafka_serves_all_records_of_no_partition_for_which_sordini_waits() {
+fn apache_kafka_serves_more_partitions_only_by_trusting_a_single_synced_log() {
     let cases = [
         Case::of(&[Killed, Killed, Killed]),
         Case::of(&[Killed, Killed, Never]),
         Case::of(&[LostPower, LostPower, LostPower]),
         Case::of(&[LostPower, LostPower, Never]),
         Case::of(&[LostPower, LostPower, Never]).with_behind(3),
-        Case::of(&[LostPower, LostPower, Never]).with_behind(1),
+        one_isr_member_returns(),
         Case::of(&[LostPower, LostPower, Broken]).with_behind(3),
         Case::of(&[Stopped, Stopped, Never]),
         Case::of(&[Stopped, Killed, Never]),
@@ -115,15 +115,25 @@ fn apache_kafka_serves_all_records_of_no_partition_for_which_sordini_waits() {
     ];
     run_all(cases.into(), 2, |case| {
         let served = |program| Some(judge::served_whole(Cluster::after(case, program, None)?));
-        let (ours, theirs) = (served(Program::Sordini)?, served(Program::Kafka)?);
+        let (ours, mut theirs) = (served(Program::Sordini)?, served(Program::Kafka)?);
         println!(
             "{case}: all records of {} partitions by sordini, of {} by Apache Kafka",
             ours.len(),
             theirs.len()
         );
+        if *case == one_isr_member_returns() {
+            assert!(ours.is_empty(), "{ours:?}");
+            theirs.retain(|it| !(is_synced(*it) && min_isr(*it) == 1));
+        }
         assert!(theirs.is_subset(&ours), "{:?}", theirs.difference(&ours));
         Some(())
     });
+}
+
+/// A known difference. sordini waits for node 3, because a snapshot of node 2 would look the same. With `min.insync.replicas=1`, Apache
+/// Kafka elects node 2 in some runs, and a synced topic then has all its records.
+fn one_isr_member_returns() -> Case {
+    Case::of(&[LostPower, LostPower, Never]).with_behind(1)
 }
 
 #[track_caller]
