@@ -1,9 +1,6 @@
 //! Witnesses, in the cases that have no limit of time. The others are in `tests/simulation/stories/silence.rs`.
 
-use std::{
-    sync::mpsc,
-    time::{Duration, Instant},
-};
+use std::sync::mpsc;
 
 use bytes::Bytes;
 use kafka_protocol::messages::{ApiVersionsRequest, MetadataRequest};
@@ -89,28 +86,4 @@ fn a_broker_responds_to_witnesses_while_all_its_workers_are_held_up() {
         assert!(matches!(other, Err(network::peer::Error::Closed { .. })));
     });
     workers.block_on(running.stop());
-}
-
-pub(crate) fn until_witnessed(nodes: &Nodes, victim: i32) {
-    for id in nodes.ids().filter(|id| *id != victim) {
-        nodes.until_told(&[id], &format!("is a witness of broker {victim}"));
-    }
-}
-
-/// Freezes a node, and returns how long `work` takes from then on.
-pub(crate) fn time_with_frozen(nodes: &Nodes, victim: i32, work: impl FnOnce()) -> Duration {
-    nodes.signal(victim, SIGSTOP);
-    let frozen = Instant::now();
-    work();
-    frozen.elapsed()
-}
-
-/// One of three runs must take less than 2 s, so that a busy machine fails no test. No request has a timeout below 4.5 s.
-#[track_caller]
-pub(crate) fn check_goes_on(run: impl Fn() -> Duration) {
-    let mut times = Vec::new();
-    while times.last().is_none_or(|it| Duration::from_secs(2) <= *it) {
-        assert!(times.len() < 3, "{times:?}");
-        times.push(run());
-    }
 }

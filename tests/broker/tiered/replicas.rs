@@ -1,6 +1,9 @@
 //! A tiered partition on three nodes: new replicas, new leaders, and histories that differ.
 
-use std::fs;
+use std::{
+    fs,
+    time::{Duration, Instant},
+};
 
 use hyper::Method;
 use kafka_protocol::messages::{
@@ -19,7 +22,7 @@ use super::{
     s3::{Fault, Request},
     until, until_equal,
 };
-use crate::{common::topic_name, silence};
+use crate::common::{nodes::Nodes, topic_name};
 
 #[test]
 fn a_replica_without_a_log_begins_at_the_leaders_local_start() {
@@ -146,7 +149,7 @@ fn a_copy_whose_last_record_commits_after_the_leader_has_given_up_stays() {
         .find(|it| it.0 != leader)
         .unwrap()
         .0;
-    silence::until_witnessed(&cluster.nodes, follower);
+    until_witnessed(&cluster.nodes, follower);
     let mut t = cluster.create_on("t", &[leader], &[]);
     cluster.s3().fail(Fault::HoldResponse, |it| {
         it.method == Method::PUT && it.key.ends_with(MANIFEST)
@@ -327,7 +330,7 @@ fn the_metadata_topic_is_replicated_never_expires_and_keeps_its_partition_count(
 
 #[test]
 fn a_round_goes_on_within_two_seconds_of_the_metadata_leaders_freeze() {
-    silence::check_goes_on(|| {
+    check_goes_on(|| {
         let mut cluster = Cluster::new(
             3,
             &["rlmm.config.remote.log.metadata.topic.num.partitions=1"],
@@ -337,9 +340,33 @@ fn a_round_goes_on_within_two_seconds_of_the_metadata_leaders_freeze() {
         let victim = cluster.describe(1, METADATA_TOPIC).partitions[0]
             .leader_id
             .0;
-        silence::until_witnessed(&cluster.nodes, victim);
+        until_witnessed(&cluster.nodes, victim);
         let mut t = cluster.create_on("t", &[1 + victim % 3], &[]);
         cluster.offload(&mut t, 1);
-        silence::time_with_frozen(&cluster.nodes, victim, || cluster.offload(&mut t, 1))
+        time_with_frozen(&cluster.nodes, victim, || cluster.offload(&mut t, 1))
     });
+}
+
+fn until_witnessed(nodes: &Nodes, victim: i32) {
+    for id in nodes.ids().filter(|id| *id != victim) {
+        nodes.until_told(&[id], &format!("is a witness of broker {victim}"));
+    }
+}
+
+/// Freezes a node, and returns how long `work` takes from then on.
+fn time_with_frozen(nodes: &Nodes, victim: i32, work: impl FnOnce()) -> Duration {
+    nodes.signal(victim, Signal::SIGSTOP);
+    let frozen = Instant::now();
+    work();
+    frozen.elapsed()
+}
+
+/// One of three runs must take less than 2 s, so that a busy machine fails no test. No request has a timeout below 4.5 s.
+#[track_caller]
+fn check_goes_on(run: impl Fn() -> Duration) {
+    let mut times = Vec::new();
+    while times.last().is_none_or(|it| Duration::from_secs(2) <= *it) {
+        assert!(times.len() < 3, "{times:?}");
+        times.push(run());
+    }
 }
