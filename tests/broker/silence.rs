@@ -23,9 +23,7 @@ fn the_last_in_sync_replica_of_a_topic_with_unclean_elections_keeps_its_session(
     nodes.start_all();
     let victim = 1 + nodes.active() % 3;
     let others = [1 + victim % 3, 1 + (victim + 1) % 3];
-    for id in others {
-        nodes.until_told(&[id], &format!("is a witness of broker {victim}"));
-    }
+    nodes.until_witnessed(victim);
     let unclean = [("unclean.leader.election.enable", "true")];
     nodes
         .client(victim)

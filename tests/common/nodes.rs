@@ -394,6 +394,14 @@ impl Nodes {
         path.exists()
     }
 
+    /// Returns when all other nodes are witnesses of this broker.
+    #[track_caller]
+    pub(crate) fn until_witnessed(&self, broker: i32) {
+        for id in self.ids().filter(|id| *id != broker) {
+            self.until_told(&[id], &format!("is a witness of broker {broker}"));
+        }
+    }
+
     /// Returns when the log of one of these nodes has this, whether they still run or not.
     #[track_caller]
     pub(crate) fn until_told(&self, ids: &[i32], text: &str) {

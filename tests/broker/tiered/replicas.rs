@@ -149,7 +149,7 @@ fn a_copy_whose_last_record_commits_after_the_leader_has_given_up_stays() {
         .find(|it| it.0 != leader)
         .unwrap()
         .0;
-    until_witnessed(&cluster.nodes, follower);
+    cluster.nodes.until_witnessed(follower);
     let mut t = cluster.create_on("t", &[leader], &[]);
     cluster.s3().fail(Fault::HoldResponse, |it| {
         it.method == Method::PUT && it.key.ends_with(MANIFEST)
@@ -340,17 +340,11 @@ fn a_round_goes_on_within_two_seconds_of_the_metadata_leaders_freeze() {
         let victim = cluster.describe(1, METADATA_TOPIC).partitions[0]
             .leader_id
             .0;
-        until_witnessed(&cluster.nodes, victim);
+        cluster.nodes.until_witnessed(victim);
         let mut t = cluster.create_on("t", &[1 + victim % 3], &[]);
         cluster.offload(&mut t, 1);
         time_with_frozen(&cluster.nodes, victim, || cluster.offload(&mut t, 1))
     });
-}
-
-fn until_witnessed(nodes: &Nodes, victim: i32) {
-    for id in nodes.ids().filter(|id| *id != victim) {
-        nodes.until_told(&[id], &format!("is a witness of broker {victim}"));
-    }
 }
 
 /// Freezes a node, and returns how long `work` takes from then on.
