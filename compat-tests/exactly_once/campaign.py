@@ -23,10 +23,12 @@ class Campaign:
     ports: list[int]
     broker: str
     clients: list[str]
+    workloads: list[str]
     kinds: list[str]
     seed: int
     event_count: int
     duration_s: float
+    timeout_s: int
     trace: bool
     keep: bool
 
@@ -47,14 +49,13 @@ class Campaign:
         stage = "the start"
         try:
             cluster = Cluster(processes, directory, self.setup, self.ports, self.broker)
-            cluster.start_clients(self.clients, trace=self.trace)
+            cluster.start_clients(self.clients, self.workloads, self.timeout_s, trace=self.trace)
             for _ in range(ROUND_EVENTS):
                 self.played += 1
                 kind = next(self.schedule)
                 stage = f"event {self.played}, {kind}"
                 say(f"{self.setup.name}: {stage}")
-                events.EVENTS[kind](cluster, self.random)
-                cluster.await_recovery()
+                events.play(kind, cluster, self.random)
                 if self.is_over() or cluster.size_bytes() > ROUND_SIZE_BYTES:
                     break
             stage = f"the last check, after {stage}"
@@ -65,4 +66,4 @@ class Campaign:
     def command(self) -> str:
         """The command that repeats the events so far."""
         return (f"{sys.argv[0]} --broker {self.broker} --setup {self.setup.name} --seed {self.seed} --events {max(self.played, 1)}"
-                f" --client {' '.join(self.clients)} --kind {' '.join(self.kinds)}")
+                f" --client {' '.join(self.clients)} --workload {' '.join(self.workloads)} --kind {' '.join(self.kinds)}")

@@ -5,11 +5,14 @@ import dataclasses
 import pathlib
 import signal
 import subprocess
+import time
 
 from nodes import HERE, JVM, Node, Program, run
 
 PROGRAM = "exactly_once/program"
-CLIENTS = ("java", "librdkafka", "franz-go")
+CLIENTS = ("java", "librdkafka", "franz-go", "sarama", "kafka-go", "kafka-python", "aiokafka", "kafkajs")
+# judge/workloads.go describes them.
+WORKLOADS = ("stream", "transactions", "idempotent", "acks-all", "acks-1", "offsets", "share")
 # Each of three nodes has a pair of ports, and so has its relay.
 PORT_PAIRS = 6
 
@@ -25,8 +28,11 @@ SETUPS = {setup.name: setup for setup in (
     Setup("one", 1, 0), Setup("one-delayed", 1, 20), Setup("three", 3, 0), Setup("three-delayed", 3, 20))}
 
 # Without these settings, a single node of Apache Kafka cannot create its internal topics.
-KAFKA_ALONE = dict.fromkeys(
-    ("offsets.topic.replication.factor", "transaction.state.log.replication.factor", "transaction.state.log.min.isr"), "1")
+KAFKA_ALONE = dict.fromkeys((
+    "offsets.topic.replication.factor", "transaction.state.log.replication.factor", "transaction.state.log.min.isr",
+    "share.coordinator.state.topic.replication.factor", "share.coordinator.state.topic.min.isr"), "1")
+# With the default of 15 s, the first reading of the compacted topic would have to wait for the cleaner.
+EAGER_CLEANER = {"log.cleaner.backoff.ms": "1000"}
 # The settings that docs/cluster.md starts with. With an ISR of one, a crash may lose acknowledged records.
 REPLICATED = {"default.replication.factor": "3", "min.insync.replicas": "2"}
 
@@ -38,15 +44,16 @@ class Cluster:
         self.nodes = [Node(directory, at + 1, "broker,controller", next(free)) for at in range(setup.node_count)]
         self.advertised_ports = {node: self.start_relay(node, next(free)) if setup.round_trip_ms else node.port for node in self.nodes}
         for node in self.nodes:
-            node.configure(self.settings(node))
+            node.configure(self.settings(node) | EAGER_CLEANER)
             processes.callback(node.stop, signal.SIGKILL)
         self.start(self.nodes)
 
-    def start_clients(self, clients: list[str], *, trace: bool) -> None:
+    def start_clients(self, clients: list[str], workloads: list[str], timeout_s: int, *, trace: bool) -> None:
         self.judge = Program(
             self.processes, self.nodes[0], PROGRAM, BOOTSTRAP=",".join(f"127.0.0.1:{port}" for port in self.advertised_ports.values()),
-            REPLICAS=str(len(self.nodes)), CLIENTS=" ".join(clients), LOGS=str(self.directory), TRACE="1" if trace else "")
-        self.await_recovery()
+            REPLICAS=str(len(self.nodes)), CLIENTS=" ".join(clients), WORKLOADS=" ".join(workloads), TIMEOUT=f"{timeout_s}s",
+            LOGS=str(self.directory), TRACE="1" if trace else "")
+        self.await_recovery(is_outage=False, may_lose_acks_1=False)
 
     def start(self, nodes: list[Node]) -> None:
         for node in nodes:
@@ -54,8 +61,9 @@ class Cluster:
         for node in nodes:
             node.until(f"node {node.id} listens", node.listens, run.START_TIMEOUT)
 
-    def restart(self, nodes: list[Node], how: signal.Signals) -> None:
+    def restart(self, nodes: list[Node], how: signal.Signals, last_delay_s: float = 0) -> None:
         for node in nodes:
+            time.sleep(last_delay_s if node is nodes[-1] else 0)
             node.send(how)
         for node in nodes:
             # `Node.stop` would send a second signal. Without a quorum, Apache Kafka takes five minutes to stop.
@@ -63,9 +71,11 @@ class Cluster:
             node.process.wait(run.START_TIMEOUT if self.broker == "kafka" else run.WAIT_TIMEOUT)
         self.start(nodes)
 
-    def await_recovery(self) -> None:
+    def await_recovery(self, *, is_outage: bool, may_lose_acks_1: bool) -> None:
         self.judge.require("in-sync")
-        self.judge.require("progress")
+        if is_outage:
+            self.judge.require("outage")
+        self.judge.require("progress lossy" if may_lose_acks_1 else "progress")
 
     def size_bytes(self) -> int:
         # du also prints the sum if a file vanishes meanwhile.

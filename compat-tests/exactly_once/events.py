@@ -8,6 +8,11 @@ from random import Random
 from exactly_once.cluster import Cluster, Setup
 
 
+def restart_all(cluster: Cluster, random: Random) -> None:
+    """The signals rarely reach the nodes at one instant. The last one then gets partitions whose coordinators are unavailable."""
+    cluster.restart(random.sample(cluster.nodes, len(cluster.nodes)), signal.SIGTERM, last_delay_s=random.uniform(0, 1))
+
+
 def rolling_restart(cluster: Cluster, random: Random) -> None:
     """An operator waits for full ISRs before the next node, but not for the clients."""
     for node in random.sample(cluster.nodes, len(cluster.nodes)):
@@ -25,7 +30,7 @@ def freeze(cluster: Cluster, random: Random) -> None:
 
 EVENTS: dict[str, Callable[[Cluster, Random], None]] = {
     "restart": lambda cluster, random: cluster.restart([random.choice(cluster.nodes)], signal.SIGTERM),
-    "restart-all": lambda cluster, _: cluster.restart(cluster.nodes, signal.SIGTERM),
+    "restart-all": restart_all,
     "rolling-restart": rolling_restart,
     "kill": lambda cluster, random: cluster.restart([random.choice(cluster.nodes)], signal.SIGKILL),
     "freeze": freeze,
@@ -33,8 +38,20 @@ EVENTS: dict[str, Callable[[Cluster, Random], None]] = {
     "move": lambda cluster, random: cluster.judge.require("move", random.randrange(1000)),
     "new-topic": lambda cluster, _: cluster.judge.require("new-topic"),
     "delete-records": lambda cluster, _: cluster.judge.require("delete-records"),
+    "refusal": lambda cluster, _: cluster.judge.require("refusal"),
+    "read-compacted": lambda cluster, _: cluster.judge.require("read-compacted"),
 }
 NEED_SEVERAL_NODES = ("restart-all", "rolling-restart", "election", "move")
+# In these events a leader stops without handing its partitions over.
+UNPLANNED = ("restart-all", "kill", "freeze")
+
+
+def play(kind: str, cluster: Cluster, random: Random) -> None:
+    EVENTS[kind](cluster, random)
+    cluster.await_recovery(
+        is_outage=kind in ("restart-all", "kill") or (kind == "restart" and len(cluster.nodes) == 1),
+        # Apache Kafka also loses such records in a planned change of leader.
+        may_lose_acks_1=kind in UNPLANNED or cluster.broker == "kafka")
 
 
 def possible(kinds: list[str], setup: Setup) -> list[str]:

@@ -1,61 +1,41 @@
-// The client with franz-go. ../judge/clients.go describes its input, its records and its reports.
+// The client with franz-go.
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"log"
 	"os"
-	"sync/atomic"
 	"time"
 
+	"compat/exactly_once/harness"
 	. "compat/talk"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-var (
-	always      = context.Background()
-	firstTopic  string
-	newestTopic atomic.Value
-	stopping    atomic.Bool
-)
+var always = context.Background()
 
 func main() {
-	input := bufio.NewScanner(os.Stdin)
-	input.Scan()
-	firstTopic = input.Text()
-	newestTopic.Store(firstTopic)
-	for index, name := range os.Args[1:] {
-		go produce(index, name)
-	}
-	members := []*kgo.Client{startMember("member-1"), startMember("member-2")}
-	for input.Scan() {
-		newestTopic.Store(input.Text())
-		for _, member := range members {
-			member.AddConsumeTopics(input.Text())
-		}
-	}
-	stopping.Store(true)
-	select {}
+	harness.Serve(harness.Library{Run: run, Consume: consume, NewSender: newSender, ReadCompacted: readCompacted})
 }
 
-func startMember(name string) *kgo.Client {
-	member := connect(name, kgo.ConsumerGroup("franz-go"), kgo.ConsumeTopics(firstTopic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+func consume() {
+	topics, subscription := harness.Topics()
+	member := connect("member", kgo.ConsumerGroup(harness.Group), kgo.ConsumeTopics(topics...), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	go func() {
 		for {
-			member.PollFetches(always).EachPartition(report)
+			<-subscription.Done()
+			topics, subscription = harness.Topics()
+			member.AddConsumeTopics(topics...)
 		}
 	}()
-	return member
+	for {
+		poll(member).EachPartition(report)
+	}
 }
 
 func report(fetched kgo.FetchTopicPartition) {
-	if fetched.Err != nil {
-		// franz-go goes on after any error of a poll. The judge notices if the group skips a record or stalls.
-		log.Printf("%s-%d: %v", fetched.Topic, fetched.Partition, fetched.Err)
-	}
 	records, first := fetched.Records, 0
 	for at, record := range records {
 		if at+1 == len(records) || records[at+1].Offset != record.Offset+1 {
@@ -65,11 +45,43 @@ func report(fetched kgo.FetchTopicPartition) {
 	}
 }
 
+func share(name string) {
+	member := connect(name, kgo.ShareGroup(name), kgo.ConsumeTopics(harness.QueueTopic))
+	for {
+		poll(member).EachRecord(func(record *kgo.Record) { fmt.Println("shared", record.Partition, record.Offset) })
+	}
+}
+
+func readCompacted(yield func(int64, []byte) bool) {
+	reader := connect("reader", kgo.ConsumeTopics(harness.CompactedTopic))
+	defer reader.Close()
+	for {
+		for record := range poll(reader).RecordsAll() {
+			if !yield(record.Offset, record.Value) {
+				return
+			}
+		}
+	}
+}
+
+// poll only logs errors, because franz-go goes on after each. The judge notices if a consumer skips a record or stalls.
+func poll(consumer *kgo.Client) kgo.Fetches {
+	fetches := consumer.PollFetches(always)
+	fetches.EachError(func(topic string, partition int32, err error) { log.Printf("poll: %s-%d: %v", topic, partition, err) })
+	return fetches
+}
+
 func connect(name string, options ...kgo.Opt) *kgo.Client {
+	return Must(kgo.NewClient(settings(name, options...)...))
+}
+
+func settings(name string, options ...kgo.Opt) []kgo.Opt {
 	level := kgo.LogLevelWarn
-	if os.Getenv("TRACE") != "" {
+	if harness.IsTraced {
 		level = kgo.LogLevelDebug
 	}
 	logger := kgo.BasicLogger(os.Stderr, level, func() string { return time.Now().Format("15:04:05.000 ") + name + " " })
-	return Must(kgo.NewClient(append(options, kgo.SeedBrokers(Bootstrap...), kgo.WithLogger(logger))...))
+	// Unlike most clients, franz-go ignores a record's partition by default.
+	partitioner := kgo.RecordPartitioner(kgo.ManualPartitioner())
+	return append(options, kgo.SeedBrokers(Bootstrap...), kgo.WithLogger(logger), partitioner)
 }

@@ -25,9 +25,9 @@ type (
 	assignment     map[ledger.TopicPartition][]int32
 )
 
-func createTopic(topic string) {
+func createTopic(topic string, partitionCount int32, configs map[string]*string) {
 	await(func() error {
-		_, err := admin.CreateTopic(always, ledger.PartitionCount, -1, nil, topic)
+		_, err := admin.CreateTopic(always, partitionCount, -1, configs, topic)
 		if errors.Is(err, kerr.TopicAlreadyExists) {
 			return nil // An earlier attempt has lost its response.
 		}

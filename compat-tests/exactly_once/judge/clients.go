@@ -7,10 +7,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 
 	"compat/exactly_once/ledger"
 	. "compat/talk"
@@ -18,72 +20,135 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// The producers of each client. Only the trickle pauses between records: librdkafka keeps several batches of a partition in flight only
-// if they are small. Transactions have 4 to 4,096 records. Every fourth is aborted, in turn after a flush and with batches in flight.
-var producers = []string{"bulk", "trickle", "transactional-1", "transactional-2"}
-
-// A client is a process with the producers that its arguments name, and a group of two consumers.
+// A client is a process with one library. Its arguments are its name and each [application].
 //
-// Each line of its input is a new topic, and the end of the input stops the producers. They write to the first and the newest topic in
-// turn, and the group reads all topics. A value has the fields of a [ledger.Record]: a byte for the producer's index, and four each,
-// big-endian, for the transaction and the number. Padding may follow. The client prints these reports:
+// Its producers write to its first topic, NAME.0, and to its newest one. Its group, NAME, has two consumers and reads all its topics.
+// A value has the fields of a [ledger.Record]: a byte for the producer's index, and four each, big-endian, for the transaction and the
+// number. Padding may follow. The client takes these commands, and stops its producers at the end of its input:
+//
+//	topic TOPIC    this is now the newest topic
+//	refusal        see [checkRefusals]
+//	read END       see [compactedLog.checkReaders]
+//	outage         a node was killed or all nodes were down, and the cluster is whole again
+//
+// It prints these reports:
 //
 //	ended PRODUCER COUNT                  the next transaction has committed COUNT records, or is aborted if COUNT is 0
-//	failed PRODUCER                       an abortable error has ended the next transaction
+//	failed PRODUCER                       an error that is a habit of the library has ended the next transaction
 //	in-doubt PRODUCER COUNT               the commit of the next transaction has got no response
 //	stopped PRODUCER
 //	consumed TOPIC PARTITION START END    the group has read the offsets from START to before END
+//	shared PARTITION OFFSET               the share group has got this record
+//	read OFFSET VALUE                     the command `read` has found this record
+//	done                                  the command `refusal` or `read` is complete
 //	fatal TEXT
 type client struct {
-	name   string
-	input  io.WriteCloser
-	reader *kgo.Client
-	topics []string
+	name         string
+	applications []application
+	input        io.WriteCloser
+	done         chan struct{}
+	reader       *kgo.Client
+	topics       []string
 	// The number of records that DeleteRecords has removed.
 	deleted map[ledger.TopicPartition]int64
 
 	mutex                                               sync.Mutex
 	ledger                                              *ledger.Ledger
+	shared                                              deliveries
+	reading                                             reading
 	endedCount, failedCount, inDoubtCount, stoppedCount int
 }
 
-func startClient(program, name string) *client {
-	var names []string
-	for _, producer := range producers {
-		names = append(names, name+"-"+producer)
+func newClient(name string) *client {
+	client := &client{
+		name: name, applications: applicationsOf(name), done: make(chan struct{}, 1), reader: newReader(),
+		deleted: map[ledger.TopicPartition]int64{}, ledger: ledger.New(),
 	}
-	process := exec.Command(program, append([]string{name}, names...)...)
-	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	process.Stderr = Must(os.Create(filepath.Join(os.Getenv("LOGS"), name+".log")))
-	input, reports := Must(process.StdinPipe()), Must(process.StdoutPipe())
-	Check(process.Start())
+	for _, application := range client.applications {
+		if application.workload == "share" {
+			createShareGroup(application.name)
+		} else {
+			client.ledger.AddProducer(application.name).MayRepeat = strings.HasPrefix(application.workload, "acks-")
+		}
+	}
+	return client
+}
 
-	client := &client{name: name, input: input, reader: newReader(), ledger: ledger.New(names), deleted: map[ledger.TopicPartition]int64{}}
-	client.addTopic()
+// startClients starts those at full speed last, and one at a time, because they would starve the start of the others.
+func startClients(program string, clients []*client) {
+	each(slices.DeleteFunc(slices.Clone(clients), (*client).runsAtFullSpeed), func(client *client) { client.start(program) })
+	for _, client := range clients {
+		if client.runsAtFullSpeed() {
+			client.start(program)
+		}
+	}
+}
+
+func (client *client) start(program string) {
+	arguments := []string{client.name}
+	for _, application := range client.applications {
+		arguments = append(arguments, application.String())
+	}
+	client.createTopic()
 	go client.followLog()
+
+	process := exec.Command(program, arguments...)
+	process.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
+	log := Must(os.Create(filepath.Join(os.Getenv("LOGS"), client.name+".log")))
+	process.Stderr = log
+	client.input = Must(process.StdinPipe())
+	reports := Must(process.StdoutPipe())
+	Check(process.Start())
 	go func() {
 		for lines := bufio.NewScanner(reports); lines.Scan(); {
 			Check(client.takeReport(lines.Text()))
 		}
-		panic(fmt.Sprintf("%s has exited: %v", name, process.Wait()))
+		panic(fmt.Sprintf("%s has exited: %v: see %s", client.name, process.Wait(), log.Name()))
 	}()
-	// A client takes all CPU time that it gets, and a starved node would be fenced. But a JVM with a low priority can take minutes to start.
-	client.awaitProgress()
-	Check(syscall.Setpriority(syscall.PRIO_PGRP, process.Process.Pid, min(ownNiceness()+5, 19)))
-	return client
+
+	// A client at full speed takes all CPU time that it gets, and a starved node would be fenced.
+	// The priority drops only after the start, which could otherwise take a JVM minutes.
+	client.awaitProducers(endOffsets(client.topics[0]))
+	niceness := ownNiceness() + 2
+	if client.runsAtFullSpeed() {
+		niceness += 3
+	}
+	Check(syscall.Setpriority(syscall.PRIO_PGRP, process.Process.Pid, min(niceness, 19)))
 }
 
 func ownNiceness() int { return 20 - Must(syscall.Getpriority(syscall.PRIO_PROCESS, 0)) }
 
-func (client *client) addTopic() {
+func (client *client) runsAtFullSpeed() bool {
+	return client.has("stream") || client.has("transactions")
+}
+
+func (client *client) has(workload string) bool {
+	return slices.ContainsFunc(client.applications, func(one application) bool { return one.workload == workload })
+}
+
+func (client *client) addTopic() { client.tell("topic", client.createTopic()) }
+
+func (client *client) createTopic() string {
 	topic := fmt.Sprintf("%s.%d", client.name, len(client.topics))
 	client.topics = append(client.topics, topic)
 	client.mutex.Lock()
 	client.ledger.AddTopic(topic)
 	client.mutex.Unlock()
-	createTopic(topic)
-	Must(fmt.Fprintln(client.input, topic))
+	createTopic(topic, ledger.PartitionCount, nil)
 	client.reader.AddConsumeTopics(topic)
+	return topic
+}
+
+func (client *client) tell(command ...any) { Must(fmt.Fprintln(client.input, command...)) }
+
+// call sends a command, and waits until it is complete.
+func (client *client) call(command ...any) {
+	client.tell(command...)
+	select {
+	case <-client.done:
+	case <-time.After(timeout):
+		panic(fmt.Sprintf("after %v: no progress: %s has not completed the command %v", timeout, client.name, command))
+	}
 }
 
 func (client *client) takeReport(line string) error {
@@ -101,14 +166,20 @@ func (client *client) takeReport(line string) error {
 	case "in-doubt":
 		client.inDoubtCount++
 		return client.ledger.Producers[number(1)].InDoubt(number(2))
-	case "stopped":
-		client.stoppedCount++
-		return nil
 	case "consumed":
 		return client.ledger.Partitions[ledger.TopicPartition{Topic: words[1], Partition: int32(number(2))}].Consumed(number(3), number(4))
+	case "stopped":
+		client.stoppedCount++
+	case "shared":
+		client.shared.add(int32(number(1)), number(2))
+	case "read":
+		client.reading = append(client.reading, entry{number(1), words[2]})
+	case "done":
+		client.done <- struct{}{}
 	default:
 		return fmt.Errorf("%s: %s", client.name, line)
 	}
+	return nil
 }
 
 func statistics(clients []*client) string {
@@ -118,7 +189,7 @@ func statistics(clients []*client) string {
 		for _, checked := range client.checked() {
 			count += checked.count
 		}
-		parts = append(parts, fmt.Sprintf("%s: %d records, %d transactions, %d failed, %d in doubt",
+		parts = append(parts, fmt.Sprintf("%s: %d records, %d transactions and rounds, %d failed, %d in doubt",
 			client.name, count, client.endedCount, client.failedCount, client.inDoubtCount))
 	}
 	return strings.Join(parts, "; ")

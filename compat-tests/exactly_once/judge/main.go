@@ -3,11 +3,15 @@
 // It reads a command from each line of its input, and responds with a line of JSON. It panics at the first fault.
 //
 //	in-sync           waits until every broker reports full ISRs
-//	progress          waits until every producer has a new committed record in each partition of its first topic
+//	progress          waits until every producer, group and share group has done new work in each partition of its first topic
+//	progress lossy    does the same, and excuses the records that have been lost so far with acks=1
+//	outage            lets each [client] replace the producers that hang after an outage
 //	election          gives each partition another leader, in the internal topics too
 //	move N            gives a quarter of the partitions, which N selects, a new replica as their leader
 //	new-topic         creates a topic for each client, whose producers write to it at once
 //	delete-records    deletes the records that have been checked
+//	refusal           has each client write after records that the broker refuses
+//	read-compacted    has each client read a compacted topic from its start
 //	finish            stops the producers, checks the remaining records, and responds with statistics
 package main
 
@@ -27,28 +31,32 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-const (
-	backoff = 50 * time.Millisecond
-	// A group can wait 45 s for the session of a lost member, and a transaction 60 s for its timeout.
-	timeout = 150 * time.Second
-)
+const backoff = 50 * time.Millisecond
 
-var always = context.Background()
+var (
+	always  = context.Background()
+	timeout = Must(time.ParseDuration(os.Getenv("TIMEOUT")))
+)
 
 func main() {
 	awaitInSync()
+	createStrictTopic()
+	startQueue()
+	compacted := startCompactedLog()
 	var clients []*client
 	for _, name := range strings.Fields(os.Getenv("CLIENTS")) {
-		clients = append(clients, startClient(os.Args[1], name))
+		clients = append(clients, newClient(name))
 	}
-	each(clients, (*client).awaitGroup)
+	startClients(os.Args[1], clients)
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		response := "ok"
 		switch command, argument, _ := strings.Cut(input.Text(), " "); command {
 		case "in-sync":
 			awaitInSync()
 		case "progress":
-			each(clients, (*client).awaitProgress)
+			each(clients, func(client *client) { client.awaitProgress(argument == "lossy") })
+		case "outage":
+			each(clients, (*client).announceOutage)
 		case "election":
 			changeLeaders()
 		case "move":
@@ -57,6 +65,10 @@ func main() {
 			each(clients, (*client).addTopic)
 		case "delete-records":
 			each(clients, (*client).deleteRecords)
+		case "refusal":
+			checkRefusals(clients)
+		case "read-compacted":
+			compacted.checkReaders(clients)
 		case "finish":
 			each(clients, (*client).finish)
 			response = statistics(clients)
@@ -97,5 +109,6 @@ func connect(options ...kgo.Opt) *kgo.Client {
 		kgo.RetryBackoffFn(func(int) time.Duration { return backoff }),
 		kgo.MetadataMinAge(2*backoff),
 		kgo.AlwaysRetryEOF(),
+		kgo.UnknownTopicRetries(-1),
 	)...))
 }

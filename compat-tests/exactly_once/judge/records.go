@@ -35,36 +35,6 @@ func (client *client) followLog() {
 	}
 }
 
-// awaitProgress also waits for the records of all transactions that have ended, so that a torn one is found at its event.
-func (client *client) awaitProgress() {
-	ends := endOffsets(client.topics[0])
-	for index, producer := range client.ledger.Producers {
-		var endedCount int64
-		client.await(func() error {
-			for id, end := range ends {
-				if client.ledger.Partitions[id].Last[index].Offset < end {
-					return fmt.Errorf("no progress: %s has no committed record in %s from offset %d on", producer.Name, id, end)
-				}
-			}
-			endedCount = producer.EndedCount
-			return nil
-		})
-		client.await(func() error { return producer.UnmatchedBelow(endedCount) })
-	}
-}
-
-// awaitGroup waits until the group has read from every partition. Otherwise the events could keep it from ever forming.
-func (client *client) awaitGroup() {
-	await(func() error {
-		for id, checked := range client.checked() {
-			if checked.count == 0 {
-				return fmt.Errorf("no progress: the group has read nothing of %s", id)
-			}
-		}
-		return nil
-	})
-}
-
 func (client *client) deleteRecords() {
 	var offsets kadm.Offsets
 	for id, checked := range client.checked() {
@@ -80,11 +50,16 @@ func (client *client) deleteRecords() {
 func (client *client) finish() {
 	Check(client.input.Close())
 	client.await(func() error {
-		if client.stoppedCount < len(producers) {
+		if client.stoppedCount < len(client.ledger.Producers) {
 			return fmt.Errorf("only %d producers of %s have stopped", client.stoppedCount, client.name)
 		}
 		return client.ledger.Unmatched()
 	})
+	client.awaitOffsets(func(committed, stored int64) bool { return committed == stored })
+	if client.has("share") {
+		ends := endOffsets(queueTopic)
+		client.await(func() error { return client.shared.cover(client.name, ends) })
+	}
 	counts := recount(client.topics)
 	for id, checked := range client.checked() {
 		if expected := checked.count - client.deleted[id]; counts[id] != expected {

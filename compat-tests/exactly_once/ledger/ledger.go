@@ -20,7 +20,7 @@ type TopicPartition struct {
 func (id TopicPartition) String() string { return fmt.Sprintf("%s-%d", id.Topic, id.Partition) }
 
 // A Record with the number n belongs in partition n % PartitionCount. A transaction numbers its records in each topic from 0.
-// All records of a producer without transactions count as its transaction 0.
+// A producer without transactions reports groups of acknowledged records, which count as its transactions.
 type Record struct {
 	Producer                    int
 	Transaction, Number, Offset int64
@@ -38,12 +38,13 @@ type Ledger struct {
 	Partitions map[TopicPartition]*Partition
 }
 
-func New(producers []string) *Ledger {
-	ledger := &Ledger{Partitions: map[TopicPartition]*Partition{}}
-	for _, name := range producers {
-		ledger.Producers = append(ledger.Producers, &Producer{Name: name, unmatched: map[int64]*transaction{}})
-	}
-	return ledger
+func New() *Ledger { return &Ledger{Partitions: map[TopicPartition]*Partition{}} }
+
+// AddProducer must precede the first call of AddTopic.
+func (ledger *Ledger) AddProducer(name string) *Producer {
+	producer := &Producer{Name: name, unmatched: map[int64]*transaction{}}
+	ledger.Producers = append(ledger.Producers, producer)
+	return producer
 }
 
 func (ledger *Ledger) AddTopic(topic string) {

@@ -27,6 +27,10 @@ func TestEachFaultIsFound(t *testing.T) {
 		{"a transaction lacks a partition", "lost or torn", []step{ended(3), stored(0, 0, 0), stored(0, 2, 0)}},
 		{"a record appears after its abort", "aborted but visible", []step{ended(0), ended(1), stored(0, 0, 0)}},
 		{"a record appears before its abort", "aborted but visible", []step{stored(0, 0, 0), ended(0)}},
+		{"a retry without idempotence is appended", "", []step{mayRepeat, stored(0, 0, 0), stored(0, 0, 1), ended(1), consumed(0, 2)}},
+		{"a retry does not make up for a loss", "lost or torn", []step{mayRepeat, stored(0, 0, 0), stored(0, 0, 1), ended(2)}},
+		{"a loss is excused", "", []step{ended(1), ended(1), stored(1, 0, 0), excuseLosses, consumed(0, 1)}},
+		{"a loss follows the excuse", "lost or torn", []step{ended(1), stored(0, 0, 0), excuseLosses, ended(1)}},
 		{"the group skips a record", "skipped", []step{stored(0, 0, 0), stored(0, 4, 1), consumed(1, 2)}},
 		{"the group misses the last record", "unread", []step{stored(0, 0, 0), ended(1)}},
 		{"the group reads an aborted record", "not committed", []step{consumed(0, 1), stored(1, 0, 2)}},
@@ -38,7 +42,8 @@ func TestEachFaultIsFound(t *testing.T) {
 }
 
 func firstFault(steps []step) (fault string) {
-	ledger := New([]string{"producer"})
+	ledger := New()
+	ledger.AddProducer("producer")
 	ledger.AddTopic("topic")
 	var err error
 	for _, step := range append(steps, (*Ledger).Unmatched) {
@@ -59,6 +64,16 @@ func stored(transaction, number, offset int64) step {
 
 func ended(count int64) step {
 	return func(ledger *Ledger) error { return ledger.Producers[0].Ended(count) }
+}
+
+func mayRepeat(ledger *Ledger) error {
+	ledger.Producers[0].MayRepeat = true
+	return nil
+}
+
+func excuseLosses(ledger *Ledger) error {
+	ledger.Producers[0].ExcuseLosses()
+	return nil
 }
 
 func inDoubt(count int64) step {

@@ -19,6 +19,10 @@ type Partition struct {
 // Stored takes the next committed record of the log.
 func (partition *Partition) Stored(record Record) error {
 	producer, last := partition.producers[record.Producer], partition.Last[record.Producer]
+	partition.stored.push(record.Offset, record.Offset+1)
+	if producer.MayRepeat && record.Transaction <= last.Transaction {
+		return partition.match()
+	}
 	expected := last.Number + PartitionCount
 	if record.Transaction > last.Transaction {
 		expected = int64(partition.id.Partition)
@@ -34,7 +38,6 @@ func (partition *Partition) Stored(record Record) error {
 	if err := producer.stored(partition.id, record); err != nil {
 		return err
 	}
-	partition.stored.push(record.Offset, record.Offset+1)
 	return partition.match()
 }
 

@@ -10,7 +10,11 @@ import (
 type Producer struct {
 	Name       string
 	EndedCount int64
-	unmatched  map[int64]*transaction
+	// MayRepeat is set for a producer without idempotence. Each of its transactions must have at most one record for a partition.
+	MayRepeat bool
+
+	unmatched                  map[int64]*transaction
+	newestStored, excusedBelow int64
 }
 
 type transaction struct {
@@ -35,10 +39,15 @@ func (producer *Producer) InDoubt(count int64) error {
 	return producer.Ended(count)
 }
 
+// ExcuseLosses allows records to be missing from the transactions before the newest one in the log.
+func (producer *Producer) ExcuseLosses() { producer.excusedBelow = producer.newestStored }
+
 // UnmatchedBelow describes the first transaction whose records differ from its report.
 func (producer *Producer) UnmatchedBelow(end int64) error {
 	for _, number := range slices.Sorted(maps.Keys(producer.unmatched)) {
-		if entry := producer.unmatched[number]; number < end && !(entry.isInDoubt && entry.storedCount == 0) {
+		entry := producer.unmatched[number]
+		isExcused := number < producer.excusedBelow || entry.isInDoubt && entry.storedCount == 0
+		if number < end && !isExcused {
 			return producer.mismatch("lost or torn", number)
 		}
 	}
@@ -48,6 +57,7 @@ func (producer *Producer) UnmatchedBelow(end int64) error {
 func (producer *Producer) stored(partition TopicPartition, record Record) error {
 	entry := producer.transaction(record.Transaction)
 	entry.storedCount++
+	producer.newestStored = max(producer.newestStored, record.Transaction)
 	if record.Number < PartitionCount {
 		entry.starts = append(entry.starts, fmt.Sprintf("%s@%d", partition, record.Offset))
 	}

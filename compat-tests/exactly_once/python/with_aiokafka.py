@@ -1,0 +1,87 @@
+"""The client with aiokafka. One event loop runs all its producers and consumers, and the harness's threads wait for it."""
+
+import asyncio
+import contextlib
+import threading
+from collections.abc import Coroutine, Generator, Iterator
+from typing import Any, TypeVar
+
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition  # type: ignore[import-untyped]
+from aiokafka.errors import KafkaError  # type: ignore[import-untyped]
+
+import harness
+from harness import BOOTSTRAP, Application, Record, Sender
+
+T = TypeVar("T")
+loop = asyncio.new_event_loop()
+
+
+def run(application: Application) -> None:
+    settings: dict[str, dict[str, object]] = {
+        "acks-1": {}, "idempotent": {"enable_idempotence": True}, "offsets": {"transactional_id": application.name}}
+    producer = wait(start(AIOKafkaProducer, **settings[application.workload]))
+    # aiokafka does not track a topic that it knows from its bootstrap. It would forget this one's leaders when it meets a new topic.
+    loop.call_soon_threadsafe(producer.client.add_topic, harness.FIRST_TOPIC)
+
+    async def write(round_number: int, records: list[Record]) -> str:
+        if application.workload != "offsets":
+            await send(producer, *records)
+            return application.ended(len(records))
+        await producer.begin_transaction()
+        await send(producer, *records)
+        await producer.send_offsets_to_transaction({TopicPartition(harness.FIRST_TOPIC, 0): round_number}, application.name)
+        if round_number % 4 == 3:
+            await producer.abort_transaction()
+            return application.ended(0)
+        await producer.commit_transaction()
+        return application.ended(len(records))
+
+    application.write_rounds(lambda round_number, records: wait(write(round_number, records)))
+
+
+@contextlib.contextmanager
+def new_sender() -> Iterator[Sender]:
+    producer = wait(start(AIOKafkaProducer, enable_idempotence=True))
+    yield lambda record: wait(send(producer, record))
+    wait(producer.stop())
+
+
+async def send(producer: AIOKafkaProducer, *records: Record) -> None:
+    await asyncio.gather(*[await producer.send(record.topic, record.value, record.key, record.partition) for record in records])
+
+
+async def consume() -> None:
+    # A leader can assign the group without the metadata of its topics. It assigns again only after a refresh, by default in five minutes.
+    member = await start(
+        AIOKafkaConsumer, group_id=harness.GROUP, isolation_level="read_committed", auto_offset_reset="earliest", metadata_max_age_ms=2000)
+    while True:
+        if member.subscription() != set(harness.topics):
+            member.subscribe(harness.topics.copy())
+        for records in (await member.getmany(timeout_ms=500)).values():
+            for record in records:
+                harness.report(f"consumed {record.topic} {record.partition} {record.offset} {record.offset + 1}")
+
+
+def read_compacted() -> Generator[tuple[int, bytes], None, None]:
+    reader = wait(start(AIOKafkaConsumer, harness.COMPACTED_TOPIC, auto_offset_reset="earliest"))
+    try:
+        while True:
+            record = wait(reader.getone())
+            yield record.offset, record.value
+    finally:
+        wait(reader.stop())
+
+
+async def start(kind: type, *topics: str, **settings: object) -> Any:
+    client = kind(*topics, bootstrap_servers=BOOTSTRAP.split(","), **settings)
+    await client.start()
+    return client
+
+
+def wait(coroutine: Coroutine[Any, Any, T]) -> T:
+    return asyncio.run_coroutine_threadsafe(coroutine, loop).result()
+
+
+if __name__ == "__main__":
+    threading.Thread(target=loop.run_forever, name="loop").start()
+    harness.serve(harness.Library(run, lambda: wait(consume()), new_sender, read_compacted, KafkaError))
