@@ -50,6 +50,7 @@ func main() {
 		"codec-of-topic":       codecOfTopic,
 		"keys-headers":         keysHeaders,
 		"tombstone":            tombstone,
+		"compacted-topic":      compactedTopic,
 		"big-message":          bigMessage,
 		"too-large":            tooLarge,
 		"consume-middle":       consumeMiddle,
@@ -73,7 +74,6 @@ func main() {
 		"group-migrate":              "only the classic protocol",
 		"group-lag":                  "it has no such call; kafka-tools does it",
 		"group-offsets-topic":        "kafka-tools does it",
-		"compacted-topic":            "others do it",
 		"txn-commit":                 "its writer has no transactions",
 		"txn-abort":                  "its writer has no transactions",
 		"txn-fencing":                "its writer has no transactions",
@@ -317,6 +317,29 @@ func tombstone(topic string) string {
 	seen := read(topic, 0, 0, 2)
 	Same(seen[0].Value == nil, true)
 	Same(len(seen[1].Value), 0)
+	return ""
+}
+
+func compactedTopic(topic string) string {
+	create(topic, 1, "cleanup.policy", "compact", "segment.bytes", "1048576", "min.cleanable.dirty.ratio", "0.01", "delete.retention.ms", "100")
+	var updates []kafka.Message
+	for number := range 200 {
+		for key := range 5 {
+			updates = append(updates, kafka.Message{Topic: topic, Key: fmt.Appendf(nil, "key-%d", key), Value: fmt.Append(nil, number)})
+		}
+	}
+	write(writer(), append(updates, kafka.Message{Topic: topic, Key: []byte("key-0")})...)
+	Eventually(func() {
+		// The active segment is never cleaned, so further records must roll it.
+		write(writer(), kafka.Message{Topic: topic, Key: []byte("filler"), Value: random(600_000)})
+		var first []string
+		for _, message := range read(topic, 0, kafka.FirstOffset, 5) {
+			if string(message.Key) != "filler" {
+				first = append(first, fmt.Sprintf("%d %s %s", message.Offset, message.Key, message.Value))
+			}
+		}
+		Same(first, []string{"996 key-1 199", "997 key-2 199", "998 key-3 199", "999 key-4 199"})
+	})
 	return ""
 }
 
