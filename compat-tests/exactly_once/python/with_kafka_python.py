@@ -13,6 +13,8 @@ from pipeline import Pipeline
 
 # The backoff doubles during an outage, by default up to 30 s.
 SETTINGS = {"bootstrap_servers": BOOTSTRAP, "reconnect_backoff_max_ms": 1000}
+# If a poll times out during the rebalance for a new subscription, kafka-python never completes that rebalance.
+POLL_TIMEOUT_MS = 300_000
 
 
 def run(application: Application) -> None:
@@ -69,7 +71,7 @@ def consume() -> None:
         if member.subscription() != set(harness.topics):
             member.subscribe(harness.topics.copy())
         try:
-            for record in itertools.chain(*member.poll(500).values()):
+            for record in itertools.chain(*member.poll(POLL_TIMEOUT_MS).values()):
                 harness.report(f"consumed {record.topic} {record.partition} {record.offset} {record.offset + 1}")
         except KafkaConnectionError as error:
             # The search for a coordinator passes on the failure of a metadata request.
