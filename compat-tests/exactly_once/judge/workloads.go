@@ -42,8 +42,7 @@ var (
 	share       = []application{{"share", "share", 0}}
 )
 
-// A client lacks a workload only if its library lacks the feature. A share consumer comes last, so that a producer's position is its
-// index in the ledger.
+// A share consumer comes last, so that a producer's position is its index in the ledger.
 var applicationsByClient = map[string][]application{
 	"java":         slices.Concat(fullSpeed, acks1, offsets, share),
 	"librdkafka":   slices.Concat(fullSpeed, acks1, busyOffsets, share),
