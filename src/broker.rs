@@ -16,7 +16,6 @@ mod parts;
 mod probes;
 mod reconfigure;
 mod refusals;
-pub(crate) mod refused_batches;
 mod rollout;
 mod subnet;
 
@@ -45,7 +44,6 @@ use self::{
     probes::Probes,
     reconfigure::Overrides,
     refusals::Refusals,
-    refused_batches::RefusedBatches,
 };
 use crate::{
     host::Host,
@@ -89,7 +87,6 @@ pub struct Broker {
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,
-    refused_batches: Mutex<RefusedBatches>,
 }
 
 impl Deref for Broker {
@@ -142,10 +139,6 @@ impl Broker {
 
     pub(crate) fn lock_fetch_sessions(&self) -> MutexGuard<'_, FetchSessions> {
         lock(&self.fetch_sessions)
-    }
-
-    pub(crate) fn lock_refused_batches(&self) -> MutexGuard<'_, RefusedBatches> {
-        lock(&self.refused_batches)
     }
 
     pub fn metrics(&self) -> &Metrics {

@@ -8,6 +8,8 @@ pub mod admission;
 pub mod lease;
 pub mod partition;
 pub mod partitions;
+#[doc(hidden)]
+pub mod refused_batches;
 mod released;
 pub mod replica;
 pub mod watermark;

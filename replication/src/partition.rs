@@ -22,12 +22,12 @@ mod resuming;
 mod suspending;
 
 use std::sync::{
-    Arc, OnceLock,
+    Arc, Mutex, MutexGuard, OnceLock,
     atomic::{AtomicBool, AtomicI32, AtomicI64, Ordering},
 };
 
 use arc_swap::{ArcSwap, Guard};
-use network::{disk_lock::DiskLock, run_queue::may_block};
+use network::{disk_lock::DiskLock, mutex::lock, run_queue::may_block};
 use protocol::batch::{Batch, Header};
 use storage::{
     aborted::Aborted,
@@ -50,6 +50,7 @@ use self::{
 };
 use crate::{
     admission::{Admitted, Rules},
+    refused_batches::RefusedBatches,
     replica::leader::Leader,
     watermark::{Waiter, Watermark},
 };
@@ -225,6 +226,7 @@ pub struct Partition {
     /// The node stops, so no follower will fetch any more.
     is_replication_over: AtomicBool,
     readers: Readers,
+    refused_batches: Mutex<RefusedBatches>,
 }
 
 impl Partition {
@@ -259,6 +261,7 @@ impl Partition {
             led_since: AtomicI32::new(NEVER),
             rules: ArcSwap::from_pointee(rules),
             readers: Readers::default(),
+            refused_batches: Mutex::default(),
         };
         let mut role = partition.role.lock();
         partition.apply_role(&mut role, &partition.leadership(), true, now);
@@ -433,6 +436,11 @@ impl Partition {
     ) -> Result<VerificationGuard, Error> {
         self.check_leader()?;
         Ok(self.log().announce(header, bumps, now)?)
+    }
+
+    #[doc(hidden)]
+    pub fn lock_refused_batches(&self) -> MutexGuard<'_, RefusedBatches> {
+        lock(&self.refused_batches)
     }
 
     /// Appends a transaction marker as the leader.

@@ -320,7 +320,8 @@ impl Request {
             let writes = topic.batches.into_iter();
             let writes: Vec<PartitionWrite> = writes
                 .map(|batch| {
-                    PartitionWrite::append(batch, (&topic.name, topic.id), acks, now, broker)
+                    let found = topic.found.as_deref().ok();
+                    PartitionWrite::append(batch, found, acks, now, broker, activity)
                 })
                 .collect();
             let name = match &topic.found {
@@ -578,17 +579,19 @@ impl Batch {
 impl PartitionWrite {
     fn append(
         batch: Batch,
-        topic: (&TopicName, Uuid),
+        topic: Option<&TopicPartitions>,
         acks: Acks,
         now: i64,
         broker: &Broker,
+        activity: Option<&Activity>,
     ) -> Self {
         let index = batch.index;
-        let mut order = Order::new(broker, topic, index);
+        let mut order = Order::new(broker, activity);
         let (partition, origin) = match batch.target {
             Ok(target) => target,
             Err(error) => {
-                order.note_refusal(&batch.records, &error);
+                let partition = topic.and_then(|it| it.get(index).ok());
+                order.note_refusal(partition.as_deref(), &batch.records, &error, now);
                 return Self {
                     index,
                     partition: None,
@@ -615,9 +618,12 @@ impl PartitionWrite {
                 .note(&partition, timestamp, now);
             Ok(appended)
         });
+        if let Err(err) = &appended {
+            order.note_refusal(Some(&partition), &batch.records, err, now);
+        }
         Self {
             index,
-            outcome: appended.inspect_err(|err| order.note_refusal(&batch.records, err)),
+            outcome: appended,
             size: batch.records.len(),
             partition: Some(partition),
         }

@@ -111,7 +111,6 @@ impl Broker {
             clients_faults: LogThrottle::default(),
             refusals: Mutex::default(),
             probes: Default::default(),
-            refused_batches: Mutex::default(),
         }))
     }
 }

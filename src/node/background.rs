@@ -300,6 +300,7 @@ fn unsuspended(broker: &Broker) -> impl Iterator<Item = Arc<Partition>> {
 fn expire_producers(broker: &Broker) {
     let now = clock::now();
     for partition in unsuspended(broker) {
+        partition.lock_refused_batches().expire(now);
         if let Err(err) = partition.log().expire_producers(now)
             && !matches!(err, Error::Gone { .. } | Error::Offline { .. })
         {

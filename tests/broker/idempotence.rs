@@ -19,6 +19,7 @@ use storage::{
     disk,
     log::{Log, Start},
 };
+use uuid::Uuid;
 
 use crate::common::{
     CONTROLLER, Client, TestBroker,
@@ -168,11 +169,59 @@ fn no_batch_overtakes_one_that_was_too_large() {
     let broker = TestBroker::start();
     let mut client = broker.client();
     client.create_topic_with("t", 1, &[("max.message.bytes", "100")]);
-    let mut large = Builder::new().producer(PRODUCER, 0, 0);
-    (0..2).for_each(|_| large.push(clock::now(), None, Some(&[0; 25]), &[]));
-    let response = client.produce("t", 0, large.build().unwrap().bytes().clone());
-    assert_eq!(outcome(&response), Err(MessageTooLarge));
-    assert_eq!(produce(&mut client, 2), Err(OutOfOrderSequenceNumber));
+    assert_eq!(produce_first(&mut client, 2, 25), Err(MessageTooLarge));
+    assert_eq!(produce(&mut client, 2), RETRY);
+    check_offsets(&broker, 0..3);
+}
+
+/// aiokafka gives up a refused batch, and goes on with the next sequence.
+#[test]
+fn a_producer_goes_on_after_its_first_record_was_refused_for_good() {
+    let broker = TestBroker::start();
+    let mut client = broker.client();
+    client.create_topic_with("t", 1, &[("max.message.bytes", "100")]);
+    assert_eq!(produce_first(&mut client, 1, 50), Err(MessageTooLarge));
+    assert_eq!([1, 2].map(|it| produce(&mut client, it)), [Ok(0), Ok(1)]);
+}
+
+#[test]
+fn a_producer_goes_on_after_its_first_record_had_no_key() {
+    let broker = TestBroker::start();
+    let mut client = broker.client();
+    client.create_topic_with("t", 1, &[("cleanup.policy", "compact")]);
+    assert_eq!(produce(&mut client, 0), Err(InvalidRecord));
+    let mut keyed = Builder::new().producer(PRODUCER, 0, 1);
+    keyed.push(clock::now(), Some(b"key"), Some(b"value"), &[]);
+    let response = client.produce("t", 0, keyed.build().unwrap().bytes().clone());
+    assert_eq!(outcome(&response), Ok(0));
+}
+
+#[test]
+fn a_producer_that_does_not_split_a_large_first_batch_goes_on_at_its_first_retry() {
+    let broker = TestBroker::start();
+    let mut client = broker.client();
+    client.create_topic_with("t", 1, &[("max.message.bytes", "100")]);
+    assert_eq!(produce_first(&mut client, 2, 25), Err(MessageTooLarge));
+    assert_eq!([2, 2].map(|it| produce(&mut client, it)), [RETRY, Ok(0)]);
+}
+
+/// An unknown topic id has no ACLs, so any account can have its batches refused for it.
+#[test]
+fn the_refused_batches_of_another_client_let_no_batch_overtake() {
+    let broker = TestBroker::start();
+    let mut client = broker.client();
+    client.create_topic_with("t", 1, &[("max.message.bytes", "100")]);
+    assert_eq!(produce_first(&mut client, 2, 25), Err(MessageTooLarge));
+
+    let mut flood = request(0);
+    let topic = &mut flood.topic_data[0];
+    topic.topic_id = Uuid::from_u128(7);
+    let data = topic.partition_data.remove(0);
+    topic.partition_data = Vec::from_iter((0..110_000).map(|it| data.clone().with_index(it)));
+    let response = broker.client().call(13, &flood);
+    assert_eq!(outcome(&response), Err(UnknownTopicId));
+
+    assert_eq!(produce(&mut client, 2), RETRY);
     check_offsets(&broker, 0..3);
 }
 
@@ -343,6 +392,13 @@ fn check_offsets(broker: &TestBroker, sequences: Range<i32>) {
 
 fn produce(client: &mut Client, sequence: i32) -> Result<i64, ErrorCode> {
     outcome(&client.call(VERSION, &request(sequence)))
+}
+
+/// Sends the producer's first batch, with `count` values of `size` bytes.
+fn produce_first(client: &mut Client, count: usize, size: usize) -> Result<i64, ErrorCode> {
+    let mut first = Builder::new().producer(PRODUCER, 0, 0);
+    (0..count).for_each(|_| first.push(clock::now(), None, Some(&vec![0; size]), &[]));
+    outcome(&client.produce("t", 0, first.build().unwrap().bytes().clone()))
 }
 
 /// The record's timestamp is older than `producer.id.expiration.ms`.

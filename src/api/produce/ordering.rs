@@ -1,55 +1,52 @@
-//! The order of an idempotent producer's batches in flight, when one of them is refused.
+//! The order of an idempotent producer's batches in flight, when one of them is missing.
 //!
-//! The log alone would treat the next batch wrongly. It appends any batch of an unknown producer, and librdkafka then takes the refused
+//! The log alone would treat the next batch wrongly. It appends any batch of an unknown producer, and librdkafka then takes the missing
 //! one for delivered (KAFKA-15591). It refuses a known producer as out of order, and librdkafka then takes a new epoch, in which no
-//! partition recognises its retries. So a batch gets a retriable error instead:
+//! partition recognises its retries. There is one rule against both:
 //!
-//! - if it directly follows a batch that this broker has refused with a retriable error;
-//! - if earlier ones may have gone to the previous leader;
-//! - or if this broker has no lease, so that earlier ones may have gone to the next leader.
+//! **A batch behind a gap gets a retriable error while the missing batch may still come. Otherwise the log decides, as in Apache Kafka.**
 //!
-//! If the missing batch does not come, the log decides as Apache Kafka does. A producer that has expired therefore loses one retry, and
-//! one that has given up a batch up to [`GAP_RETRIES`]. Without a lease, the latter waits.
+//! The missing batch may come if it was refused with an error after which producers send it again: by this partition, or where the
+//! partition cannot know of it. It no longer may when the producer has retried without it.
 //!
 //! A batch in sequence costs nothing here, unless it begins a transaction.
 
-use std::hash::Hash;
+use std::sync::atomic::Ordering::Relaxed;
 
-use kafka_protocol::messages::TopicName;
 use protocol::{batch::Header, error::ErrorCode};
-use replication::partition::{Appended, Error as PartitionError, Partition};
+use replication::{
+    partition::{Appended, Error as PartitionError, Partition},
+    refused_batches::RefusedBatch,
+};
 use storage::{
     error::Error::OutOfOrderSequence,
     producers::{Checks, Origin, VerificationGuard},
 };
-use uuid::Uuid;
 
-use crate::{
-    broker::{Broker, refused_batches::RefusedBatch},
-    request::Error,
-};
+use crate::{broker::Broker, request::Error, services::activity::connection::Activity};
 
-/// The retries that a known producer gets to close a gap after a change of leader.
+/// The retries that a known producer gets to close a gap.
 ///
-/// librdkafka can write to the new leader before another of its threads has queued the refused batch again. Two back-offs give that
+/// librdkafka can write to a new leader before another of its threads has queued the refused batch again. Two back-offs give that
 /// thread 0.3 s. Sarama and the console producer retry three times, and need the last retry for a new epoch if the gap stays.
-const GAP_RETRIES: u8 = 2;
+const KNOWN_PRODUCER_RETRIES: u8 = 2;
 
-/// One batch for one partition. The topic is named as in the request, because this broker may not know it yet.
+/// An unknown producer has usually just expired, and may allow itself only one retry.
+const UNKNOWN_PRODUCER_RETRIES: u8 = 1;
+
+/// Keeps one batch in its producer's order.
 pub(super) struct Order<'a> {
     broker: &'a Broker,
-    topic: (&'a TopicName, Uuid),
-    index: i32,
+    connection: Option<&'a Activity>,
     /// As [`RefusedBatch::retries`]. It is 0 unless the batch is out of order.
     retries: u8,
 }
 
 impl<'a> Order<'a> {
-    pub(super) fn new(broker: &'a Broker, topic: (&'a TopicName, Uuid), index: i32) -> Self {
+    pub(super) fn new(broker: &'a Broker, connection: Option<&'a Activity>) -> Self {
         Self {
             broker,
-            topic,
-            index,
+            connection,
             retries: 0,
         }
     }
@@ -62,93 +59,108 @@ impl<'a> Order<'a> {
         append: impl Fn(Checks) -> Result<Appended, PartitionError>,
     ) -> Result<Appended, Error> {
         // In transaction version 1 the epoch outlives an abort, after which a client may reuse the sequences of batches that it has
-        // given up. A batch can then be in sequence for the log, although the one before it was refused.
+        // given up. The log then cannot see the gap that a refused batch leaves.
         let may_follow_abort = matches!(
             origin,
             Origin::Transaction { standing, bumps: false } if standing != VerificationGuard::Open
         );
         let mut refused = None;
         if may_follow_abort {
-            refused = self.take_refused(header)?;
+            refused = self.take_refused(partition, header);
+            match refused.filter(|it| follows(header, *it)) {
+                Some(it) if it.code == ErrorCode::UnknownProducerId => {
+                    return Err(Error::SequenceReused);
+                }
+                Some(it) if it.may_return => return Err(Error::Overtaking),
+                _ => (),
+            }
         }
-        let from_zero = Checks {
+        let outcome = append(Checks {
             origin,
             begins_at_zero: true,
-        };
-        let outcome = append(from_zero);
+        });
         let Err(PartitionError::Storage(OutOfOrderSequence { last, .. })) = outcome else {
             return Ok(outcome?);
         };
-        match refused.or(self.take_refused(header)?) {
-            _ if may_follow_abort && is_repeated(header, last) => Err(Error::SequenceReused),
-            // The producer must resolve a permanent error first, as if the log knew it.
-            Some(refused) if follows(header, refused) => Ok(outcome?),
-            _ if 0 <= last && self.may_have_a_successor(partition) => Err(Error::MayBeReplaced),
-            _ if 0 <= last && self.gap_may_close(partition, header) => Err(Error::Overtaking),
-            _ if 0 <= last => Ok(outcome?),
-            Some(refused) if is_repeated(header, refused.last_sequence) => {
-                Ok(append(origin.into())?)
-            }
-            _ if self.may_have_had_another_leader(partition) => Err(Error::Overtaking),
-            _ => Ok(append(origin.into())?),
+        if may_follow_abort && is_repeated(header, last) {
+            return Err(Error::SequenceReused);
         }
-    }
-
-    /// Notes that these records were not appended, for whatever reason.
-    pub(super) fn note_refusal(&self, records: &[u8], err: &Error) {
-        // A client without permission must not hold up the batches of another.
-        if !matches!(err, Error::Forbidden(_) | Error::NoTransactionalId)
-            && let Ok(header) = Header::parse(records)
-            && header.has_producer()
-        {
-            let refused = RefusedBatch {
-                last_sequence: header.last_sequence(),
-                code: err.code(),
-                retries: self.retries,
-            };
-            self.broker
-                .lock_refused_batches()
-                .insert(self.key(&header), refused);
+        let is_known = 0 <= last;
+        if is_known && self.may_have_a_successor(partition) {
+            return Err(Error::MayBeReplaced);
         }
-    }
-
-    /// Returns the producer's last refused batch, or the error that this batch inherits from it.
-    fn take_refused(&mut self, header: &Header) -> Result<Option<RefusedBatch>, Error> {
-        let refused = self.broker.lock_refused_batches().remove(self.key(header));
-        self.retries = match refused {
-            Some(it) if follows(header, it) => it.retries,
-            Some(it) if is_repeated(header, it.last_sequence) => it.retries.saturating_add(1),
-            _ => 0,
+        let may_come = match refused.or_else(|| self.take_refused(partition, header)) {
+            Some(refused) => refused.may_return,
+            None => self.may_have_missed_a_refusal(partition),
         };
-        match refused.filter(|it| follows(header, *it)).map(|it| it.code) {
-            Some(ErrorCode::UnknownProducerId) => Err(Error::SequenceReused),
-            Some(code) if code.is_retriable() => Err(Error::Overtaking),
-            _ => Ok(refused),
+        let retries_max = match is_known {
+            true => KNOWN_PRODUCER_RETRIES,
+            false => UNKNOWN_PRODUCER_RETRIES,
+        };
+        if may_come && self.retries < retries_max {
+            return Err(Error::Overtaking);
+        }
+        Ok(append(origin.into())?)
+    }
+
+    /// Notes that these records were not appended. `partition` is `None` if this broker lacks it, or if the client may not write to it.
+    pub(super) fn note_refusal(
+        &self,
+        partition: Option<&Partition>,
+        records: &[u8],
+        err: &Error,
+        now: i64,
+    ) {
+        let Some(header) = Header::parse(records).ok().filter(Header::has_producer) else {
+            return;
+        };
+        let code = err.code();
+        // The Java client splits a batch that is too large, and sends the parts with its sequences.
+        let may_be_split = code == ErrorCode::MessageTooLarge && 1 < header.record_count;
+        let refused = RefusedBatch {
+            producer_epoch: header.producer_epoch,
+            last_sequence: header.last_sequence(),
+            code,
+            may_return: code.is_retriable() || may_be_split,
+            retries: self.retries,
+            refused_at: now,
+        };
+        if let Some(partition) = partition {
+            let mut batches = partition.lock_refused_batches();
+            batches.insert(header.producer_id, refused);
+        } else if let Some(connection) = self.connection.filter(|_| refused.may_return) {
+            connection.has_missed_partition.store(true, Relaxed);
         }
     }
 
-    /// A transactional producer need not wait: it aborts before it takes a new epoch.
-    fn gap_may_close(&self, partition: &Partition, header: &Header) -> bool {
-        !header.is_transactional()
-            && self.retries < GAP_RETRIES
-            && self.may_have_had_another_leader(partition)
+    /// Returns the producer's last refused batch, if this batch follows it or is a retry.
+    fn take_refused(&mut self, partition: &Partition, header: &Header) -> Option<RefusedBatch> {
+        let refused = partition.lock_refused_batches().remove(header.producer_id);
+        let refused = refused.filter(|it| it.producer_epoch == header.producer_epoch)?;
+        if is_repeated(header, refused.last_sequence) {
+            self.retries = refused.retries.saturating_add(1);
+        } else if follows(header, refused) {
+            self.retries = refused.retries;
+        } else {
+            return None;
+        }
+        Some(refused)
     }
 
-    fn may_have_had_another_leader(&self, partition: &Partition) -> bool {
-        0 < partition.leadership().leader_epoch && 1 < self.broker.image().brokers.len()
+    /// Whether an earlier batch may have gone to another leader, or have come before this broker had the partition.
+    fn may_have_missed_a_refusal(&self, partition: &Partition) -> bool {
+        let has_had_another_leader =
+            0 < partition.leadership().leader_epoch && 1 < self.broker.image().brokers.len();
+        let came_early = self
+            .connection
+            .is_some_and(|it| it.has_missed_partition.load(Relaxed));
+        // A full table cannot count the retries, so they would never end.
+        (has_had_another_leader || came_early) && !partition.lock_refused_batches().is_full()
     }
 
+    /// Without a lease, the missing batch may be at the next leader. The producer must go there.
     fn may_have_a_successor(&self, partition: &Partition) -> bool {
         1 < partition.leadership().replicas.len() && self.broker.may_be_replaced()
-    }
-
-    fn key(&self, header: &Header) -> impl Hash {
-        (
-            self.topic,
-            self.index,
-            header.producer_id,
-            header.producer_epoch,
-        )
     }
 }
 

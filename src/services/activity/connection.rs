@@ -11,7 +11,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicI64, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -49,6 +49,8 @@ pub(crate) struct Activity {
     /// The responses that are not [for bootstrapping](is_for_bootstrap), and the sum of their requests' times in microseconds.
     served: [AtomicU64; 2],
     topics: [TopicSlot; TOPICS_MAX],
+    /// A batch was refused here for a partition that this broker did not have, so no partition knows of that refusal.
+    pub(crate) has_missed_partition: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -94,6 +96,7 @@ impl Activity {
             totals: Traffic::default(),
             served: Default::default(),
             topics: Default::default(),
+            has_missed_partition: AtomicBool::new(false),
             state: Mutex::new(State {
                 principal: Principal::anonymous(),
                 client_id: Box::default(),
