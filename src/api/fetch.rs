@@ -13,6 +13,7 @@
 //!   clients retry silently. Otherwise it gets CORRUPT_MESSAGE, which they report.
 //! - The first batch of the first partition with data is returned whole, whatever the limits are, so that a consumer can get past an
 //!   oversized batch. The last batch may be cut off anywhere, which consumers expect.
+//! - A consumer gets none of the batches that compaction has emptied, unless nothing else follows them.
 //! - A request with a last fetched epoch gets the diverging epoch if the logs have diverged (KIP-595), or OFFSET_OUT_OF_RANGE if they have
 //!   no epoch in common.
 //! - If a request names a partition twice, the partition is read once, at the last position given.
@@ -505,18 +506,19 @@ impl Waiting {
     ) -> FetchableTopicResponse {
         let inline_max = self.broker.config().sendfile_min_bytes;
         let partitions = reads.iter_mut().map(|read| {
-            read.response(inline_max, slices).unwrap_or_else(|err| {
-                let (partition, SessionEntry { key, position, .. }) =
-                    (read.partition.as_deref(), &read.entry);
-                let err = match partition {
-                    Some(partition) if !self.limits.is_repair => err.unless_repaired(partition),
-                    _ => err,
-                };
-                if err.is_ours() && !self.limits.is_repair {
-                    log_failure(&self.broker, partition, key, position.offset, &err);
-                }
-                error_response(key.index, &err, self.version, partition)
-            })
+            read.response(inline_max, &self.limits, slices)
+                .unwrap_or_else(|err| {
+                    let (partition, SessionEntry { key, position, .. }) =
+                        (read.partition.as_deref(), &read.entry);
+                    let err = match partition {
+                        Some(partition) if !self.limits.is_repair => err.unless_repaired(partition),
+                        _ => err,
+                    };
+                    if err.is_ours() && !self.limits.is_repair {
+                        log_failure(&self.broker, partition, key, position.offset, &err);
+                    }
+                    error_response(key.index, &err, self.version, partition)
+                })
         });
         let partitions: Vec<_> = partitions.collect();
         self.count(reads, &partitions);

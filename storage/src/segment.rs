@@ -74,6 +74,8 @@ pub(crate) struct Segment {
     /// A hash of its path. It keeps segments that were created together from rolling or being written back together.
     spread: u64,
     pub(crate) unchecked: Unchecked,
+    /// One of the batches that this process has written or checked has no records.
+    has_empty_batch: AtomicBool,
     /// The position and the size of the last huge batch that has failed its CRC. Its length is likely wrong, and clients retry it.
     pub(crate) huge_damaged: Mutex<(u64, usize)>,
     /// Producer state was loaded from its batches.
@@ -108,6 +110,7 @@ impl Segment {
             writeback_end: AtomicU64::new(0),
             spread: BuildHasherDefault::<DefaultHasher>::new().hash_one((place.dir(), base_offset)),
             unchecked,
+            has_empty_batch: AtomicBool::new(false),
             huge_damaged: Mutex::default(),
             was_replayed: AtomicBool::new(false),
             newest: Mutex::new(None),
@@ -137,6 +140,17 @@ impl Segment {
 
     pub(crate) fn set_size(&self, size: u64) {
         self.size.store(size, Ordering::Release);
+    }
+
+    /// Call it for each batch that is written or checked.
+    pub(crate) fn note_batch(&self, header: &Header) {
+        if header.record_count == 0 {
+            self.has_empty_batch.store(true, Ordering::Release);
+        }
+    }
+
+    pub(crate) fn has_empty_batch(&self) -> bool {
+        self.has_empty_batch.load(Ordering::Acquire)
     }
 
     /// The first batch that ends at or after `offset`, if it begins below the position `end`.

@@ -25,7 +25,7 @@ use protocol::{
     error::ErrorCode,
 };
 
-use crate::common::{Client, TestBroker, batch, topic_name};
+use crate::common::{Client, TestBroker, batch, topic_name, wait::until_equal};
 
 /// A segment has this many batches: [`Producer`]'s are a millisecond apart.
 const SEGMENT: usize = 40;
@@ -313,6 +313,57 @@ fn a_reader_of_a_compacted_topic_knows_all_there_is_to_know() {
             }
         }
         drop(program);
+    }
+}
+
+/// kafka-go panics on two empty batches in a row, and does not get past a response that has no other.
+#[test]
+fn a_consumer_gets_none_of_the_empty_batches_by_which_retries_are_recognised() {
+    const PRODUCERS: i32 = 6;
+    const UPDATES: i32 = 20;
+    let mut broker = TestBroker::start_with(&EAGER);
+    let mut client = broker.client();
+    client.create_topic_with("t", 1, &COMPACTED);
+    let first_time = Producer::new(0).time;
+    // The first batch of each producer has a key of its own, and its other ones are all outdated.
+    let update = |client: &mut Client, offset: i32| {
+        let (id, sequence) = (offset / UPDATES, offset % UPDATES);
+        let key = if sequence == 0 { id } else { -1 };
+        let mut batch = Builder::new().producer(id.into(), 0, sequence);
+        let time = first_time + i64::from(offset) + 1000 * i64::from(id / PRODUCERS);
+        batch.push(time, Some(&key.to_be_bytes()), Some(b"v"), &[]);
+        let response = client.produce("t", 0, batch.build().unwrap().bytes().clone());
+        response.responses[0].partition_responses[0].base_offset
+    };
+    let last = PRODUCERS * UPDATES;
+    for offset in 0..=last {
+        assert_eq!(update(&mut client, offset), i64::from(offset));
+    }
+    let mut kept = Vec::from_iter((0..=i64::from(last)).step_by(UPDATES as usize));
+    kept.insert(kept.len() - 1, i64::from(last) - 1);
+    let offsets_from = |client: &mut Client, mut next: i64| {
+        let mut found = Vec::new();
+        while next <= i64::from(last) {
+            for batch in Batch::split(fetch(client, "t", next)).unwrap() {
+                assert_eq!(batch.header().record_count, 1, "after offset {next}");
+                found.push(batch.header().base_offset);
+                next = batch.header().next_offset();
+            }
+        }
+        found
+    };
+    until_equal(|| offsets_from(&mut client, 0), kept.clone());
+
+    for _ in ["compacted by this process", "found on the disk"] {
+        let mut client = broker.client();
+        for from in 0..=i64::from(last) {
+            let expected = &kept[kept.partition_point(|it| *it < from)..];
+            assert_eq!(offsets_from(&mut client, from), expected);
+        }
+        for retried in UPDATES - 5..UPDATES {
+            assert_eq!(update(&mut client, retried), i64::from(retried));
+        }
+        broker = broker.restart(&[]);
     }
 }
 

@@ -35,6 +35,10 @@ pub(super) struct Limits {
 }
 
 impl Limits {
+    pub(super) fn is_consumer(&self) -> bool {
+        self.follower.is_none() && !self.is_repair
+    }
+
     pub(super) fn of(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Self {
         let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
         let follower =

@@ -24,6 +24,9 @@ use crate::{
     request::Error,
 };
 
+/// A read for a consumer passes over this many runs of empty batches at most. A run ends with its segment.
+const EMPTY_RUNS_MAX: usize = 16;
+
 pub(super) struct PartitionRead {
     pub(super) entry: SessionEntry,
     pub(super) partition: Option<Arc<Partition>>,
@@ -248,6 +251,7 @@ impl PartitionRead {
     pub(super) fn response(
         &mut self,
         inline_max: usize,
+        limits: &Limits,
         slices: &mut Vec<Slice>,
     ) -> Result<PartitionData, Error> {
         let mut read = std::mem::replace(&mut self.outcome, Err(Error::NotReadYet))?;
@@ -256,21 +260,21 @@ impl PartitionRead {
             read.aborted = read.aborted.and(Some(records.aborted));
         }
         let storage = |err| Error::Partition(PartitionError::Storage(err));
+        let mut from_file = |slice: Slice| {
+            let (index, size) = (slices.len(), slice.size());
+            slices.push(slice);
+            Records::File { index, size }
+        };
         let records = match (read.slice, self.inline.take()) {
+            (Some(slice), _) if limits.is_consumer() && slice.may_have_empty_batches() => {
+                from_file(slice.without_empty_batches().map_err(storage)?)
+            }
             (_, Some(bytes)) => Records::Bytes(bytes),
             (None, None) => Records::Empty,
             (Some(slice), None) if slice.size() < inline_max => {
                 Records::Bytes(slice.read().map_err(storage)?)
             }
-            (Some(slice), None) => {
-                let slice = slice.sound().map_err(storage)?;
-                let size = slice.size();
-                slices.push(slice);
-                Records::File {
-                    index: slices.len() - 1,
-                    size,
-                }
-            }
+            (Some(slice), None) => from_file(slice.sound().map_err(storage)?),
         };
         let transaction = |aborted: Aborted| AbortedTransaction {
             producer_id: aborted.producer_id,
@@ -320,7 +324,19 @@ fn read_local(
         let read = partition.read(end_offset, 0, false, reader, now)?;
         return Ok((read, Some(EpochEndOffset { epoch, end_offset })));
     }
-    let read = partition.read(position.offset, max_bytes, min_one, reader, now)?;
+    let mut read = partition.read(position.offset, max_bytes, min_one, reader, now)?;
+    for _ in 0..EMPTY_RUNS_MAX {
+        let Some(slice) = read.slice.as_ref().filter(|_| limits.is_consumer()) else {
+            break;
+        };
+        let next = slice.offset_after_empty_batches();
+        match next.map_err(PartitionError::Storage)? {
+            Some(next) if next < read.end_offset => {
+                read = partition.read(next, max_bytes, min_one, reader, now)?;
+            }
+            _ => break,
+        }
+    }
     Ok((read, None))
 }
 

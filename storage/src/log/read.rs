@@ -1,5 +1,7 @@
 //! Reads: from an offset to the file range that holds its batches.
 
+mod empty_batches;
+
 use std::{
     ops::Range,
     os::fd::BorrowedFd,
@@ -7,6 +9,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
+use protocol::batch::HEADER_SIZE;
 
 use super::{Log, View, producers::aborted_in};
 use crate::{
@@ -230,6 +233,8 @@ impl Plan {
             found: true,
             has_more: false,
             is_sound: false,
+            begins_empty: false,
+            gaps: Vec::new(),
         };
         if self.empty {
             return Ok(slice);
@@ -252,6 +257,7 @@ impl Plan {
             },
         };
         (slice.position, slice.floor) = (first.position, first.floor);
+        slice.begins_empty = first.size == HEADER_SIZE;
         let readable = usize::try_from(end.saturating_sub(first.position)).unwrap_or(usize::MAX);
         let has_next_segment = self.next_base.is_some_and(|next| next < end_offset);
         slice.size = if readable == 0 {
@@ -293,11 +299,15 @@ pub struct Slice {
     found: bool,
     has_more: bool,
     is_sound: bool,
+    /// The first batch has no records.
+    begins_empty: bool,
+    /// The positions of the [empty batches](empty_batches) that are not sent, ascending.
+    gaps: Vec<Range<u64>>,
 }
 
 impl Slice {
     pub fn size(&self) -> usize {
-        self.size
+        self.size - self.gaps.iter().map(size_of_range).sum::<usize>()
     }
 
     /// Whether more records were readable when the slice was made. The slice then ends at the reader's limit, or at the end of its segment.
@@ -384,9 +394,11 @@ impl Slice {
                 {
                     break;
                 }
-                Ok(Some((at, header))) => walk
-                    .check(at, &header, &self.expected)
-                    .map(|()| end = walk.position()),
+                Ok(Some((at, header))) => {
+                    segment.note_batch(&header);
+                    walk.check(at, &header, &self.expected)
+                        .map(|()| end = walk.position())
+                }
                 Ok(None) => break,
                 Err(err) => Err(err),
             };
@@ -471,8 +483,8 @@ impl Slice {
             .log
             .get(&self.segment.place)
             .map_err(std::io::Error::other)?;
-        let left = self.size.saturating_sub(from);
-        file.send(socket, self.position + from as u64, left)
+        let part = self.part_from(from);
+        file.send(socket, part.start, size_of_range(&part))
     }
 
     /// Copies the range from its byte `from` on, for connections that cannot use `sendfile`. Returns the size copied, which is 0 at the end
@@ -480,8 +492,21 @@ impl Slice {
     pub fn copy(&self, from: usize, room: &mut [u8]) -> std::io::Result<usize> {
         let file = self.segment.log.get(&self.segment.place);
         let file = file.map_err(std::io::Error::other)?;
-        let size = room.len().min(self.size.saturating_sub(from));
-        file.read_at(&mut room[..size], self.position + from as u64)
+        let part = self.part_from(from);
+        let size = room.len().min(size_of_range(&part));
+        file.read_at(&mut room[..size], part.start)
+    }
+
+    /// The positions from the slice's byte `from` to the next gap, or to its end.
+    fn part_from(&self, from: usize) -> Range<u64> {
+        let mut start = self.position + from as u64;
+        for gap in &self.gaps {
+            if start < gap.start {
+                return start..gap.start;
+            }
+            start += gap.end - gap.start;
+        }
+        start..self.range().end
     }
 
     /// An offset at or after the end of the slice, taken from the index. Aborted transactions beyond it do not concern the reader. `None`
@@ -489,4 +514,8 @@ impl Slice {
     fn bound(&self) -> Result<Option<i64>, Error> {
         self.segment.bound_after(self.position, self.size)
     }
+}
+
+fn size_of_range(positions: &Range<u64>) -> usize {
+    usize::try_from(positions.end.saturating_sub(positions.start)).unwrap_or(usize::MAX)
 }

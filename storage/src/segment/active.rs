@@ -183,6 +183,7 @@ impl Active {
         let segment = &self.segment;
         let place = &segment.place;
         let last_offset = header.last_offset();
+        segment.note_batch(header);
         if self.size == 0 {
             self.first_timestamp = Some(header.max_timestamp);
         }

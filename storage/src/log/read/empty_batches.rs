@@ -1,0 +1,86 @@
+//! Reads that leave out the batches without records.
+//!
+//! Compaction keeps the headers from which a replica rebuilds the producer state. A consumer has no use for them, and kafka-go panics on
+//! two in a row. A consumer gets one only if nothing else follows, so that its position still reaches the end of the log.
+
+use std::ops::Range;
+
+use protocol::batch::HEADER_SIZE;
+
+use super::{Slice, size_of_range};
+use crate::error::Error;
+
+/// A slice ends at its next gap when it has this many. Each gap costs the response some memory and a system call.
+const GAPS_MAX: usize = 256;
+
+/// One call passes over this many empty batches at most, which are a quarter of a megabyte.
+const SKIPPED_MAX: usize = 4096;
+
+/// The read-ahead of a walk over the headers.
+const CHUNK: usize = 16 << 10;
+
+#[doc(hidden)]
+impl Slice {
+    /// The offset after the empty batches with which the slice begins, if there are any. They may go on beyond the slice's end.
+    pub fn offset_after_empty_batches(&self) -> Result<Option<i64>, Error> {
+        if !self.begins_empty {
+            return Ok(None);
+        }
+        let mut walk = self.walk(CHUNK)?;
+        let mut next_offset = None;
+        for _ in 0..SKIPPED_MAX {
+            let checked = walk.next().and_then(|batch| match batch {
+                Some((at, header)) if header.record_count == 0 => {
+                    walk.check(at, &header, &self.expected)?;
+                    Ok(Some(header.next_offset()))
+                }
+                _ => Ok(None),
+            });
+            match checked {
+                Ok(Some(offset)) => next_offset = Some(offset),
+                // The read that begins at the damage reports it.
+                Ok(None) | Err(Error::Corrupt { .. }) => break,
+                Err(err) => return Err(err),
+            }
+        }
+        Ok(next_offset)
+    }
+
+    /// The result is reliable once the slice has been read, or is [sound](Self::sound).
+    pub fn may_have_empty_batches(&self) -> bool {
+        self.segment.has_empty_batch()
+    }
+
+    /// The [sound](Self::sound) slice without its empty batches, for [`Self::send`] and [`Self::copy`]. If it has no others, the last one
+    /// stays.
+    pub fn without_empty_batches(self) -> Result<Slice, Error> {
+        let mut slice = self.sound()?;
+        let range = slice.range();
+        let mut gaps: Vec<Range<u64>> = Vec::new();
+        let mut end = range.start;
+        let mut walk = slice.walk(CHUNK)?;
+        while end < range.end
+            && let Some((at, header)) = walk.next()?
+            && walk.position() <= range.end
+        {
+            if header.record_count == 0 {
+                if let Some(gap) = gaps.last_mut().filter(|gap| gap.end == at) {
+                    gap.end = walk.position();
+                } else if gaps.len() < GAPS_MAX {
+                    gaps.push(at..walk.position());
+                } else {
+                    break;
+                }
+            }
+            end = walk.position();
+        }
+        if let [gap] = &mut gaps[..]
+            && *gap == (range.start..end)
+        {
+            gap.end -= HEADER_SIZE as u64;
+        }
+        slice.size = size_of_range(&(range.start..end));
+        slice.gaps = gaps;
+        Ok(slice)
+    }
+}
