@@ -8,6 +8,7 @@ pub(crate) mod fetch_sessions;
 mod first_topics;
 mod following;
 mod for_clients;
+pub(crate) mod handovers;
 pub(crate) mod isr;
 pub(crate) mod late_transactions;
 pub(crate) mod listeners;

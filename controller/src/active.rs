@@ -8,6 +8,7 @@
 
 mod activation;
 mod fetch;
+mod handovers;
 mod membership;
 mod proposer;
 mod registration;
@@ -97,6 +98,7 @@ struct Shared {
     reports: Arc<Mutex<recovery::Reports>>,
     /// The brokers' disk reports. Each heartbeat replaces the report of its broker.
     disks: Arc<Mutex<disks::Reports>>,
+    handovers: handovers::Handovers,
     voters: Voters,
     active: watch::Receiver<Option<i32>>,
 }

@@ -10,6 +10,8 @@ pub(crate) mod controllers;
 pub mod directories;
 pub mod disks;
 pub mod features;
+#[doc(hidden)]
+pub mod handovers;
 pub mod isr;
 pub mod leader_epochs;
 pub mod leaders;

@@ -54,6 +54,9 @@ tags! {
     PURGES = 20_013 in OffsetForLeaderEpoch;
     /// Empty in the request of a broker that repairs its log. It needs CLUSTER_ACTION in place of READ, and waits for no other repair.
     REPAIR = 20_014 in Fetch;
+    /// Empty in the request of a leader, which lists the partitions that it has drained. The response lists those that it must hand over,
+    /// and has the controller's metadata offset.
+    HANDOVER = 20_015 in AlterPartition;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.

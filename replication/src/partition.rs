@@ -12,6 +12,8 @@ mod deleting;
 mod ending;
 mod error;
 pub mod following;
+#[doc(hidden)]
+pub mod handover;
 mod invariants;
 pub mod leading;
 pub mod marker;
@@ -212,6 +214,8 @@ pub struct Partition {
     flush_messages: AtomicI64,
     /// As the leader, this process may have acknowledged records below this offset before they were replicated (`acks=1`).
     acknowledged_end: AtomicI64,
+    /// See [`handover`].
+    has_handover: AtomicBool,
     /// The end of the records that an unclean shutdown has left. The checkpoint of the high watermark may lag far behind them.
     recovered_end: AtomicI64,
     doubt: resuming::Doubt,
@@ -247,6 +251,7 @@ impl Partition {
             durable_start: AtomicI64::new(home.log.start_offset()),
             flush_messages: AtomicI64::new(home.log.config().flush_messages),
             acknowledged_end: AtomicI64::new(0),
+            has_handover: AtomicBool::new(false),
             recovered_end: AtomicI64::new(0),
             doubt: resuming::Doubt::default(),
             repairs: repairing::Repairs::default(),
@@ -490,7 +495,7 @@ impl Partition {
         self.check_positions(log)?;
         let appended = may_block(|| log.append_from(batch, leadership.leader_epoch, checks, now))?;
         if !acks_all {
-            (self.acknowledged_end).fetch_max(appended.last_offset + 1, Ordering::Relaxed);
+            (self.acknowledged_end).fetch_max(appended.last_offset + 1, Ordering::SeqCst);
         }
         self.note_append(role, now);
         if !acks_all {

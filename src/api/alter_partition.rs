@@ -1,11 +1,13 @@
 //! AlterPartition (key 56), v2-v3: the leader of partitions wants other in-sync sets.
 //!
-//! With a tagged field of sordini's own, the leader of one partition wants a later [leader epoch](leader_epochs) instead.
+//! With a tagged field of sordini's own, the leader of one partition wants a later [leader epoch](leader_epochs) instead. With another,
+//! a leader asks for its [handovers](controller::decisions::handovers).
 //!
 //! Versions: v3 says with which epoch each member fetches, so that one that has been restarted since is not taken for
 //! what it was (KIP-903).
 
 use controller::decisions::{
+    handovers::PartitionIds,
     isr::{IsrProposal, LeaderAndIsr, Member},
     leader_epochs::Raise,
 };
@@ -25,6 +27,10 @@ pub(crate) async fn handle(
     controller: &ActiveController,
     req: AlterPartitionRequest,
 ) -> AlterPartitionResponse {
+    if req.unknown_tagged_fields.contains_key(&tag::HANDOVER) {
+        let response = exchange_handovers(controller, &req).await;
+        return response.unwrap_or_else(|err| refused(&err));
+    }
     if let Some(raise) = raise(&req) {
         return match controller.decisions().raise_leader_epoch(raise).await {
             Ok(Ok(())) => AlterPartitionResponse::default(),
@@ -62,6 +68,29 @@ pub(crate) async fn handle(
             .with_partitions(partitions.collect())
     });
     AlterPartitionResponse::default().with_topics(topics.collect())
+}
+
+async fn exchange_handovers(
+    controller: &ActiveController,
+    req: &AlterPartitionRequest,
+) -> Result<AlterPartitionResponse, Error> {
+    let mut drained = PartitionIds::new();
+    for topic in &req.topics {
+        let indexes = topic.partitions.iter().map(|it| it.partition_index);
+        drained.extend(indexes.map(|index| (topic.topic_id, index)));
+    }
+    let decisions = controller.decisions();
+    let wanted = decisions.exchange_handovers(req.broker_id.0, &drained);
+    let topics = wanted.await?.into_iter().map(|(topic_id, index)| {
+        let partition = PartitionData::default().with_partition_index(index);
+        TopicData::default()
+            .with_topic_id(topic_id)
+            .with_partitions(vec![partition])
+    });
+    let offset = controller.image().offset.to_be_bytes();
+    Ok(AlterPartitionResponse::default()
+        .with_topics(topics.collect())
+        .with_unknown_tagged_field(tag::HANDOVER, offset.to_vec().into()))
 }
 
 fn raise(req: &AlterPartitionRequest) -> Option<Raise> {

@@ -5,6 +5,7 @@
 //!   `acks=0` there is no response.
 //! - With `flush.messages=1` the response also waits until the batch is on disk. With `acks=0` the next request waits for that.
 //! - A broker that may have lost its leadership without knowing it waits for the high watermark with `acks=1` too.
+//! - Before a planned change of leader, a request with `acks=1` waits for the next leader: see [`handover`].
 //! - An error with `acks=0` closes the connection, as in Apache Kafka, so that the client refreshes its metadata.
 //! - A partition whose disk is down to its reserve gets KAFKA_STORAGE_ERROR with a message. A retry of a batch that is in the log succeeds.
 //! - No batch of an idempotent producer overtakes one that was refused: see [`ordering`].
@@ -22,6 +23,7 @@
 //! Versions: v5 log start offset, v8 record errors and error message, v10 current leader, v12
 //! transactions add their partitions by producing, v13 topic ids instead of names (KIP-516).
 
+mod handover;
 mod ordering;
 mod response;
 mod space;
@@ -92,7 +94,7 @@ enum Acks {
 /// The state of a Produce after [`start`].
 pub(crate) enum Produced {
     Done(Outcome),
-    /// Nothing is appended yet: a verification, a slow validation or the removal of deleted files comes first.
+    /// Nothing is appended yet: a verification, a slow validation, the removal of deleted files or a handover comes first.
     Preparing(Preparing),
     /// Some appends still wait for replicas or for the disk.
     Waiting(Waiting),
@@ -220,7 +222,11 @@ pub(crate) fn start(
     };
     let transactional_id = req.transactional_id.filter(|_| !forbidden);
     let verification = transactional_id.and_then(|id| request.prepare_verification(broker, &id));
-    if verification.is_none() && request.validate_quickly(broker) && !request.awaits_space(broker) {
+    if verification.is_none()
+        && request.validate_quickly(broker)
+        && !request.awaits_space(broker)
+        && request.awaited_handover().is_none()
+    {
         return request.append(broker, activity);
     }
     Produced::Preparing(Preparing {
@@ -370,7 +376,14 @@ impl Request {
                 "a produce with acks=0 failed for {reason}"
             )));
         }
-        let awaits_replicas = acks == Acks::All || acks == Acks::Leader && broker.may_be_replaced();
+        // A handover may have begun during the append.
+        let has_handover = || {
+            let writes = topics.iter().flat_map(|topic| &topic.writes);
+            let mut appends = writes.filter_map(PartitionWrite::appended);
+            appends.any(|(partition, _)| partition.is_handed_over())
+        };
+        let awaits_replicas = acks == Acks::All
+            || acks == Acks::Leader && (broker.may_be_replaced() || has_handover());
         let mut waiting = Waiting {
             topics,
             awaits_replicas,
@@ -415,6 +428,7 @@ impl Preparing {
             request.validate_slowly(broker).await;
         }
         request.wait_for_space(broker).await;
+        request.wait_for_handovers().await;
         match request.append(broker, activity) {
             Produced::Waiting(waiting) => Outcome::Response(waiting.respond(broker).await),
             Produced::Flushing(waiting) => waiting.flush().await,

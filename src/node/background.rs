@@ -23,7 +23,7 @@ use tokio::{
 use tracing::{error, warn};
 
 use crate::{
-    broker::{Broker, cleaner, isr},
+    broker::{Broker, cleaner, handovers, isr},
     services::activity::{connection, history, last_states},
 };
 
@@ -55,6 +55,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(run_timers),
         broker.spawn_until_stop(watch_for_hangs),
         broker.spawn_until_stop(call_controller),
+        broker.spawn_until_stop(|broker| async move { handovers::run(&broker).await }),
         broker.spawn_until_stop(|broker| async move { broker.disks().measure_load().await }),
         broker.spawn_until_stop(|broker| async move { broker.disks().watch_strays().await }),
         broker.spawn_until_stop(tier),

@@ -28,7 +28,7 @@ use controller::{
     active::{Controller, ControllerConfig},
     decisions::{
         brokers::{Registration, SupportedFeature},
-        recovery,
+        handovers, recovery,
         scram::credential_record,
         topics::{self, Defaults},
         witnesses,
@@ -357,6 +357,7 @@ fn registration(broker: &Broker, endpoints: Vec<Endpoint>) -> Registration {
     let mut features = features::tolerated();
     features.insert(recovery::FEATURE.to_owned(), (0, 1));
     features.insert(balancer::load::FEATURE.to_owned(), (0, 1));
+    features.insert(handovers::FEATURE.to_owned(), (0, 1));
     if directories.iter().any(|it| it.ignores_case()) {
         features.insert(topics::IGNORES_CASE.to_owned(), (0, 1));
     }

@@ -274,7 +274,7 @@ impl Controller {
         id: i32,
         epoch: i64,
     ) -> Result<Result<i64, Refusal>, Error> {
-        self.propose(move |ctx| brokers::begin_controlled_shutdown(ctx, id, epoch))
+        self.propose_with_handovers(move |ctx| brokers::begin_controlled_shutdown(ctx, id, epoch))
             .await
     }
 
@@ -295,7 +295,7 @@ impl Controller {
         proposals: Vec<IsrProposal>,
     ) -> Result<Result<Vec<Result<LeaderAndIsr, Refusal>>, Refusal>, Error> {
         let reports = Arc::clone(&self.shared.disks);
-        self.propose(move |ctx| {
+        self.propose_with_handovers(move |ctx| {
             isr::alter(ctx, broker_id, broker_epoch, &proposals, &lock(&reports))
         })
         .await
@@ -313,7 +313,7 @@ impl Controller {
     /// Moves partitions back to their preferred leaders, as many as fit in one decision. Returns whether there may be more.
     pub async fn prefer_leaders(&self) -> Result<bool, Error> {
         let reports = Arc::clone(&self.shared.disks);
-        self.propose(move |ctx| preferred_leaders::prefer(ctx, &lock(&reports)))
+        self.propose_with_handovers(move |ctx| preferred_leaders::prefer(ctx, &lock(&reports)))
             .await
     }
 
@@ -329,16 +329,20 @@ impl Controller {
         reassignments: Vec<Reassignment>,
         may_change_factor: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        self.propose(move |ctx| reassignments::alter(ctx, &reassignments, may_change_factor))
-            .await
+        self.propose_with_handovers(move |ctx| {
+            reassignments::alter(ctx, &reassignments, may_change_factor)
+        })
+        .await
     }
 
     /// Returns the actions that were still valid.
     #[doc(hidden)]
     pub async fn apply_balancing(&self, actions: Actions) -> Result<Actions, Error> {
         let reports = Arc::clone(&self.shared.disks);
-        self.propose(move |ctx| balancer::decide(ctx, actions, &lock(&reports)))
-            .await
+        self.propose_with_handovers(move |ctx| {
+            balancer::decide(ctx, actions.clone(), &lock(&reports))
+        })
+        .await
     }
 
     pub async fn update_features(
@@ -433,8 +437,10 @@ impl Controller {
         replica: Option<i32>,
     ) -> Result<Vec<Elected>, Error> {
         let reports = Arc::clone(&self.shared.reports);
-        self.propose(move |ctx| leaders::elect(ctx, election, &targets, replica, &lock(&reports)))
-            .await
+        self.propose_with_handovers(move |ctx| {
+            leaders::elect(ctx, election, &targets, replica, &lock(&reports))
+        })
+        .await
     }
 
     /// Calls `read` with the image and the brokers' log reports. Only the active controller has reports.

@@ -124,6 +124,7 @@ impl Pending {
             changing: Arc::new(Semaphore::new(1)),
             reports: Arc::default(),
             disks: Arc::default(),
+            handovers: watch::Sender::default(),
             voters: self.config.voters.clone(),
             active: self.active.subscribe(),
         });

@@ -1,0 +1,36 @@
+//! The wait of a write with `acks=1` for a planned change of its leader.
+//!
+//! The next leader might lack the batch. If it had the batch, an error would make the producer write it twice. So the batch is not
+//! appended, and the producer learns of the next leader as soon as there is one.
+
+use std::sync::Arc;
+
+use replication::partition::Partition;
+
+use super::{Acks, Request};
+
+impl Request {
+    /// A partition whose handover this request must wait for. It costs one atomic load for each partition.
+    pub(super) fn awaited_handover(&self) -> Option<&Arc<Partition>> {
+        if self.acks != Acks::Leader {
+            return None;
+        }
+        let batches = self.topics.iter().flat_map(|topic| &topic.batches);
+        let targets = batches.filter_map(|batch| batch.target.as_ref().ok());
+        targets
+            .map(|(partition, _)| partition)
+            .find(|partition| partition.is_handed_over())
+    }
+
+    pub(super) async fn wait_for_handovers(&mut self) {
+        while let Some(partition) = self.awaited_handover().cloned() {
+            let ended = partition.wait_for_handover();
+            if tokio::time::timeout_at(self.deadline.into(), ended)
+                .await
+                .is_err()
+            {
+                return;
+            }
+        }
+    }
+}
