@@ -208,11 +208,12 @@ impl ActiveController {
         }
     }
 
-    /// Does what a heartbeat asks for, and says how the broker stands then.
+    /// Does what a heartbeat asks for, and says how the broker stands then. A broker that `redirects` its clients stays unfenced.
     pub(crate) async fn heartbeat(
         &self,
         heartbeat: Heartbeat,
         epoch: i64,
+        redirects: bool,
     ) -> Result<BrokerStatus, Error> {
         let id = heartbeat.broker_id;
         let stale = || Error::from(Refusal::bare(Reason::StaleBrokerEpoch));
@@ -224,7 +225,11 @@ impl ActiveController {
         let step = {
             let mut sessions = self.sessions()?;
             sessions.note_heartbeat(&heartbeat, clock::steady_now());
-            sessions.step(&image, broker, &heartbeat)
+            match sessions.step(&image, broker, &heartbeat) {
+                Step::Stop if redirects && broker.is_active() => Step::BeginShutdown,
+                Step::Stop if redirects && !broker.fenced => Step::Stay,
+                step => step,
+            }
         };
         match step {
             Step::Stay => (),

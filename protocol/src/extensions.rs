@@ -57,6 +57,8 @@ tags! {
     /// Empty in the request of a leader, which lists the partitions that it has drained. The response lists those that it must hand over,
     /// and has the controller's metadata offset.
     HANDOVER = 20_015 in AlterPartition;
+    /// Empty in the request of a broker that stops: the controller may move its leaderships, but must not fence it yet.
+    REDIRECTS_CLIENTS = 20_016 in BrokerHeartbeat;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.

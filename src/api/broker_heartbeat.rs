@@ -3,7 +3,7 @@
 //! Versions: v1 directories that have failed (KIP-858), v2 directories that take no new partitions (KIP-1066).
 //!
 //! In every version tagged fields of sordini's own carry the reports of a witness, the ends of logs without a leader, the states of
-//! directories, the lease, and the request for a report of the load.
+//! directories, the lease, the request for a report of the load, and the request of a broker that stops to stay listed.
 
 use bytes::Bytes;
 use controller::decisions::{
@@ -72,7 +72,10 @@ async fn answer(
         wants_fence: req.want_fence,
         wants_shutdown: req.want_shut_down,
     };
-    let status = controller.heartbeat(heartbeat, epoch).await?;
+    let redirects = req
+        .unknown_tagged_fields
+        .contains_key(&tag::REDIRECTS_CLIENTS);
+    let status = controller.heartbeat(heartbeat, epoch, redirects).await?;
     let field = |tag| req.unknown_tagged_fields.get(&tag).map_or(&[][..], |it| it);
     let report = disks::Report::decode(field(tag::DISK_REPORT))
         .with_encoded_damaged(field(tag::DAMAGED_LOGS));

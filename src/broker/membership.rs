@@ -9,13 +9,17 @@
 
 mod departures;
 mod reports;
+mod shutdown;
 pub(crate) mod witness;
 
 use std::{
     convert::Infallible,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{
+            AtomicBool,
+            Ordering::{Acquire, Relaxed},
+        },
     },
     time::{Duration, Instant},
 };
@@ -60,21 +64,14 @@ const LEASE_MARGIN_MS: i64 = 200;
 /// The longest interval between two checks of the lease.
 const LEASE_CHECK_MAX: Duration = Duration::from_millis(500);
 
-/// The timeout for a controller's response during shutdown. Containers are killed after 10 s.
-const SHUTDOWN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
-
-/// The timeout for reporting the directories of the newest replicas during shutdown.
-const SHUTDOWN_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The timeout of a controlled shutdown. After it, the broker stops even if it still leads partitions.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
-
 /// The state of a broker's membership, apart from its epoch and its lease.
 pub(super) struct Membership {
     witness: Witness,
     pub(super) departures: Departures,
     /// The heartbeats request a controlled shutdown. The broker still serves.
     wants_shutdown: AtomicBool,
+    /// The heartbeats ask the controller to keep this broker unfenced during its shutdown.
+    redirects_clients: AtomicBool,
     deleting: Arc<Semaphore>,
 }
 
@@ -85,6 +82,7 @@ impl Membership {
             witness: Witness::new(host.node_id(), security, Arc::clone(host.contact())),
             departures: Departures::default(),
             wants_shutdown: AtomicBool::new(false),
+            redirects_clients: AtomicBool::new(false),
             deleting: Arc::new(Semaphore::new(1)),
         }
     }
@@ -495,54 +493,6 @@ impl Broker {
         leaving.map(|it| it.epoch).collect()
     }
 
-    /// Performs a controlled shutdown. The broker serves until other brokers lead its partitions.
-    pub(crate) async fn leave(&self) {
-        if !self.fixed_config().is_broker {
-            return;
-        }
-        // If a directory fails before the next start, only the controller knows which logs were in it.
-        let _ = tokio::time::timeout(SHUTDOWN_REPORT_TIMEOUT, self.report_directories()).await;
-        if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
-            let relieved = controller.relieve_own_broker(self.epoch());
-            if !matches!(
-                tokio::time::timeout(SHUTDOWN_RESPONSE_TIMEOUT, relieved).await,
-                Ok(Ok(()))
-            ) {
-                warn!(
-                    target: LOG,
-                    "not all other brokers have heard that this one stops: it stops all the same"
-                );
-            }
-            return;
-        }
-        self.membership.wants_shutdown.store(true, Relaxed);
-        let leaving = async {
-            loop {
-                let response =
-                    tokio::time::timeout(SHUTDOWN_RESPONSE_TIMEOUT, self.heartbeat()).await;
-                match response {
-                    Ok(Ok(response)) if response.should_shut_down || response.error_code != 0 => {
-                        return;
-                    }
-                    Ok(Ok(_)) => tokio::time::sleep(FAST_HEARTBEAT_INTERVAL).await,
-                    Ok(Err(_)) | Err(_) => {
-                        warn!(
-                            target: LOG,
-                            "no controller answers: what this broker leads has no leader until one does"
-                        );
-                        return;
-                    }
-                }
-            }
-        };
-        if tokio::time::timeout(SHUTDOWN_TIMEOUT, leaving)
-            .await
-            .is_err()
-        {
-            warn!(target: LOG, "other brokers have not taken over what this one leads: it stops all the same");
-        }
-    }
-
     async fn heartbeat(&self) -> Result<BrokerHeartbeatResponse, Error> {
         let applied = self
             .partitions()
@@ -552,18 +502,24 @@ impl Broker {
         let stays_fenced = self.is_fenced() && self.partitions().has_untold_loss(&self.image());
         let directories = self.partitions().directories().iter();
         let offline = directories.filter(|one: &&Arc<Directory>| one.is_offline());
+        // A shutdown sets these in the opposite order.
+        let wants_shutdown = self.membership.wants_shutdown.load(Acquire);
+        let redirects_clients = self.membership.redirects_clients.load(Relaxed);
         let mut request = BrokerHeartbeatRequest::default()
             .with_broker_id(BrokerId(self.node_id()))
             .with_broker_epoch(self.epoch())
             .with_current_metadata_offset(applied)
             .with_want_fence(stays_fenced)
-            .with_want_shut_down(self.membership.wants_shutdown.load(Relaxed))
+            .with_want_shut_down(wants_shutdown)
             .with_offline_log_dirs(offline.map(|one| one.id()).collect());
         if let Some(cordoned) = self.newly_cordoned() {
             cordon_log_dirs(&mut request, &cordoned);
         }
         let fields = &mut request.unknown_tagged_fields;
         fields.insert(tag::LEASE, Bytes::new());
+        if redirects_clients {
+            fields.insert(tag::REDIRECTS_CLIENTS, Bytes::new());
+        }
         fields.extend(self.partitions().reports().encode());
         if self.fixed_config().uses_witnesses {
             fields.insert(tag::WITNESS_REPORTS, self.membership.witness.reports());

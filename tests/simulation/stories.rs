@@ -2,6 +2,7 @@
 
 mod cluster;
 mod disks;
+mod handovers;
 mod leases;
 mod metadata;
 mod outages;

@@ -105,7 +105,7 @@ fn cut_off(id: i32) {
 }
 
 /// Commits offset 1, and returns the coordinator.
-fn create_group() -> i32 {
+pub(super) fn create_group() -> i32 {
     connect(1).create_topic_replicated(PLAIN, &[1, 2], &[]);
     let request = FindCoordinatorRequest::default().with_key("g".into());
     let find = || connect(1).call(3, &request);
@@ -120,7 +120,7 @@ fn commits(id: i32, offset: i64) -> bool {
     response.topics[0].partitions[0].error_code == 0
 }
 
-fn fetch_offset(id: i32) -> Result<i64, ErrorCode> {
+pub(super) fn fetch_offset(id: i32) -> Result<i64, ErrorCode> {
     fetched(&connect(id).call(7, &fetch_request("g")))
 }
 

@@ -1,0 +1,95 @@
+//! The controlled shutdown of a broker.
+//!
+//! ```text
+//! hand over the partitions -> redirect the clients -> get fenced -> may stop
+//! ```
+//!
+//! Some clients keep their coordinator until it responds with NOT_COORDINATOR. librdkafka hangs if that broker leaves Metadata first
+//! (librdkafka#5511), and kafka-python and aiokafka if it closes its port. A broker therefore stays listed for a moment, and serves.
+
+use std::{
+    sync::atomic::Ordering::{Relaxed, Release},
+    time::{Duration, Instant},
+};
+
+use cluster::ClusterImage;
+use protocol::topic_name;
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::{FAST_HEARTBEAT_INTERVAL, LOG};
+use crate::broker::Broker;
+
+/// The timeout for a controller's response during shutdown. Containers are killed after 10 s.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The timeout for reporting the directories of the newest replicas.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// After this time the broker stops even if it still leads partitions.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The time for which a broker redirects clients after its partitions have moved.
+const REDIRECT_TIME: Duration = Duration::from_millis(1500);
+
+impl Broker {
+    /// Performs a controlled shutdown. The broker serves until other brokers lead its partitions, and its clients have had time to go there.
+    pub(crate) async fn leave(&self) {
+        if !self.fixed_config().is_broker {
+            return;
+        }
+        // If a directory fails before the next start, only the controller knows which logs were in it.
+        let _ = timeout(REPORT_TIMEOUT, self.report_directories()).await;
+        if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
+            let relieved = controller.relieve_own_broker(self.epoch());
+            if !matches!(timeout(RESPONSE_TIMEOUT, relieved).await, Ok(Ok(()))) {
+                warn!(
+                    target: LOG,
+                    "not all other brokers have heard that this one stops: it stops all the same"
+                );
+            } else if self.can_redirect(&self.image()) {
+                sleep(REDIRECT_TIME).await;
+            }
+        } else if timeout(SHUTDOWN_TIMEOUT, self.request_shutdown())
+            .await
+            .is_err()
+        {
+            warn!(target: LOG, "other brokers have not taken over what this one leads: it stops all the same");
+        }
+    }
+
+    /// Sends heartbeats until the controller lets this broker stop.
+    async fn request_shutdown(&self) {
+        let mut moved_at: Option<Instant> = None;
+        loop {
+            let image = self.image();
+            if !image.is_active(self.node_id()) {
+                moved_at.get_or_insert_with(Instant::now);
+            }
+            let redirects =
+                self.can_redirect(&image) && moved_at.is_none_or(|at| at.elapsed() < REDIRECT_TIME);
+            self.membership.redirects_clients.store(redirects, Relaxed);
+            self.membership.wants_shutdown.store(true, Release);
+            match timeout(RESPONSE_TIMEOUT, self.heartbeat()).await {
+                Ok(Ok(response)) if response.should_shut_down || response.error_code != 0 => return,
+                Ok(Ok(_)) => sleep(FAST_HEARTBEAT_INTERVAL).await,
+                Ok(Err(_)) | Err(_) => {
+                    warn!(
+                        target: LOG,
+                        "no controller answers: what this broker leads has no leader until one does"
+                    );
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Whether clients may take this broker for their coordinator, and another broker is left to serve them.
+    fn can_redirect(&self, image: &ClusterImage) -> bool {
+        let has_coordinators = [topic_name::OFFSETS, topic_name::TRANSACTIONS]
+            .iter()
+            .any(|name| image.topic(name).is_some());
+        let mut others = image.brokers.values().filter(|it| it.id != self.node_id());
+        has_coordinators && others.any(|it| it.is_active())
+    }
+}

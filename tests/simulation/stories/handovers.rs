@@ -1,0 +1,236 @@
+//! Planned changes of leaders and coordinators, between nodes that are 10 to 20 ms apart.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::{
+    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest,
+    alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+};
+use protocol::error::ErrorCode;
+use simulator::{Link, now, pause, set_link};
+
+use super::{
+    check_within,
+    cluster::{Cluster, THREE, connect, others},
+    is_logged,
+    leases::{create_group, fetch_offset},
+    simulate, until_logged,
+};
+use crate::{
+    common::{
+        Client, batch,
+        nodes::brokers,
+        produce_request,
+        roaming::{are_in_sync, leader},
+        topic_name, values,
+        wait::{until, until_equal},
+    },
+    node::{Roles, host},
+};
+
+/// The longest time between two responses to a producer with `acks=1`, while its leader changes.
+const WAIT_MAX: Duration = Duration::from_millis(250);
+
+#[test]
+fn a_leader_that_stops_loses_no_record_with_acks_1() {
+    simulate(|| check_stop(THREE));
+}
+
+#[test]
+fn a_leader_that_is_the_whole_quorum_loses_no_record_when_it_stops() {
+    simulate(|| {
+        check_stop(Roles {
+            controllers: &[1],
+            ..THREE
+        })
+    });
+}
+
+#[test]
+fn a_leader_that_has_separate_controllers_loses_no_record_when_it_stops() {
+    simulate(|| {
+        check_stop(Roles {
+            controllers: &[4],
+            ..THREE
+        })
+    });
+}
+
+#[test]
+fn a_preferred_election_loses_no_record_with_acks_1() {
+    simulate(|| {
+        let _cluster = start(THREE, &[1, 2, 3], &[]);
+        connect(3).call(0, &reassignment(&[2, 1, 3]));
+        let mut operator = connect(3);
+        check_handover(|| operator.send(2, &election()));
+    });
+}
+
+/// The high watermark does not move, so it cannot show that the follower has the records.
+#[test]
+fn an_election_below_min_insync_replicas_loses_no_record() {
+    simulate(|| {
+        let mut cluster = start(THREE, &[1, 2, 3], &[("min.insync.replicas", "3")]);
+        connect(2).call(0, &reassignment(&[2, 1, 3]));
+        stop(&cluster, 3);
+        let mut operator = connect(2);
+        let acknowledged = write_until_refused(|| operator.send(2, &election()));
+        cluster.nodes.get_mut(&3).unwrap().start();
+        until(|| are_in_sync(&mut connect(2)));
+        check_records(2, &acknowledged);
+    });
+}
+
+#[test]
+fn a_reassignment_that_only_removes_the_leader_loses_no_record() {
+    simulate(|| {
+        let _cluster = start(THREE, &[1, 2, 3], &[]);
+        let mut operator = connect(3);
+        check_handover(|| operator.send(0, &reassignment(&[2, 3])));
+    });
+}
+
+#[test]
+fn a_reassignment_to_a_new_replica_loses_no_record() {
+    simulate(|| {
+        let _cluster = start(THREE, &[1], &[]);
+        let mut operator = connect(3);
+        check_handover(|| operator.send(0, &reassignment(&[2])));
+    });
+}
+
+#[test]
+fn an_election_does_not_wait_long_for_a_follower_that_cannot_fetch() {
+    simulate(|| {
+        let roles = Roles {
+            controllers: &[4],
+            ..THREE
+        };
+        // With this key set, no witness reports the follower.
+        let session = |_| vec!["broker.session.timeout.ms=9000".to_owned()];
+        let _cluster = Cluster::start_with(roles, 1, session);
+        connect(1).create_topic_replicated("t", &[1, 2, 3], &[]);
+        connect(1).call(0, &reassignment(&[2, 1, 3]));
+        set_link(host(3), host(1), Link::Cut);
+        assert_eq!(write(&mut connect(1), "unreplicated"), 0);
+        check_within(Duration::from_secs(2), || {
+            connect(2).call(2, &election());
+            until_equal(|| leader(&mut connect(2), "t"), Some(2));
+        });
+        until_logged(&[4], "may be lost");
+    });
+}
+
+/// librdkafka hangs if its cached coordinator leaves Metadata, and kafka-python if that closes its port.
+#[test]
+fn a_coordinator_that_stops_stays_listed_and_redirects_its_clients_for_a_moment() {
+    simulate(|| {
+        let cluster = Cluster::start(THREE);
+        let old = create_group();
+        let [other, _] = others(old);
+        check_within(Duration::from_secs(3), || {
+            cluster.nodes[&old].terminate();
+            until_equal(|| fetch_offset(old), Err(ErrorCode::NotCoordinator));
+            // Clients need this time to send their next request.
+            pause(Duration::from_millis(1200));
+            assert_eq!(brokers(&mut connect(other)), [1, 2, 3]);
+            assert_eq!(fetch_offset(old), Err(ErrorCode::NotCoordinator));
+            until(|| cluster.nodes[&old].process().is_none());
+        });
+        until_equal(|| brokers(&mut connect(other)), others(old).to_vec());
+    });
+}
+
+#[test]
+fn the_last_broker_stops_at_once() {
+    simulate(|| {
+        let cluster = Cluster::start(Roles {
+            controllers: &[4],
+            ..THREE
+        });
+        create_group();
+        (1..=2).for_each(|id| stop(&cluster, id));
+        check_within(Duration::from_millis(500), || stop(&cluster, 3));
+    });
+}
+
+fn check_stop(roles: Roles) {
+    let cluster = start(roles, &[1, 2, 3], &[]);
+    check_handover(|| cluster.nodes[&1].terminate());
+}
+
+/// Creates `t`, which node 1 leads. Its followers lag behind the controllers, as they do under load.
+fn start(roles: Roles, replicas: &[i32], configs: &[(&str, &str)]) -> Cluster {
+    let cluster = Cluster::start(roles);
+    for (from, to) in [(1, 2), (1, 3), (2, 1), (3, 1)] {
+        set_link(host(from), host(to), Link::Delay(Duration::from_millis(20)));
+    }
+    connect(1).create_topic_replicated("t", replicas, configs);
+    until_equal(|| leader(&mut connect(1), "t"), Some(1));
+    cluster
+}
+
+fn stop(cluster: &Cluster, id: i32) {
+    cluster.nodes[&id].terminate();
+    until(|| cluster.nodes[&id].process().is_none());
+}
+
+/// `change` must make node 2 the leader.
+#[track_caller]
+fn check_handover(change: impl FnOnce()) {
+    let acknowledged = write_until_refused(change);
+    check_records(2, &acknowledged);
+    assert!(!is_logged(&[1, 2, 3, 4], "may be lost"));
+}
+
+/// Writes to node 1 before and after `change`, until it no longer leads. Returns the acknowledged values.
+fn write_until_refused(change: impl FnOnce()) -> Vec<String> {
+    let (mut client, mut change) = (connect(1), Some(change));
+    let mut acknowledged = Vec::new();
+    loop {
+        if let Some(change) = change.take_if(|_| acknowledged.len() == 100) {
+            change();
+        }
+        let (value, began) = (acknowledged.len().to_string(), now());
+        let code = write(&mut client, &value);
+        assert!(now() - began <= WAIT_MAX, "a wait of {:?}", now() - began);
+        if code != 0 {
+            assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
+            return acknowledged;
+        }
+        acknowledged.push(value);
+    }
+}
+
+fn write(client: &mut Client, value: &str) -> i16 {
+    let response = client.call(9, &produce_request("t", 0, batch(&[value])).with_acks(1));
+    response.responses[0].partition_responses[0].error_code
+}
+
+/// The new leader must have each acknowledged record, and not the refused one.
+#[track_caller]
+fn check_records(id: i32, acknowledged: &[String]) {
+    let mut client = connect(id);
+    until_equal(|| leader(&mut client, "t"), Some(id));
+    let response = client.produce("t", 0, batch(&["last"]));
+    let last = &response.responses[0].partition_responses[0];
+    assert_eq!(last.error_code, 0);
+    assert_eq!(last.base_offset, acknowledged.len() as i64);
+    let mut response = client.fetch("t", 0, 0);
+    let records = response.responses[0].partitions[0].records.take().unwrap();
+    let stored = Vec::from_iter(values(records).into_iter().map(|(_, value)| value));
+    assert_eq!(stored[..acknowledged.len()], *acknowledged);
+}
+
+fn election() -> ElectLeadersRequest {
+    ElectLeadersRequest::default().with_topic_partitions(None)
+}
+
+fn reassignment(replicas: &[i32]) -> AlterPartitionReassignmentsRequest {
+    let replicas = replicas.iter().copied().map(BrokerId).collect();
+    let partition = ReassignablePartition::default().with_replicas(Some(replicas));
+    let topic = ReassignableTopic::default()
+        .with_name(topic_name("t"))
+        .with_partitions(vec![partition]);
+    AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])
+}
