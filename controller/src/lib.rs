@@ -23,3 +23,14 @@ pub mod metadata;
 pub mod quorum;
 mod released;
 mod wait;
+
+#[cfg(test)]
+#[path = "../../storage/tests/storage/faulty.rs"]
+#[allow(dead_code, reason = "a part of it is used here")]
+mod faulty;
+
+#[cfg(test)]
+mod common {
+    /// When the files of a faulty disk were changed.
+    pub(crate) const NOW: i64 = 0;
+}

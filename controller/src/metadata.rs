@@ -13,6 +13,7 @@ mod images;
 pub mod log;
 pub mod snapshot;
 mod status;
+pub(crate) mod tail;
 
 pub use active::{ActiveController, Location};
 pub use controllers::Address;

@@ -20,6 +20,7 @@ use super::{
     batches::replay,
     damage::{self, Damage, READ_SIZE},
     snapshot::{SnapshotFile, SnapshotId},
+    tail,
 };
 use crate::error::Error;
 
@@ -125,7 +126,9 @@ impl MetadataLog {
         }
         let snapshots = SnapshotFile::list(self.disk(), &self.dir)?;
         let first = snapshots.iter().find(|it| start <= it.end_offset);
-        Ok(first.map(|it| it.epoch))
+        // A log that begins with a snapshot's tail can have earlier epochs than that snapshot.
+        let first_in_log = self.log.epoch_at(start).unwrap_or(i32::MAX);
+        Ok(first.map(|it| it.epoch.min(first_in_log)))
     }
 
     /// A chunk of a snapshot, and its total size. The file is checked before the first chunk: a damaged one counts as missing.
@@ -160,13 +163,27 @@ impl MetadataLog {
         Ok(appended.base_offset)
     }
 
-    /// Continues the log after snapshot `id`. If the log ends before the snapshot does, it is emptied and restarts at the snapshot's end.
+    /// Continues the log after snapshot `id`. If the log ends before the snapshot does, the snapshot's tail replaces it.
     pub(crate) fn continue_after(&self, id: SnapshotId) -> Result<(), Error> {
         if self.end_offset() < id.end_offset {
-            self.log.truncate_fully(id.end_offset, 0)?;
-            self.begin_snapshot();
+            self.restart_with_tail(id)?;
         }
         self.note_epoch(id.epoch)
+    }
+
+    /// Replaces all records by the [`tail`] of snapshot `id`, which may be empty. Until it has completed, the snapshot is newer than the
+    /// log, so the next start repeats it.
+    fn restart_with_tail(&self, id: SnapshotId) -> Result<(), Error> {
+        let batches = tail::load(self.disk(), &self.dir, id)?;
+        let first = batches.first().map(Batch::header);
+        let start = first.map_or(id.end_offset, |it| it.base_offset);
+        self.log.truncate_fully(start, 0)?;
+        self.begin_snapshot();
+        if let Some(first) = first {
+            self.log.append_assigned(&batches, first.max_timestamp)?;
+            self.flush()?;
+        }
+        tail::remove(self.disk(), &self.dir)
     }
 
     /// If a snapshot is newer than the log, it replaces the log and all other snapshots, as in Apache Kafka. The discarded records may
@@ -209,9 +226,8 @@ impl MetadataLog {
         }
         let synced = self.disk.sync_dir(&self.dir);
         synced.map_err(|source| Error::io("fsync", &self.dir, source))?;
-        let (start, epoch) = kept.map_or((0, 0), |it| (it.end_offset, it.epoch));
-        self.log.truncate_fully(start, 0)?;
-        self.begin_snapshot();
+        let (end_offset, epoch) = kept.map_or((0, 0), |it| (it.end_offset, it.epoch));
+        self.restart_with_tail(SnapshotId { end_offset, epoch })?;
         self.note_epoch(epoch)
     }
 
@@ -265,6 +281,8 @@ impl MetadataLog {
                 self.log.start_offset()
             )));
         }
+        // A takeover loads the log several times. Counting it as often could trigger a snapshot, and with it the retention.
+        self.begin_snapshot();
         self.replay_to(&mut image, end)?;
         self.note_epoch(image.epoch)?;
         Ok(image)

@@ -27,7 +27,10 @@ use protocol::{
 };
 use storage::disk::{Disk, File, Mode};
 
-use super::batches::{control_batch, replay};
+use super::{
+    batches::{control_batch, replay},
+    tail,
+};
 use crate::error::Error;
 
 const LOG: &str = "sordini_replication::controller::checkpoint";
@@ -55,9 +58,20 @@ pub(crate) struct SnapshotFile {
     pub(crate) end_offset: i64,
     pub(crate) epoch: i32,
     path: PathBuf,
+    /// The [`tail`] that has arrived with this snapshot, until [`Self::finalize`] saves it.
+    tail: Bytes,
 }
 
 impl SnapshotFile {
+    fn at(path: PathBuf, end_offset: i64, epoch: i32) -> SnapshotFile {
+        SnapshotFile {
+            end_offset,
+            epoch,
+            path,
+            tail: Bytes::new(),
+        }
+    }
+
     /// The snapshots in `dir`, oldest first.
     pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotFile>, Error> {
         let entries = disk
@@ -80,21 +94,18 @@ impl SnapshotFile {
             .list(log_dir)
             .map_err(|source| Error::io("list", log_dir, source))?;
         let is_there = entries.iter().any(|entry| entry.name == BOOTSTRAP);
-        Ok(is_there.then(|| SnapshotFile {
-            end_offset: 0,
-            epoch: 0,
-            path: log_dir.join(BOOTSTRAP),
-        }))
+        Ok(is_there.then(|| SnapshotFile::at(log_dir.join(BOOTSTRAP), 0, 0)))
     }
 
     /// A snapshot that another voter is sending. It has a temporary name until [`Self::finalize`].
     pub(crate) fn incoming(dir: &Path, id: SnapshotId) -> SnapshotFile {
         let SnapshotId { end_offset, epoch } = id;
-        SnapshotFile {
-            end_offset,
-            epoch,
-            path: dir.join(format!("{end_offset:020}-{epoch:010}.arriving{UNFINISHED}")),
-        }
+        let name = format!("{end_offset:020}-{epoch:010}.arriving{UNFINISHED}");
+        SnapshotFile::at(dir.join(name), end_offset, epoch)
+    }
+
+    pub(crate) fn with_tail(self, tail: Bytes) -> SnapshotFile {
+        SnapshotFile { tail, ..self }
     }
 
     /// Creates the file, empty.
@@ -103,17 +114,17 @@ impl SnapshotFile {
         Ok(file.map_err(|err| self.failed("create", err))?.into())
     }
 
-    /// Renames a complete, fsynced snapshot to its final name.
+    /// Saves the tail of a complete, fsynced snapshot, and renames the snapshot to its final name.
     pub(crate) fn finalize(&self, disk: &dyn Disk, dir: &Path) -> Result<SnapshotFile, Error> {
+        if !self.tail.is_empty() {
+            tail::save(disk, dir, &self.tail)?;
+        }
         let path = dir.join(self.name());
         let renamed = disk.rename(&self.path, &path);
         renamed
             .and_then(|()| disk.sync_dir(dir))
             .map_err(|err| self.failed("rename", err))?;
-        Ok(SnapshotFile {
-            path,
-            ..self.clone()
-        })
+        Ok(SnapshotFile::at(path, self.end_offset, self.epoch))
     }
 
     pub(crate) fn named(dir: &Path, name: &str) -> Option<SnapshotFile> {
@@ -121,11 +132,8 @@ impl SnapshotFile {
         if end_offset.len() != 20 || epoch.len() != 10 {
             return None;
         }
-        Some(SnapshotFile {
-            end_offset: end_offset.parse().ok()?,
-            epoch: epoch.parse().ok()?,
-            path: dir.join(name),
-        })
+        let (end_offset, epoch) = (end_offset.parse().ok()?, epoch.parse().ok()?);
+        Some(SnapshotFile::at(dir.join(name), end_offset, epoch))
     }
 
     pub(crate) fn name(&self) -> String {
@@ -140,11 +148,7 @@ impl SnapshotFile {
         let (end_offset, epoch) = (image.offset + 1, image.epoch);
         let path = dir.join(file_name(end_offset, epoch));
         write_image(disk, &path, image)?;
-        Ok(SnapshotFile {
-            end_offset,
-            epoch,
-            path,
-        })
+        Ok(SnapshotFile::at(path, end_offset, epoch))
     }
 
     /// Writes `image` under a temporary name. A restart before [`Self::finalize`] removes the file.

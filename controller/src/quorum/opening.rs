@@ -6,6 +6,7 @@
 //!   *.checkpoint  quorum-state      snapshots and vote, in Apache Kafka's format
 //!   raft.journal                    the Raft log; if it exists, sordini owns the directory
 //!   raft.identities                 which disk votes for each node id
+//!   raft.tail                       the records before a snapshot from another controller, until the metadata log has them
 //!   raft/                           the Raft log of format version 1
 //! ```
 //!
@@ -41,7 +42,7 @@ use crate::{
     blocking::blocking,
     error::Error,
     metadata::{
-        batches::abort_transaction,
+        batches::{abort_transaction, replay},
         log::{History, LOG_NAME, MetadataLog, TOPIC_ID, log_config},
         snapshot::{BOOTSTRAP, SnapshotFile},
     },
@@ -434,7 +435,7 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
     let term = state.map(|it| it.epoch);
     if membership.voter_ids().eq([node_id]) {
         info!(target: LOG, dir = %setup.directory.path().display(), "{}", Opening::Kafkas);
-        return take_over_alone(setup, log, &image, membership, term).map(StartMode::Journal);
+        return take_over_alone(setup, log, image, membership, term).map(StartMode::Journal);
     }
     // Apache Kafka writes `quorum-state` before any record of an epoch.
     let Some(term) = term.filter(|term| u64::try_from(image.epoch).unwrap_or(0) <= *term) else {
@@ -536,13 +537,14 @@ fn inherited_membership(
 fn take_over_alone(
     setup: &Setup,
     log: &MetadataLog,
-    image: &ClusterImage,
+    mut image: ClusterImage,
     membership: Membership,
     term: Option<u64>,
 ) -> Result<Opened, Error> {
     // Abort an open transaction, as a new leader would. The log is about to become a snapshot, which cannot hold one.
-    if let Some(abort) = abort_transaction(image, now())? {
-        log.append(&abort, image.epoch)?;
+    if let Some(abort) = abort_transaction(&image, now())? {
+        let epoch = image.epoch;
+        replay(&mut image, &abort, log.append(&abort, epoch)?, epoch)?;
     }
     let end_offset = log.end_offset();
     let index = u64::try_from(end_offset - 1)
@@ -558,6 +560,8 @@ fn take_over_alone(
     let last_term = epoch(image.epoch.max(log.latest_epoch())).max(term.unwrap_or(0));
     let vote = Vote::new(last_term, setup.node_id);
     log.flush()?;
+    // Otherwise Raft would write this snapshot, and the retention after it could delete records that the brokers have yet to fetch.
+    SnapshotFile::write(log.disk(), log.dir(), &image)?;
     RaftLog::seed(setup.disk.clone(), log.dir(), &setup.owner(), &base, &vote)
 }
 

@@ -1,6 +1,6 @@
 //! InstallSnapshot: the transfer of a snapshot from the leader to a node that is new, or too far behind.
 //!
-//! The file comes in chunks, in order. Only the leader sends one, so there is one transfer at a time.
+//! The file comes in chunks, in order, and its [`tail`] with the last one. Only the leader sends one, so there is one transfer at a time.
 
 use std::{
     io::{self, IoSlice},
@@ -23,6 +23,7 @@ use crate::{
     metadata::{
         log::MetadataLog,
         snapshot::{SnapshotFile, SnapshotId},
+        tail,
     },
 };
 
@@ -133,7 +134,7 @@ impl SnapshotTransfer {
                 let _ = incoming.snapshot_file.remove(disk);
                 return Err(Error::Corrupt("it is damaged".to_owned()));
             }
-            Ok(Received::All(incoming.snapshot_file))
+            Ok(Received::All(incoming.snapshot_file.with_tail(chunk.tail)))
         })
         .await
     }
@@ -159,8 +160,15 @@ impl SnapshotTransfer {
     ) -> io::Result<SnapshotChunk> {
         let (metadata, snapshot_file) = (self.metadata.clone(), snapshot.snapshot.clone());
         let id = snapshot_file.id();
-        let read = blocking(move || snapshot_file.part(metadata.disk(), position, CHUNK_SIZE));
-        let (bytes, size): (Bytes, u64) = read.await.map_err(io::Error::other)?;
+        let read = blocking(move || {
+            let (bytes, size) = snapshot_file.part(metadata.disk(), position, CHUNK_SIZE)?;
+            let tail = match position + (bytes.len() as u64) < size {
+                true => Bytes::new(),
+                false => tail::read(metadata.log(), id.end_offset),
+            };
+            Ok((bytes, size, tail))
+        });
+        let (bytes, size, tail) = read.await.map_err(io::Error::other)?;
         Ok(SnapshotChunk {
             vote,
             last: snapshot.meta.last_log_id.unwrap_or_default(),
@@ -169,6 +177,7 @@ impl SnapshotTransfer {
             epoch: id.epoch,
             size,
             position,
+            tail,
             bytes,
         })
     }
@@ -215,6 +224,7 @@ mod tests {
                 epoch: 3,
                 size: 100,
                 position: 0,
+                tail: Bytes::new(),
                 bytes: Bytes::from_static(b"beginning"),
             };
             let Ok(Received::Part(part)) = transfer.add(partial, chunk).await else {
@@ -245,6 +255,7 @@ mod tests {
             epoch: 3,
             size: bytes.len() as u64,
             position: 0,
+            tail: Bytes::new(),
             bytes,
         };
         let installed =

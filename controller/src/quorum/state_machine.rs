@@ -5,7 +5,7 @@
 //! - So an append needs no fsync. After a crash the metadata log is truncated to its last complete entry, and Raft applies the later
 //!   entries again.
 //! - The Raft log is purged only up to a [`Base`], a position up to which the metadata log is synced. Each snapshot advances it.
-//! - A voter that lags too far gets the leader's snapshot, and its metadata log restarts there.
+//! - A voter that lags too far gets the leader's snapshot, and its metadata log restarts with that snapshot's [tail](crate::metadata::tail).
 
 use std::sync::{Arc, Mutex};
 

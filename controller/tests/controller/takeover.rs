@@ -1,15 +1,19 @@
 //! The takeover of the logs of Apache Kafka's voters, and its revert. No Apache Kafka runs here: its voters are just down.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, fs, ops::Range, path::Path};
 
 use controller::{
+    active::Fetched,
     error::Error,
     quorum::{
         migration::revert::{Reverted, revert},
         opening::{Opening, opening},
     },
 };
-use protocol::records::metadata::{BeginTransactionRecord, ConfigRecord, MetadataRecord};
+use protocol::{
+    batch::Batch,
+    records::metadata::{BeginTransactionRecord, ConfigRecord, MetadataRecord},
+};
 use storage::{config::Config, disk};
 
 use crate::{
@@ -54,6 +58,38 @@ async fn the_newest_log_of_a_majority_is_taken_over_and_a_later_node_gives_up_it
     );
     cluster.kill(leader).await;
     cluster.decide(cluster.active().await, "more", "2").await;
+    cluster.stop().await;
+}
+
+/// Node 2 takes over, node 1 accepts its offer, and node 3 gets the metadata from Raft. Each of them can be the next leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn every_voter_can_serve_a_broker_of_apache_kafka_without_a_snapshot() {
+    let mut cluster = Cluster::new(3);
+    for id in cluster.ids() {
+        write_as_kafka(&cluster, id, COMMITTED, 3);
+    }
+    // The offsets 4 to 43 have more than a megabyte, so the other voters do not get the whole log.
+    append(cluster.dir(2), 2, 3, &vec![config(&"x".repeat(32_000)); 40]);
+    append(cluster.dir(2), 2, 3, &[config("newest")]);
+    start(&mut cluster, &[1, 2]).await;
+    cluster.commit("last", "newest").await;
+    cluster.start(3).await;
+    cluster.commit("last", "newest").await;
+    assert_serves_epoch_3(&cluster, 44..45);
+
+    cluster.kill_all(&[1, 2, 3]).await;
+    cluster.start_all().await;
+    assert_serves_epoch_3(&cluster, 44..45);
+    cluster.stop().await;
+}
+
+/// The log is above its retention limit, as that of most clusters is after a few weeks.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_single_voter_can_serve_a_broker_of_apache_kafka_without_a_snapshot() {
+    let mut cluster = Cluster::new(1);
+    write_as_kafka(&cluster, 1, COMMITTED, 3);
+    cluster.start_all().await;
+    assert_serves_epoch_3(&cluster, 3..4);
     cluster.stop().await;
 }
 
@@ -222,6 +258,24 @@ async fn start(cluster: &mut Cluster, ids: &[i32]) {
         .collect();
     for (id, starting) in starting {
         cluster.started(id, starting).await;
+    }
+}
+
+/// Checks what a Fetch needs from each node, if the broker lacks the last `offsets` of epoch 3 or has uncommitted records after them.
+fn assert_serves_epoch_3(cluster: &Cluster, offsets: Range<i64>) {
+    for id in cluster.running() {
+        let controller = cluster.controller(id);
+        let fetched = controller.fetch(offsets.start, usize::MAX, offsets.end);
+        let Fetched::Records(records) = fetched.unwrap() else {
+            panic!("node {id} sends a snapshot");
+        };
+        let first = *Batch::split(records).unwrap()[0].header();
+        assert_eq!((first.leader_epoch, first.base_offset), (3, offsets.start));
+        assert!(
+            controller.log_start_epoch().unwrap() <= Some(3),
+            "node {id}"
+        );
+        assert_eq!(controller.log().end_offset_for_epoch(3), (3, offsets.end));
     }
 }
 

@@ -4,7 +4,8 @@
 //! Apache Kafka's voters can commit nothing more. Until then a node waits, and changes none of Apache Kafka's files.
 //!
 //! 1. The node with the newest log requests the votes of the other waiting nodes. They persist their votes in `quorum-state`.
-//! 2. It starts its epoch in its log, and sends the log as a snapshot. The others replace their logs with it.
+//! 2. It starts its epoch in its log, and sends the log as a snapshot. The others replace their logs with it and its
+//!    [tail](crate::metadata::tail), so that Apache Kafka's brokers can go on fetching from whichever of them leads.
 //! 3. The snapshot is committed once a majority has it. Only then does the node create a Raft log, since Raft never rolls back a snapshot.
 //! 4. The others see that Raft log and create their own, and Raft elects a leader.
 //!

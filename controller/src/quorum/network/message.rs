@@ -17,7 +17,7 @@
 //!   version. So controllers can be upgraded one at a time, in any order. Any change of these bytes needs a new version, and the old one
 //!   stays until no supported release needs it.
 //! - Version 1 supports only a static quorum. Version 2 adds memberships, and more kinds of requests under the first key. Version 3 adds
-//!   the [identities](crate::quorum::identity).
+//!   the [identities](crate::quorum::identity), and version 4 a snapshot's [tail](crate::metadata::tail).
 //! - Everything is big-endian. A string has its size before it as an i16, and a list its count.
 //! - No memory is reserved for a size that is only announced. Records are slices of the frame.
 
@@ -40,13 +40,16 @@ use crate::quorum::{
 };
 
 /// The supported versions, which are the same for all keys.
-pub(super) const VERSIONS: RangeInclusive<i16> = 1..=3;
+pub(super) const VERSIONS: RangeInclusive<i16> = 1..=4;
 
 /// The first version in which voters can change, and take over from Apache Kafka.
 const DYNAMIC: i16 = 2;
 
 /// The first version with the identities of Raft logs.
 const IDENTIFIED: i16 = 3;
+
+/// The first version in which a snapshot comes with its tail.
+const WITH_TAIL: i16 = 4;
 
 /// The most voters that a quorum can have.
 pub(crate) const VOTERS_MAX: usize = 99;
@@ -116,6 +119,8 @@ pub(crate) struct SnapshotChunk {
     /// Of the whole file, in bytes.
     pub(crate) size: u64,
     pub(crate) position: u64,
+    /// The last batches that the snapshot covers. Only the last chunk has any, and none has before version 4.
+    pub(crate) tail: Bytes,
     pub(crate) bytes: Bytes,
 }
 
@@ -329,6 +334,9 @@ impl Request {
                 out.put_i32(chunk.epoch);
                 out.put_u64(chunk.size);
                 out.put_u64(chunk.position);
+                if WITH_TAIL <= version {
+                    put_bytes(&mut out, &chunk.tail);
+                }
                 put_bytes(&mut out, &chunk.bytes);
             }
         }
@@ -397,6 +405,10 @@ impl Request {
                 epoch: body.try_get_i32()?,
                 size: body.try_get_u64()?,
                 position: body.try_get_u64()?,
+                tail: match WITH_TAIL <= version {
+                    true => bytes(body)?,
+                    false => Bytes::new(),
+                },
                 bytes: bytes(body)?,
             }),
             _ => return Err(Malformed::new("an unknown API key")),

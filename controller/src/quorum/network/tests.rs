@@ -81,6 +81,20 @@ fn version_1_supports_only_a_static_quorum() {
 }
 
 #[test]
+fn only_version_4_has_the_tail_of_a_snapshot() {
+    let tail = Bytes::from_static(b"tail");
+    let with_tail = request(RequestBody::InstallSnapshot(SnapshotChunk {
+        tail,
+        ..chunk()
+    }));
+    let without = request(RequestBody::InstallSnapshot(chunk()));
+    for (version, expected) in [(3, &without), (4, &with_tail)] {
+        let decoded = Request::decode(QUORUM_INSTALL_SNAPSHOT, version, with_tail.encode(version));
+        assert_eq!(format!("{:?}", decoded.unwrap()), format!("{expected:?}"));
+    }
+}
+
+#[test]
 fn a_truncated_or_overlong_message_is_malformed() {
     for request in requests() {
         let body = request.encode(NEWEST);
@@ -347,9 +361,9 @@ async fn a_voter_without_a_common_version_is_reported_as_such() {
     assert_eq!(common_version(&(1..=1)), Some(1));
     assert_eq!(common_version(&(NEWEST + 1..=7)), None);
     assert_eq!(common_version(&(0..=0)), None);
-    let versions = Bytes::from_static(&[0, 4, 0, 6]);
+    let versions = Bytes::from_static(&[0, 5, 0, 6]);
     let why = error_after(vec![versions]).await;
-    assert!(why.contains("it supports the versions 4..=6"), "{why}");
+    assert!(why.contains("it supports the versions 5..=6"), "{why}");
 
     // A request in an unsupported version gets the same response.
     let voters = second_of_three(None);
@@ -360,7 +374,7 @@ async fn a_voter_without_a_common_version_is_reported_as_such() {
     ]
     .concat();
     let body = voters.handle(request.into()).await.unwrap();
-    assert_eq!(&body[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 3]);
+    assert_eq!(&body[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 4]);
 }
 
 /// The error of an append if the voter responds with these bytes.
@@ -533,6 +547,7 @@ fn chunk() -> SnapshotChunk {
         epoch: 6,
         size: 1000,
         position: 100,
+        tail: Bytes::new(),
         bytes: Bytes::from_static(b"chunk"),
     }
 }
