@@ -62,17 +62,17 @@ impl Broker {
     async fn request_shutdown(&self) {
         let mut moved_at: Option<Instant> = None;
         loop {
-            let image = self.image();
-            if !image.is_active(self.node_id()) {
-                moved_at.get_or_insert_with(Instant::now);
-            }
-            let redirects =
-                self.can_redirect(&image) && moved_at.is_none_or(|at| at.elapsed() < REDIRECT_TIME);
+            let redirects = self.can_redirect(&self.image())
+                && moved_at.is_none_or(|at| at.elapsed() < REDIRECT_TIME);
             self.membership.redirects_clients.store(redirects, Relaxed);
             self.membership.wants_shutdown.store(true, Release);
             match timeout(RESPONSE_TIMEOUT, self.heartbeat()).await {
                 Ok(Ok(response)) if response.should_shut_down || response.error_code != 0 => return,
-                Ok(Ok(_)) => sleep(FAST_HEARTBEAT_INTERVAL).await,
+                Ok(Ok(_)) => {
+                    // The controller has moved the partitions before its first response.
+                    moved_at.get_or_insert_with(Instant::now);
+                    sleep(FAST_HEARTBEAT_INTERVAL).await;
+                }
                 Ok(Err(_)) | Err(_) => {
                     warn!(
                         target: LOG,
