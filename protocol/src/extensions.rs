@@ -59,6 +59,8 @@ tags! {
     HANDOVER = 20_015 in AlterPartition;
     /// Empty in the request of a broker that stops: the controller may move its leaderships, but must not fence it yet.
     REDIRECTS_CLIENTS = 20_016 in BrokerHeartbeat;
+    /// Empty in the request of a node that reads a partition for itself. It also gets the batches that compaction has emptied.
+    EMPTY_BATCHES = 20_017 in Fetch;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.

@@ -121,13 +121,10 @@ impl Leader<'_> {
         if let Some(partition) = self.local()? {
             return read(&partition, offset, max_bytes, Source::Leader).await;
         }
-        self.fetch_at(
-            Route::Leader(self),
-            FetchRequest::default(),
-            offset,
-            max_bytes,
-        )
-        .await
+        let request =
+            FetchRequest::default().with_unknown_tagged_field(tag::EMPTY_BATCHES, Bytes::new());
+        self.fetch_at(Route::Leader(self), request, offset, max_bytes)
+            .await
     }
 
     /// As [`Self::fetch`], from another broker. REPLICA_NOT_AVAILABLE unless it is in the ISR.

@@ -23,9 +23,10 @@ use protocol::{
     batch::{Batch, Builder},
     compression::Compression,
     error::ErrorCode,
+    extensions::tag,
 };
 
-use crate::common::{Client, TestBroker, batch, topic_name, wait::until_equal};
+use crate::common::{Client, TestBroker, batch, fetch_request, topic_name, wait::until_equal};
 
 /// A segment has this many batches: [`Producer`]'s are a millisecond apart.
 const SEGMENT: usize = 40;
@@ -360,6 +361,11 @@ fn a_consumer_gets_none_of_the_empty_batches_by_which_retries_are_recognised() {
             let expected = &kept[kept.partition_point(|it| *it < from)..];
             assert_eq!(offsets_from(&mut client, from), expected);
         }
+        let of_a_node =
+            fetch_request("t", 0, 1).with_unknown_tagged_field(tag::EMPTY_BATCHES, Bytes::new());
+        let mut response = client.call(12, &of_a_node);
+        let records = response.responses[0].partitions[0].records.take().unwrap();
+        assert_eq!(Batch::split(records).unwrap()[0].header().record_count, 0);
         for retried in UPDATES - 5..UPDATES {
             assert_eq!(update(&mut client, retried), i64::from(retried));
         }

@@ -26,6 +26,8 @@ pub(super) struct Limits {
     pub(super) follower_serves: bool,
     /// The sender is a broker that repairs its own log.
     pub(super) is_repair: bool,
+    /// The sender is a consumer, which has no use for the batches that compaction has emptied.
+    pub(super) skips_empty_batches: bool,
     pub(super) source: Source,
     /// The brokers in the consumer's rack, which are candidates for the preferred read replica.
     pub(super) brokers_in_rack: Vec<i32>,
@@ -35,10 +37,6 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) fn is_consumer(&self) -> bool {
-        self.follower.is_none() && !self.is_repair
-    }
-
     pub(super) fn of(broker: &Broker, ctx: &Context, req: &FetchRequest) -> Self {
         let max_bytes = usize::try_from(req.max_bytes).unwrap_or(0);
         let follower =
@@ -52,6 +50,9 @@ impl Limits {
             && ctx.access.has_cluster(Operation::CLUSTER_ACTION);
         Self {
             is_repair,
+            skips_empty_batches: follower.is_none()
+                && !is_repair
+                && !req.unknown_tagged_fields.contains_key(&tag::EMPTY_BATCHES),
             min_bytes: usize::try_from(req.min_bytes).map_or(0, |min| min.min(max_bytes)),
             max_bytes,
             isolation: match req.isolation_level {

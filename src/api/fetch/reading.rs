@@ -266,7 +266,7 @@ impl PartitionRead {
             Records::File { index, size }
         };
         let records = match (read.slice, self.inline.take()) {
-            (Some(slice), _) if limits.is_consumer() && slice.may_have_empty_batches() => {
+            (Some(slice), _) if limits.skips_empty_batches && slice.may_have_empty_batches() => {
                 from_file(slice.without_empty_batches().map_err(storage)?)
             }
             (_, Some(bytes)) => Records::Bytes(bytes),
@@ -326,7 +326,7 @@ fn read_local(
     }
     let mut read = partition.read(position.offset, max_bytes, min_one, reader, now)?;
     for _ in 0..EMPTY_RUNS_MAX {
-        let Some(slice) = read.slice.as_ref().filter(|_| limits.is_consumer()) else {
+        let Some(slice) = read.slice.as_ref().filter(|_| limits.skips_empty_batches) else {
             break;
         };
         let next = slice.offset_after_empty_batches();

@@ -9,6 +9,7 @@ mod compaction;
 mod crash;
 mod damage;
 mod disks;
+mod empty_batches;
 mod format;
 mod group_commit;
 mod idle;

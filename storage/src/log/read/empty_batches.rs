@@ -59,10 +59,14 @@ impl Slice {
         let mut gaps: Vec<Range<u64>> = Vec::new();
         let mut end = range.start;
         let mut walk = slice.walk(CHUNK)?;
-        while end < range.end
-            && let Some((at, header)) = walk.next()?
-            && walk.position() <= range.end
-        {
+        while end < range.end {
+            let (at, header) = match walk.next() {
+                Ok(Some(batch)) if walk.position() <= range.end => batch,
+                Ok(_) => break,
+                // The read that begins at the damage reports it.
+                Err(Error::Corrupt { .. }) if range.start < end => break,
+                Err(err) => return Err(err),
+            };
             if header.record_count == 0 {
                 if let Some(gap) = gaps.last_mut().filter(|gap| gap.end == at) {
                     gap.end = walk.position();
