@@ -1,7 +1,7 @@
 //! AlterPartition (key 56), v2-v3: the leader of partitions wants other in-sync sets.
 //!
 //! With a tagged field of sordini's own, the leader of one partition wants a later [leader epoch](leader_epochs) instead. With another,
-//! a leader asks for its [handovers](controller::decisions::handovers).
+//! a leader requests its [handovers](controller::decisions::handovers).
 //!
 //! Versions: v3 says with which epoch each member fetches, so that one that has been restarted since is not taken for
 //! what it was (KIP-903).

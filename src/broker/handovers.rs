@@ -31,7 +31,7 @@ struct PendingHandovers {
     metadata_offset: i64,
 }
 
-/// Asks the controller for handovers whenever a record has touched this broker's registration. Runs for as long as it is polled.
+/// Requests its handovers from the controller whenever a record has touched this broker's registration. Runs for as long as it is polled.
 pub(crate) async fn run(broker: &Broker) {
     let registration = |image: &ClusterImage| image.brokers.get(&broker.node_id()).cloned();
     let mut images = broker.router().watch_image();

@@ -70,7 +70,7 @@ pub(super) struct Membership {
     pub(super) departures: Departures,
     /// The heartbeats request a controlled shutdown. The broker still serves.
     wants_shutdown: AtomicBool,
-    /// The heartbeats ask the controller to keep this broker unfenced during its shutdown.
+    /// The heartbeats request that this broker stay unfenced during its shutdown.
     redirects_clients: AtomicBool,
     deleting: Arc<Semaphore>,
 }

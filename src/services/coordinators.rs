@@ -11,6 +11,7 @@ pub(crate) mod verification;
 
 use std::sync::Arc;
 
+use cluster::ClusterImage;
 use console::reports::events::Kind;
 use coordinator::{
     group::{
@@ -35,6 +36,13 @@ use super::{
 use crate::{host::Host, process::lock};
 
 const LOG: &str = "sordini::broker::start::coordinators";
+
+/// Whether a client has ever looked for the coordinator of a group or of a transaction, which creates its topic.
+pub(crate) fn are_in_use(image: &ClusterImage) -> bool {
+    [topic_name::OFFSETS, topic_name::TRANSACTIONS]
+        .iter()
+        .any(|name| image.topic(name).is_some())
+}
 
 pub(super) fn groups(
     host: &Arc<Host>,

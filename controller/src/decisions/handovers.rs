@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! controller   finds that a decision replaces a leader that runs, holds it back, and wakes that broker
-//! leader       asks for the partitions, holds back their writes with acks=1, and waits until the ISR has the earlier ones
+//! leader       requests the partitions, holds back their writes with acks=1, and waits until the ISR has the earlier ones
 //! leader       reports the partitions as drained
 //! controller   decides again, on the newest image
 //! ```
@@ -49,7 +49,7 @@ pub(crate) fn needed_by(
     needed
 }
 
-/// The record that makes a broker ask for its handovers.
+/// The record that makes a broker request its handovers.
 pub(crate) fn wake(image: &ClusterImage, id: i32) -> Option<MetadataRecord> {
     let change = BrokerRegistrationChangeRecord {
         broker_id: id,

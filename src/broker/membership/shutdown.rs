@@ -13,12 +13,13 @@ use std::{
 };
 
 use cluster::ClusterImage;
-use protocol::topic_name;
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::{FAST_HEARTBEAT_INTERVAL, LOG};
-use crate::broker::Broker;
+use super::FAST_HEARTBEAT_INTERVAL;
+use crate::{broker::Broker, services::coordinators};
+
+const LOG: &str = "sordini::broker::lifecycle";
 
 /// The timeout for a controller's response during shutdown. Containers are killed after 10 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -86,10 +87,7 @@ impl Broker {
 
     /// Whether clients may take this broker for their coordinator, and another broker is left to serve them.
     fn can_redirect(&self, image: &ClusterImage) -> bool {
-        let has_coordinators = [topic_name::OFFSETS, topic_name::TRANSACTIONS]
-            .iter()
-            .any(|name| image.topic(name).is_some());
         let mut others = image.brokers.values().filter(|it| it.id != self.node_id());
-        has_coordinators && others.any(|it| it.is_active())
+        coordinators::are_in_use(image) && others.any(|it| it.is_active())
     }
 }
