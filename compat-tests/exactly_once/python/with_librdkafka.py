@@ -58,7 +58,16 @@ class Writer:
     def write_transactions(self) -> None:
         while not stopping.is_set():
             self.numbers.clear()
-            report(self.transact(self.transaction, self.send_many))
+            try:
+                report(self.transact(self.transaction, self.send_many))
+            except KafkaException as error:
+                # An abort can purge a batch that waits for its retry. librdkafka keeps its epoch, so the sequence numbers have a gap.
+                # Once the broker has refused that, `produce` fails with _STATE.
+                if error.args[0].code() not in (KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError._STATE):
+                    raise
+                log.warning("must abort transaction %d: %s", self.transaction, error)
+                self.abort()
+                report(f"failed {self.application.index}")
             self.transaction += 1
 
     def send_many(self) -> int:
@@ -86,10 +95,13 @@ class Writer:
         if number % 4 != 3:
             retry(self.producer.commit_transaction)
             return self.application.ended(count)
+        self.abort()
+        return self.application.ended(0)
+
+    def abort(self) -> None:
         # If a batch fails during an abort, librdkafka queues it again but never sends it, and waits until the transaction times out.
         # It does so on Apache Kafka too. A further call purges the batch.
         retry(lambda: self.producer.abort_transaction(ABORT_TIMEOUT_S))
-        return self.application.ended(0)
 
     def next_record(self, turn: int) -> Record:
         topic = topics[-1 if turn % 2 else 0]
