@@ -427,6 +427,8 @@ impl Partition {
         bumps: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
+        // The lock keeps a move between directories from replacing the log meanwhile.
+        let _role = self.lock()?;
         self.check_leader()?;
         let log = self.log();
         Ok(log.verification_guard(producer_id, epoch, bumps, now)?)
@@ -439,6 +441,7 @@ impl Partition {
         bumps: bool,
         now: i64,
     ) -> Result<VerificationGuard, Error> {
+        let _role = self.lock()?;
         self.check_leader()?;
         Ok(self.log().announce(header, bumps, now)?)
     }

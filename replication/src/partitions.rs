@@ -397,6 +397,7 @@ mod tests {
     use super::*;
     use crate::{
         admission::Rules,
+        partition::tests::MARKER,
         replica::fetchers::{Limits, Settings},
     };
 
@@ -458,11 +459,39 @@ mod tests {
         assert_eq!(directory.committed_offset("t-1"), None);
 
         let partition = partitions.partition("t", 1).expect("it is here");
-        partition
-            .append_marker(&crate::partition::tests::MARKER, 0)
-            .unwrap();
+        partition.append_marker(&MARKER, 0).unwrap();
         partitions.write_high_watermarks();
         assert_eq!(directory.committed_offset("t-1"), Some(1));
+    }
+
+    #[tokio::test]
+    async fn a_verification_outlasts_a_move_to_another_directory() {
+        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let partitions = Arc::new(partitions(dir.path()));
+        let mut image = followed_topic();
+        let alone = MetadataRecord::Partition(PartitionRecord {
+            replicas: vec![NODE],
+            isr: vec![NODE],
+            leader: NODE,
+            ..followed_partition(1)
+        });
+        image.replay(image.offset + 1, &alone).expect("it fits");
+        partitions.apply(&Arc::new(image), 0);
+        let partition = partitions.partition("t", 1).expect("it is here");
+        let guard = || partition.verification_guard(MARKER.producer_id, 0, false, 0);
+        for _ in 0..2 {
+            partition.append_marker(&MARKER, 0).unwrap();
+        }
+        // The copy sees only the second marker.
+        partition.log().delete_records(1).unwrap();
+        let before = guard().unwrap();
+
+        partitions.relocate(&partition, directory(other.path()), || 0);
+        while !partitions.relocations().is_empty() {
+            tokio::task::yield_now().await;
+        }
+        assert!(partition.log().dir().starts_with(other.path()));
+        assert_eq!(guard().unwrap(), before);
     }
 
     #[tokio::test]
@@ -543,7 +572,7 @@ mod tests {
         let mut image = with_leader(&followed_topic(), 0, NODE);
         partitions.apply(&Arc::new(image.clone()), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
-        let appended = partition.append_marker(&crate::partition::tests::MARKER, 0);
+        let appended = partition.append_marker(&MARKER, 0);
         let appended = appended.expect("it leads");
 
         let reassigned = MetadataRecord::Partition(PartitionRecord {
@@ -628,7 +657,7 @@ mod tests {
         image.features.insert(METADATA_VERSION.to_owned(), 17);
         partitions.apply(&Arc::new(image.clone()), 0);
         let partition = partitions.partition("t", 0).expect("it is here");
-        let (batch, _) = crate::partition::tests::MARKER.batch(0);
+        let (batch, _) = MARKER.batch(0);
         partition.log().append(&batch, 0, 0).expect("appended");
 
         let tiered = with_config(&image, "remote.storage.enable", "true");
@@ -694,7 +723,7 @@ mod tests {
                 let mut partitions = partitions(dir.path());
                 // Without a leader, because a fetcher's task would keep the directory open.
                 partitions.apply(&Arc::new(with_leader(&followed_topic(), 0, -1)), 0);
-                let (batch, _) = crate::partition::tests::MARKER.batch(0);
+                let (batch, _) = MARKER.batch(0);
                 partitions
                     .partition("t", 0)
                     .unwrap()
@@ -842,9 +871,7 @@ mod tests {
         let partitions = partitions(dir);
         partitions.apply(&image, 0);
         let partition = partitions.partition("t", 0).unwrap();
-        partition
-            .append_marker(&crate::partition::tests::MARKER, 0)
-            .unwrap();
+        partition.append_marker(&MARKER, 0).unwrap();
         let deleted = replayed(&image, [removal()]);
         partitions.apply(&deleted, 0);
         (partitions, deleted)
@@ -948,12 +975,15 @@ mod tests {
         image
     }
 
-    fn partitions(dir: &std::path::Path) -> Partitions {
+    fn directory(dir: &std::path::Path) -> Arc<Directory> {
         let identity = Identity {
             cluster_id: "cluster".to_owned(),
             node_id: NODE,
         };
-        let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
+        Arc::new(Directory::open(disk::real(), dir, &identity, 16, 0).unwrap())
+    }
+
+    fn partitions(dir: &std::path::Path) -> Partitions {
         let min_isr = |overrides: &BTreeMap<String, String>| {
             let value = overrides.get("min.insync.replicas");
             value.map_or(1, |value| value.parse().expect("a number"))
@@ -993,7 +1023,7 @@ mod tests {
             throttled_rate: None,
         };
         let fetchers = Fetchers::new(settings, limits);
-        let directories = vec![Arc::new(directory)];
+        let directories = vec![directory(dir)];
         let config = Box::new(config);
         Partitions::new(NODE, directories, Vec::new(), 1, config, fetchers, 0).unwrap()
     }

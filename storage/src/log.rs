@@ -58,7 +58,7 @@ use crate::{
     error::Error,
     files::Place,
     mutex::{lock, read_lock, write_lock},
-    producers::{Ongoing, Producers},
+    producers::{InFlight, Ongoing, Producers},
     recovery::{self, Opened},
     segment::{Active, Located, Segment},
     tail_cache::Cached,
@@ -114,6 +114,8 @@ struct Writer {
     next_offset: i64,
     /// Loaded when first needed, unless the log began here.
     producers: Option<Producers>,
+    /// What the dropped producer state passes on to the one that is loaded next.
+    in_flight: Option<Box<InFlight>>,
     backlog: Option<Box<backlog::Backlog>>,
     /// Offsets for which there is a `.snapshot` file.
     snapshots: BTreeSet<i64>,
@@ -280,6 +282,7 @@ impl Log {
             active,
             next_offset: end_offset,
             producers: begins.then(Producers::default),
+            in_flight: None,
             backlog: None,
             snapshots,
             since_snapshot: snapshots::SinceSnapshot::default(),

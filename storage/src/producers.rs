@@ -240,16 +240,22 @@ struct Announced {
 /// The limit on producers whose first batch is announced and not yet written. It bounds the memory for invented producer ids.
 const ANNOUNCED_MAX: usize = 10_000;
 
+/// The state that requests in flight depend on. No snapshot has it and no replay restores it, so a log passes it on whenever its producer
+/// state is replaced.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct InFlight {
+    announced: HashMap<i64, Announced>,
+    /// The number of each producer's markers, for [`VerificationGuard`]. Only a change of the number has a meaning.
+    marker_counts: HashMap<i64, u32>,
+}
+
 /// All producers of a partition.
 #[derive(Debug, Clone, Default)]
 pub struct Producers {
     known: HashMap<i64, Producer>,
-    /// Snapshots omit these, because a producer sends a rejected batch again.
-    announced: HashMap<i64, Announced>,
     /// Open transactions: first offset to producer id.
     ongoing: BTreeMap<i64, i64>,
-    /// The number of each producer's markers since the state was loaded, for [`VerificationGuard`]. Snapshots omit it.
-    marker_counts: HashMap<i64, u32>,
+    pub(crate) in_flight: InFlight,
     /// The leader epoch of the last batch, and the offset of the first batch that was applied in it.
     leader_epoch: i32,
     leader_epoch_start: i64,
@@ -288,7 +294,7 @@ impl Producers {
         match self.known.get(&producer_id) {
             Some(known) if is_open(known, epoch) => VerificationGuard::Open,
             _ => VerificationGuard::Verified {
-                marker_count: self.marker_count(producer_id),
+                marker_count: self.marker_count(producer_id).unwrap_or_default(),
             },
         }
     }
@@ -303,10 +309,11 @@ impl Producers {
         if self.known.contains_key(&id) {
             return;
         }
-        if ANNOUNCED_MAX <= self.announced.len() && !self.announced.contains_key(&id) {
-            self.announced.clear();
+        let announced = &mut self.in_flight.announced;
+        if ANNOUNCED_MAX <= announced.len() && !announced.contains_key(&id) {
+            announced.clear();
         }
-        let announced = self.announced.entry(id).or_insert(Announced {
+        let announced = announced.entry(id).or_insert(Announced {
             epoch: header.producer_epoch,
             first_sequence: header.base_sequence,
             since: now,
@@ -321,7 +328,8 @@ impl Producers {
 
     /// Would the batch be written before one that its producer has sent earlier?
     fn overtakes(&self, header: &Header) -> bool {
-        self.announced
+        self.in_flight
+            .announced
             .get(&header.producer_id)
             .is_some_and(|announced| {
                 announced.epoch == header.producer_epoch
@@ -329,11 +337,8 @@ impl Producers {
             })
     }
 
-    fn marker_count(&self, producer_id: i64) -> u32 {
-        self.marker_counts
-            .get(&producer_id)
-            .copied()
-            .unwrap_or_default()
+    fn marker_count(&self, producer_id: i64) -> Option<u32> {
+        self.in_flight.marker_counts.get(&producer_id).copied()
     }
 
     /// Does the guard still allow the append? A marker since the verification invalidates it.
@@ -348,7 +353,9 @@ impl Producers {
             _ if is_open(producer, header.producer_epoch) => true,
             VerificationGuard::Open => false,
             VerificationGuard::Verified { marker_count } => {
-                marker_count == self.marker_count(header.producer_id)
+                // The count expires with an idle producer, which has had no marker for long.
+                let current = self.marker_count(header.producer_id);
+                current.is_none_or(|it| it == marker_count)
             }
         }
     }
@@ -425,8 +432,8 @@ impl Producers {
         now: i64,
     ) -> Option<Completed> {
         let last_offset = base_offset + i64::from(header.last_offset_delta);
-        if !self.announced.is_empty() {
-            self.announced.remove(&header.producer_id);
+        if !self.in_flight.announced.is_empty() {
+            self.in_flight.announced.remove(&header.producer_id);
         }
         if header.is_control() {
             return self.end_transaction(header, last_offset, marker?, now);
@@ -466,7 +473,8 @@ impl Producers {
             .known
             .entry(header.producer_id)
             .or_insert_with(Producer::unknown);
-        let marker_count = self.marker_counts.entry(header.producer_id).or_default();
+        let marker_counts = &mut self.in_flight.marker_counts;
+        let marker_count = marker_counts.entry(header.producer_id).or_default();
         *marker_count = marker_count.wrapping_add(1);
         producer.set_epoch(header.producer_epoch);
         producer.coordinator_epoch = marker.coordinator_epoch;
@@ -493,10 +501,12 @@ impl Producers {
             let last = producer.last_timestamp.max(producer.last_seen);
             producer.current_txn_first_offset.is_some() || now.saturating_sub(last) < expiration_ms
         });
-        self.marker_counts
-            .retain(|id, _| self.known.contains_key(id));
-        self.announced
-            .retain(|_, announced| now.saturating_sub(announced.since) < expiration_ms);
+        let InFlight {
+            announced,
+            marker_counts,
+        } = &mut self.in_flight;
+        marker_counts.retain(|id, _| self.known.contains_key(id));
+        announced.retain(|_, it| now.saturating_sub(it.since) < expiration_ms);
     }
 
     /// Forgets all but the open transactions, and the epochs and sequences of their producers.
@@ -722,7 +732,7 @@ mod tests {
         let mut producers = Producers::default();
         for id in 0..50_000 {
             producers.announce(&header(id, 0, 0), NOW);
-            assert!(producers.announced.len() <= ANNOUNCED_MAX);
+            assert!(producers.in_flight.announced.len() <= ANNOUNCED_MAX);
         }
         assert!(!may_write(&producers, &header(49_999, 0, 1)));
     }

@@ -10,6 +10,7 @@
 //! - A move can be called off, or sent elsewhere, until the copy has taken the original's place.
 //! - Only what is copied before that moment counts for the limit on how fast replicas are moved.
 //! - A move is given up as soon as the rest of the log would take the target below its reserve.
+//! - A batch that was verified for its transaction in the original may be appended to the copy.
 //! - If the original is cut back meanwhile, because another leader does not have its end, it is copied again.
 
 use std::{
@@ -250,6 +251,7 @@ impl Partitions {
                 return Err(Stay::Parted);
             }
             while copy_some(&home.log, log, clock())? {}
+            log.succeed(&home.log, clock())?;
             log.set_config((*home.log.config()).clone());
             log.delete_records(home.log.start_offset())?;
             if let Some(leader_epoch) = led_epoch {

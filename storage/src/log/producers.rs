@@ -35,6 +35,14 @@ impl Log {
         self.producers_of(&mut *self.writer()?, now).cloned()
     }
 
+    /// Takes over the verification guards and announced batches of `original`, which this complete copy is about to replace.
+    #[doc(hidden)]
+    pub fn succeed(&self, original: &Log, now: i64) -> Result<(), Error> {
+        let in_flight = original.producer_state(now)?.in_flight;
+        self.producers_of(&mut *self.writer()?, now)?.in_flight = in_flight;
+        Ok(())
+    }
+
     /// The number of producer ids in memory. It is 0 until the producer state is loaded. Takes no lock.
     #[doc(hidden)]
     pub fn producer_count(&self) -> usize {
@@ -154,7 +162,10 @@ impl Log {
         now: i64,
     ) -> Result<&'a mut Producers, Error> {
         if writer.producers.is_none() {
-            let loaded = self.producers_at(self.end_offset(), &mut writer.snapshots, now)?;
+            let mut loaded = self.producers_at(self.end_offset(), &mut writer.snapshots, now)?;
+            if let Some(in_flight) = writer.in_flight.take() {
+                loaded.in_flight = *in_flight;
+            }
             let mut transactions = self.transactions();
             transactions.known = true;
             transactions.oldest = loaded.oldest_ongoing();
@@ -207,9 +218,11 @@ impl Log {
         producers.len() < count
     }
 
-    /// Drops the producer state after a truncation to `end`. Its next use loads it again.
+    /// Drops the producer state and its snapshots above `end`, after a truncation or a repair. Its next use loads it again.
     pub(super) fn forget_producers(&self, writer: &mut Writer, end: i64) -> Result<(), Error> {
-        writer.producers = None;
+        if let Some(dropped) = writer.producers.take() {
+            writer.in_flight = Some(Box::new(dropped.in_flight));
+        }
         self.producer_count.store(0, Ordering::Relaxed);
         *self.transactions() = Transactions::default();
         for offset in writer.snapshots.split_off(&(end + 1)) {

@@ -241,6 +241,8 @@ impl Log {
         self.forget_unflushed(writer);
         writer.dir_changed = true;
         self.forget_producers(writer, new_start)?;
+        // The log may skip an announced batch, and would then refuse its successors.
+        writer.in_flight = None;
         self.write_epochs(writer)?;
         // Written at once: a start offset above the end would cost what is appended now.
         self.note_start_offset();

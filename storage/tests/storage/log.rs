@@ -635,6 +635,67 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     assert!(matches!(gap, Err(Error::OutOfOrderSequence { .. })));
 }
 
+/// A repair loads the state again too.
+#[test]
+fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let directory = directory(dir.path());
+    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let late = log.verification_guard(1, 0, false, NOW).unwrap();
+    let end = Origin::Coordinator {
+        transaction_version: 0,
+    };
+    log.append_from(&marker(1, 0, 0, false), 0, end, NOW)
+        .unwrap();
+    let timely = log.verification_guard(1, 0, false, NOW).unwrap();
+    // The next segment begins with a snapshot, so the marker is not read again.
+    while log.segment_count() < 3 {
+        log.append(&batch(3, NOW), 0, NOW).unwrap();
+    }
+    log.truncate(log.end_offset() - 3, NOW).unwrap();
+    let append = |standing| {
+        let origin = Origin::Transaction {
+            standing,
+            bumps: false,
+        };
+        log.append_from(&transactional(1, 0, 2), 0, origin, NOW)
+    };
+    assert!(matches!(append(late), Err(Error::InvalidTxnState { .. })));
+    append(timely).unwrap();
+}
+
+#[test]
+fn a_log_that_starts_over_does_not_wait_for_an_announced_batch() {
+    let dir = tempfile::tempdir().unwrap();
+    let directory = directory(dir.path());
+    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    log.announce(transactional(1, 0, 2).header(), false, NOW)
+        .unwrap();
+    log.truncate_fully(2, NOW).unwrap();
+    log.append(&transactional(1, 2, 2), 0, NOW).unwrap();
+}
+
+#[test]
+fn a_verification_outlasts_the_expiry_of_its_producer() {
+    let dir = tempfile::tempdir().unwrap();
+    let directory = directory(dir.path());
+    let log = directory.open_log("orders-0", small(), NOW).unwrap();
+    let end = Origin::Coordinator {
+        transaction_version: 0,
+    };
+    log.append_from(&marker(1, 0, 0, false), 0, end, NOW)
+        .unwrap();
+    let later = NOW + log.config().producer_id_expiration_ms;
+    let origin = Origin::Transaction {
+        standing: log.verification_guard(1, 0, false, later).unwrap(),
+        bumps: false,
+    };
+    log.expire_producers(later).unwrap();
+    assert_eq!(log.producer_count(), 0);
+    log.append_from(&transactional(1, 0, 2), 0, origin, later)
+        .unwrap();
+}
+
 #[test]
 fn offsets_in_a_transaction_have_no_sequence() {
     let dir = tempfile::tempdir().unwrap();
