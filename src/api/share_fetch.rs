@@ -349,7 +349,7 @@ async fn fetch(
         if sessions.note(member, place, share.is_err()) || is_new {
             let data = answer.partition(place);
             if let Err(err) = share {
-                data.error_code = err.code().code();
+                data.error_code = err.read_code().code();
                 data.current_leader = leader(&err).unwrap_or_default();
             }
         }

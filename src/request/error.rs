@@ -19,6 +19,9 @@ use storage::error::Kind;
 /// How many record errors a message spells out, as Apache Kafka does.
 const RECORD_ERRORS_SHOWN: usize = 3;
 
+/// The first version of Fetch whose clients know KAFKA_STORAGE_ERROR.
+const FETCH_STORAGE_ERRORS: i16 = 6;
+
 /// It names no path, because a producer need not have the permission to describe log directories.
 const NO_ROOM: &str =
     "The broker's disk for this partition is full. Writes resume when space is freed.";
@@ -283,6 +286,38 @@ impl Error {
                     | S::NotOurs { .. } => ErrorCode::KafkaStorageError,
                 },
             },
+        }
+    }
+
+    /// The code for a partition of a Fetch in this version.
+    pub(crate) fn fetch_code(&self, version: i16) -> ErrorCode {
+        match self.code() {
+            code @ (ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => code,
+            ErrorCode::KafkaStorageError if version < FETCH_STORAGE_ERRORS => {
+                ErrorCode::NotLeaderOrFollower
+            }
+            _ => self.read_code(),
+        }
+    }
+
+    /// The code for a partition that a consumer of any kind cannot read.
+    ///
+    /// The Java client and librdkafka know only the codes of the first arm. They pass any other on to the application, even a retriable
+    /// one. After the two substitutes they fetch again.
+    pub(crate) fn read_code(&self) -> ErrorCode {
+        match self.code() {
+            code @ (ErrorCode::CorruptMessage
+            | ErrorCode::FencedLeaderEpoch
+            | ErrorCode::InconsistentTopicId
+            | ErrorCode::KafkaStorageError
+            | ErrorCode::OffsetNotAvailable
+            | ErrorCode::ReplicaNotAvailable
+            | ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::UnknownLeaderEpoch
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::UnknownTopicOrPartition) => code,
+            code if code.is_retriable() => ErrorCode::NotLeaderOrFollower,
+            _ => ErrorCode::UnknownServerError,
         }
     }
 

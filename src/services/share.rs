@@ -203,10 +203,7 @@ impl Shares {
                 continue;
             };
             let request = Request::Summarize(share.key.clone());
-            match persister::call_with_retries(self, request)
-                .await
-                .map_err(member_code)
-            {
+            match persister::call_with_retries(self, request).await {
                 // A new group of the same name may have the same epoch, but it has no start offset yet.
                 Ok(Response::Summary(now))
                     if now.state_epoch != state_epoch || now.start_offset < 0 =>
@@ -592,15 +589,12 @@ async fn offset_since(
     }
 }
 
-/// Maps an error of the share coordinator to the code that a member receives.
+/// Maps an error of the share coordinator to the code of an acknowledgement. A fetch narrows it by [`Error::read_code`].
 fn member_code(code: ErrorCode) -> ErrorCode {
     match code {
-        ErrorCode::CoordinatorLoadInProgress
-        | ErrorCode::CoordinatorNotAvailable
-        | ErrorCode::NotCoordinator
-        | ErrorCode::NetworkException
-        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
-        ErrorCode::GroupIdNotFound | ErrorCode::UnknownTopicOrPartition => code,
+        ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::GroupIdNotFound
+        | ErrorCode::UnknownTopicOrPartition => code,
         ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch => {
             ErrorCode::NotLeaderOrFollower
         }
@@ -632,24 +626,4 @@ fn rules(config: &ShareGroupConfig) -> Rules {
 
 fn key(group_id: &Arc<str>, place: TopicIdPartition) -> Key {
     Key::new(group_id, place.topic_id, place.index)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn members_may_retry_if_the_share_coordinator_does_not_respond() {
-        for code in [
-            ErrorCode::NetworkException,
-            ErrorCode::RequestTimedOut,
-            ErrorCode::NotCoordinator,
-        ] {
-            assert_eq!(
-                member_code(code),
-                ErrorCode::CoordinatorNotAvailable,
-                "{code:?}"
-            );
-        }
-    }
 }

@@ -164,6 +164,10 @@ fn a_directory_that_fails_takes_its_partitions_with_it_and_no_others() {
             "orders-{index}"
         );
     }
+    // Clients know KAFKA_STORAGE_ERROR from Fetch v6 on.
+    let old = client.call(5, &fetch_request("orders", bad[0], 0));
+    let not_leader = ErrorCode::NotLeaderOrFollower.code();
+    assert_eq!(old.responses[0].partitions[0].error_code, not_leader);
     for index in good.iter().copied() {
         assert_eq!(codes(&mut client, index), [0; 6], "orders-{index}");
     }

@@ -348,7 +348,7 @@ pub(super) fn error_response(
 ) -> PartitionData {
     let mut data = PartitionData {
         partition_index: index,
-        error_code: err.code().code(),
+        error_code: err.fetch_code(version).code(),
         high_watermark: -1,
         last_stable_offset: -1,
         log_start_offset: -1,

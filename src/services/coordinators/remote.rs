@@ -102,6 +102,10 @@ pub(super) async fn add_partitions(
                     let indexes = missing.entry(Arc::from(&**topic.name)).or_default();
                     indexes.insert(partition.partition_index);
                 }
+                // The coordinator does not know another partition of the request yet. Producers retry only after that one's code.
+                Some(ErrorCode::OperationNotAttempted) => {
+                    return Err(ErrorCode::UnknownTopicOrPartition);
+                }
                 _ => check(partition.partition_error_code)?,
             }
         }

@@ -49,7 +49,7 @@ const LOG: &str = "sordini::share::coordinator";
 /// How long a request is retried. It outlasts the default session of a frozen coordinator that has no witnesses.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Calls the share coordinator, and retries while it is unavailable.
+/// Calls the share coordinator, and retries while it is unavailable. The error is then COORDINATOR_NOT_AVAILABLE, whatever the cause.
 pub(crate) async fn call_with_retries(
     shares: &Shares,
     request: Request,
@@ -61,14 +61,15 @@ pub(crate) async fn call_with_retries(
                 | ErrorCode::CoordinatorNotAvailable
                 | ErrorCode::NotCoordinator
                 | ErrorCode::NetworkException
+                | ErrorCode::RequestTimedOut
         )
     };
     let attempt = || call(shares, &request);
-    shares
-        .host
-        .router()
-        .retry(RETRY_TIMEOUT, is_unavailable, attempt)
-        .await
+    let router = shares.host.router();
+    match router.retry(RETRY_TIMEOUT, is_unavailable, attempt).await {
+        Err(code) if is_unavailable(&code) => Err(ErrorCode::CoordinatorNotAvailable),
+        response => response,
+    }
 }
 
 async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode> {

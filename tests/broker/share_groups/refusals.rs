@@ -197,3 +197,18 @@ fn a_classic_member_that_a_group_of_another_type_refuses_has_no_member_id() {
         );
     }
 }
+
+/// The Java client and librdkafka pass COORDINATOR_NOT_AVAILABLE of a ShareFetch on to the application.
+#[test]
+fn a_member_retries_its_fetch_while_the_share_coordinator_is_away() {
+    let leader = TestBroker::start_with_controller(&[]);
+    for topic in ["__consumer_offsets", "t"] {
+        leader.client().create_topic(topic, 1);
+    }
+    let mut coordinator = leader.join(&[]);
+    leader.client().create_topic_on("__share_group_state", &[2]);
+    let mut member = Member::open(&leader, "a");
+    coordinator.stop();
+    let code = member.fetch(20_000, &[]).error_code;
+    assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
+}
