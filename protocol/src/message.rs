@@ -22,7 +22,10 @@ use crate::{
         DescribeShareGroupOffsetsResponse, ReadShareGroupStateSummaryResponse,
         WriteShareGroupStateRequest,
     },
-    streams::{StreamsGroupDescribeRequest, StreamsGroupDescribeResponse},
+    streams::{
+        StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
+        StreamsGroupHeartbeatResponse,
+    },
     versions,
 };
 
@@ -113,6 +116,7 @@ messages! {
     ReadShareGroupStateSummary: Newest<codec_messages::ReadShareGroupStateSummaryRequest> => ReadShareGroupStateSummaryResponse;
     SchemaRegistry: SchemaRegistryRequest => SchemaRegistryResponse;
     StreamsGroupDescribe: StreamsGroupDescribeRequest => StreamsGroupDescribeResponse;
+    StreamsGroupHeartbeat: StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse;
     UnregisterController: UnregisterControllerRequest => UnregisterControllerResponse;
 }
 

@@ -10,6 +10,7 @@ pub(crate) mod described;
 pub(crate) mod guards;
 pub(crate) mod kraft;
 pub(crate) mod leader_hints;
+pub(crate) mod leaving;
 pub(crate) mod loggers;
 pub(crate) mod merge;
 pub(crate) mod mutations;

@@ -2,14 +2,17 @@
 //! the end of their sessions.
 //!
 //! - Each member is answered on its own. Before version 3 there is one, and its error is the answer's.
+//! - Any broker passes the request on to the coordinator: see [`leaving`].
 //!
 //! Versions: v3 several members, and static ones by their instance ids (KIP-345), v5 reason (KIP-800).
 
 use kafka_protocol::messages::{
     LeaveGroupRequest, LeaveGroupResponse, leave_group_request::MemberIdentity,
 };
+use protocol::error::ErrorCode;
 use security::acl::Operation;
 
+use super::common::leaving;
 use crate::{broker::Broker, request::Context};
 
 /// First version with several members.
@@ -24,12 +27,7 @@ pub(crate) async fn handle(
         let member_id = std::mem::take(&mut req.member_id);
         req.members = vec![MemberIdentity::default().with_member_id(member_id)];
     }
-    let group_id = req.group_id.clone();
-    let ask = ctx.sent(req);
-    match broker
-        .call_group_for(ctx, Operation::READ, &group_id, ask)
-        .await
-    {
+    match leave(broker, ctx, &req).await {
         Ok(response) if ctx.version < MANY => {
             let only = response.members.first();
             LeaveGroupResponse::default()
@@ -38,6 +36,17 @@ pub(crate) async fn handle(
         Ok(response) => response,
         Err(code) => LeaveGroupResponse::default().with_error_code(code.code()),
     }
+}
+
+async fn leave(
+    broker: &Broker,
+    ctx: &Context,
+    req: &LeaveGroupRequest,
+) -> Result<LeaveGroupResponse, ErrorCode> {
+    let (groups, group_id) = (broker.groups(), &req.group_id);
+    ctx.access.group(Operation::READ, group_id)?;
+    let call_local = || groups.call_named_group(group_id, ctx.sent(req.clone()));
+    leaving::deliver(broker, ctx, group_id, req, call_local).await
 }
 
 impl_response!(LeaveGroupResponse, quota: throttled, errors: [error_code, members.error_code]);

@@ -10,6 +10,7 @@ use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatRe
 use protocol::error::ErrorCode;
 use security::acl::Operation;
 
+use super::common::leaving;
 use crate::{broker::Broker, request::Context};
 
 /// First level of `share.version` with share groups.
@@ -41,6 +42,11 @@ pub(crate) async fn handle(
         allowed.and_then(|()| topics.try_for_each(|it| ctx.access.topic(Operation::DESCRIBE, it)));
     if let Err(forbidden) = allowed {
         return refused(forbidden.into());
+    }
+    if req.member_epoch < 0 {
+        let call_local = || ask(broker, ctx, req.clone());
+        let left = leaving::deliver(broker, ctx, &req.group_id, &req, call_local);
+        return left.await.unwrap_or_else(refused);
     }
     let joins = req.member_epoch == 0;
     let mut next = req.clone();

@@ -18,6 +18,7 @@ use protocol::{
 };
 use security::acl::Operation;
 
+use super::common::leaving;
 use crate::{broker::Broker, request::Context};
 
 /// How many failures a member is told of.
@@ -45,6 +46,14 @@ pub(crate) async fn handle(
         }
     }
     let group_id = req.group_id.clone();
+    if req.member_epoch < 0 {
+        let call_local = || async {
+            let left = broker.groups().call_group(&group_id, ctx.sent(req.clone()));
+            Ok(left.await?.response)
+        };
+        let left = leaving::deliver(broker, ctx, &group_id, &req, call_local);
+        return left.await.unwrap_or_else(|code| refused(code, None));
+    }
     let sent = ctx.sent(req);
     match broker.groups().call_group(&group_id, sent).await {
         Ok(Heartbeat { response, missing }) if missing.is_empty() => response,

@@ -31,6 +31,10 @@ pub(crate) async fn handle(
         .await
     {
         Ok(response) => response,
+        // Clients do not expect the code here. A rebalance does not outlast its coordinator, so the member must join again.
+        Err(ErrorCode::CoordinatorLoadInProgress) => {
+            SyncGroupResponse::default().with_error_code(ErrorCode::RebalanceInProgress.code())
+        }
         Err(code) => SyncGroupResponse::default().with_error_code(code.code()),
     }
 }

@@ -1,6 +1,8 @@
 //! Groups over the wire: joining, committing and what is left of it after a restart. What is asserted here was
 //! answered by Apache Kafka 4.4.0 too, unless a comment says otherwise.
 
+mod moves;
+
 use std::{
     fs,
     io::{Read, Write},

@@ -3,12 +3,13 @@
 //! - A generation begins when all members have joined or the late ones have been removed. It is written to the log when
 //!   the leader has sent the assignment, and a group is loaded from that record.
 //! - Pending joins and session deadlines exist only in this broker's memory. After a leader change or a restart the
-//!   last written generation applies, and members that have gone since are removed when their sessions expire.
+//!   last written generation applies, without the members that have gone since: see [`departures`].
 //! - Member metadata and assignments are opaque to the broker. Only [`super::embedded`] reads any of it.
 //!
 //! The requests are [`join`], [`sync`] (with heartbeats) and [`leave`]. They build on [`member`], [`state`] and
 //! [`rebalance`]. [`show`] lists and describes groups.
 
+mod departures;
 pub(super) mod join;
 pub(super) mod leave;
 mod member;
@@ -64,6 +65,8 @@ pub struct ClassicGroup {
     subscribed: Option<Box<[Box<str>]>>,
     /// A member that a record names which is about to be appended: it comes with that record.
     staged: Option<(Arc<str>, Box<Member>)>,
+    /// The last written generation, from which the next coordinator would load the group. `None` if it has no members.
+    written: Option<Box<GroupMetadataValue>>,
 }
 
 /// The events that a group waits for, each with a deadline.
@@ -94,6 +97,7 @@ impl ClassicGroup {
             initial: None,
             subscribed: None,
             staged: None,
+            written: None,
         }
     }
 
@@ -224,28 +228,36 @@ impl ClassicGroup {
         group_id: &str,
         assignment: impl Fn(&str, &Member) -> bytes::Bytes,
     ) -> GroupRecord {
+        GroupRecord::GroupMetadata {
+            key: key(group_id),
+            value: Some(self.value(assignment)),
+        }
+    }
+
+    fn value(&self, assignment: impl Fn(&str, &Member) -> bytes::Bytes) -> GroupMetadataValue {
         let text = |text: &Option<Arc<str>>| text.as_deref().map(str::to_owned);
         let protocol = self.protocol.as_deref().unwrap_or_default();
         let members = self
             .members
             .iter()
             .map(|(id, member)| member.record(id, protocol, assignment(id, member)));
-        GroupRecord::GroupMetadata {
-            key: key(group_id),
-            value: Some(GroupMetadataValue {
-                protocol_type: text(&self.protocol_type).unwrap_or_default(),
-                generation: self.generation,
-                protocol: text(&self.protocol),
-                leader: text(&self.leader),
-                current_state_timestamp: self.since.unwrap_or(-1),
-                members: members.collect(),
-            }),
+        GroupMetadataValue {
+            protocol_type: text(&self.protocol_type).unwrap_or_default(),
+            generation: self.generation,
+            protocol: text(&self.protocol),
+            leader: text(&self.leader),
+            current_state_timestamp: self.since.unwrap_or(-1),
+            members: members.collect(),
         }
     }
 
     /// Applies a record of this group. Members that stay keep their state that is not in the record. Returns whether
     /// the record completes a rebalance.
     fn replay(&mut self, value: &GroupMetadataValue) -> bool {
+        if self.written.as_deref() == Some(value) {
+            // The record only notes departures, and the rebalance that they have begun goes on.
+            return false;
+        }
         let staged = self.staged.take();
         let protocol_type = &*value.protocol_type;
         self.protocol_type = (!protocol_type.is_empty()).then(|| Arc::from(protocol_type));
@@ -278,6 +290,9 @@ impl ClassicGroup {
         let members = &self.members;
         self.pending_sync.retain(|id| members.contains_key(id));
         self.note_subscriptions();
+        // Unlike a clone of `value`, this shares the members' bytes, and keeps no buffer of the log alive.
+        let written = || Box::new(self.value(|_, member| member.assignment.clone()));
+        self.written = (!self.members.is_empty()).then(written);
         let before = self.state;
         self.state = if self.members.is_empty() {
             State::Empty
@@ -486,6 +501,7 @@ impl GroupCoordinator {
             Timer::Sync => group.syncing_is_due(&mut turn),
             Timer::Session(member_id) => group.session_is_over(&mut turn, &member_id),
         }
+        group.write_departures(&mut turn);
         turn.effects
     }
 

@@ -8,6 +8,7 @@ use protocol::{
     message::{Message, Newest},
     messages::WriteTxnMarkersRequest,
     share::WriteShareGroupStateRequest,
+    streams::StreamsGroupHeartbeatRequest,
 };
 
 pub(crate) trait Outbound: Message {
@@ -35,6 +36,12 @@ outbound! {
 
     codec::AddPartitionsToTxnRequest: 5, 5_000;
     WriteTxnMarkersRequest: 2, 5_000;
+
+    // A client waits for these leaves.
+    codec::LeaveGroupRequest: 5, 3_000;
+    codec::ConsumerGroupHeartbeatRequest: 1, 3_000;
+    codec::ShareGroupHeartbeatRequest: 1, 3_000;
+    StreamsGroupHeartbeatRequest: 1, 3_000;
 
     codec::InitializeShareGroupStateRequest: 0, 5_000;
     codec::ReadShareGroupStateRequest: 0, 5_000;

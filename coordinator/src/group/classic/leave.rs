@@ -41,6 +41,7 @@ impl GroupCoordinator {
             return nobody(ticket, &leave.body);
         };
         let left = group.leave(&mut turn, members);
+        group.write_departures(&mut turn);
         let effects = turn.effects;
         let members = members.iter().zip(left);
         let members = members.map(|(member, left)| member_response(member, left));

@@ -2,7 +2,8 @@
 //!
 //! A line is `command = responses | group afterwards`. Clients have a letter, which is their client id; they
 //! remember the member id and the generation they were told last. Ids end in the number of the id, `a-1`. A record
-//! that is written is shown as `wrote GENERATION PROTOCOL MEMBER=ASSIGNMENT`.
+//! that is written is shown as `wrote GENERATION PROTOCOL MEMBER=ASSIGNMENT`. Apache Kafka does not write those
+//! with `MEMBER=gone`.
 
 use std::collections::BTreeMap;
 
@@ -248,7 +249,10 @@ fn written(key: Bytes, value: Option<Bytes>) -> String {
     let members: String = value
         .members
         .iter()
-        .map(|member| format!(" {}={}", member.member_id, text(&member.assignment)))
+        .map(|member| match member.session_timeout {
+            0 => format!(" {}=gone", member.member_id),
+            _ => format!(" {}={}", member.member_id, text(&member.assignment)),
+        })
         .collect();
     short(&format!("wrote {} {protocol}{members}", value.generation))
 }
@@ -468,7 +472,7 @@ fn a_member_that_does_not_join_within_the_longest_rebalance_timeout_is_removed()
          join c v=3       =  | PreparingRebalance 1 range a-1* b-2 c-3+
          join b           =  | PreparingRebalance 1 range a-1* b-2+ c-3+
          wait 59999       =  | PreparingRebalance 1 range a-1* b-2+ c-3+
-         wait 1           = b: 2 range of b-2 [b-2=m c-3=m]; c: 2 range of b-2 [] | CompletingRebalance 2 range b-2* c-3
+         wait 1           = wrote 1 range a-1=gone b-2=y; b: 2 range of b-2 [b-2=m c-3=m]; c: 2 range of b-2 [] | CompletingRebalance 2 range b-2* c-3
          heartbeat a      = a: UnknownMemberId | CompletingRebalance 2 range b-2* c-3",
     );
 }
@@ -481,7 +485,7 @@ fn a_member_that_does_not_sync_in_time_is_removed() {
          wait 0           = a: 1 range of a-1 [a-1=m b-2=m]; b: 1 range of a-1 [] | CompletingRebalance 1 range a-1* b-2
          sync a a-1->x b-2->y = wrote 1 range a-1=x b-2=y; a: has x | Stable 1 range a-1* b-2
          wait 19999       =  | Stable 1 range a-1* b-2
-         wait 1           =  | PreparingRebalance 1 range a-1*
+         wait 1           = wrote 1 range a-1=x b-2=gone | PreparingRebalance 1 range a-1*
          join a           = a: 2 range of a-1 [a-1=m] | CompletingRebalance 2 range a-1*
          wait 20000       = wrote 3 - | Empty 3",
     );
@@ -499,7 +503,7 @@ fn a_session_that_ends_calls_the_others() {
          heartbeat b      = b: ok | Stable 1 range a-1* b-2
          wait 4000        =  | Stable 1 range a-1* b-2
          commit a         =  | Stable 1 range a-1* b-2
-         wait 2000        =  | PreparingRebalance 1 range a-1*
+         wait 2000        = wrote 1 range a-1=x b-2=gone | PreparingRebalance 1 range a-1*
          heartbeat a      = a: RebalanceInProgress | PreparingRebalance 1 range a-1*
          wait 10000       = wrote 2 - | Empty 2",
     );
@@ -687,7 +691,7 @@ fn static_members_that_do_not_want_to_be_waited_for_are_waited_for_a_second_at_a
          sync b           = b: has q | Stable 1 range x-1* y-2
          join a id= i=x session=50000 rebalance=0 = wrote 1 range y-2=q x-3=p; a: 1 range of x-3 [y-2=m x-3=m] skip | Stable 1 range x-3* y-2
          join b id= i=y session=50000 rebalance=0 = wrote 1 range x-3=p y-4=q; b: 1 range of x-3 [] | Stable 1 range x-3* y-4
-         leave - i=y      = -: ok | PreparingRebalance 1 range x-3*
+         leave - i=y      = wrote 1 range x-3=p y-4=gone; -: ok | PreparingRebalance 1 range x-3*
          wait 49999       =  | PreparingRebalance 1 range x-3*
          wait 1           = wrote 2 - | Empty 2",
     );
@@ -851,10 +855,30 @@ fn a_group_is_loaded_in_its_last_written_generation_and_sessions_begin_anew() {
          heartbeat a      = a: ok | Stable 1 range a-1* y-2
          sync b i=y       = b: has q | Stable 1 range a-1* y-2
          describe         = ok Stable consumer range a-1 of a/127.0.0.1 m:p y-2 of b/127.0.0.1 m:q | Stable 1 range a-1* y-2
-         wait 6000        =  | PreparingRebalance 1 range a-1*
+         wait 6000        = wrote 1 range a-1=p y-2=gone | PreparingRebalance 1 range a-1*
          leave a          = wrote 2 -; a: ok | Empty 2
          reload           =  | Empty 2
          list             = g classic Empty consumer | Empty 2",
+    );
+}
+
+/// Apache Kafka writes nothing here, and its next coordinator waits a whole session for the member that has gone.
+#[test]
+fn the_next_coordinator_does_not_wait_for_members_that_have_gone() {
+    check(
+        "join a v=3       = wrote 0 - | PreparingRebalance 0 a-1*+
+         join b v=3       =  | PreparingRebalance 0 a-1*+ b-2+
+         join c v=3 session=6000 =  | PreparingRebalance 0 a-1*+ b-2+ c-3+
+         wait 0           = a: 1 range of a-1 [a-1=m b-2=m c-3=m]; b: 1 range of a-1 []; c: 1 range of a-1 [] | CompletingRebalance 1 range a-1* b-2 c-3
+         sync a a-1->p b-2->q c-3->r = wrote 1 range a-1=p b-2=q c-3=r; a: has p | Stable 1 range a-1* b-2 c-3
+         leave b          = wrote 1 range a-1=p b-2=gone c-3=r; b: ok | PreparingRebalance 1 range a-1* c-3
+         reload           =  | Stable 1 range a-1* b-2 c-3
+         wait 0           =  | PreparingRebalance 1 range a-1* c-3
+         join a v=3       =  | PreparingRebalance 1 range a-1*+ c-3
+         wait 6000        = wrote 1 range a-1=p b-2=gone c-3=gone; a: 2 range of a-1 [a-1=m] | CompletingRebalance 2 range a-1*
+         reload           =  | Stable 1 range a-1* b-2 c-3
+         wait 0           =  | PreparingRebalance 1 range a-1*
+         join a v=3       = a: 2 range of a-1 [a-1=m] | CompletingRebalance 2 range a-1*",
     );
 }
 
