@@ -91,6 +91,8 @@ impl<'a> Order<'a> {
         }
         let may_come = match refused.or_else(|| self.take_refused(partition, header)) {
             Some(refused) => refused.may_return,
+            // A gap only makes a known transactional producer abort, which loses and repeats nothing.
+            None if is_known && header.is_transactional() => false,
             None => self.may_have_missed_a_refusal(partition),
         };
         let retries_max = match is_known {
