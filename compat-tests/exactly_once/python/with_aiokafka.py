@@ -3,40 +3,72 @@
 import asyncio
 import contextlib
 import threading
+import traceback
 from collections.abc import Coroutine, Generator, Iterator
 from typing import Any, TypeVar
 
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition  # type: ignore[import-untyped]
-from aiokafka.errors import KafkaError  # type: ignore[import-untyped]
+from aiokafka.errors import KafkaConnectionError, KafkaError  # type: ignore[import-untyped]
 
 import harness
-from harness import BOOTSTRAP, Application, Record, Sender
+from harness import BOOTSTRAP, Application, Record, Sender, log
 
 T = TypeVar("T")
 loop = asyncio.new_event_loop()
 
 
 def run(application: Application) -> None:
-    settings: dict[str, dict[str, object]] = {
-        "acks-1": {}, "idempotent": {"enable_idempotence": True}, "offsets": {"transactional_id": application.name}}
-    producer = wait(start(AIOKafkaProducer, **settings[application.workload]))
-    # aiokafka does not track a topic that it knows from its bootstrap. It would forget this one's leaders when it meets a new topic.
-    loop.call_soon_threadsafe(producer.client.add_topic, harness.FIRST_TOPIC)
+    if application.workload == "offsets":
+        return application.write_rounds(Transactor(application).write)
+    producer = new_producer(enable_idempotence=application.workload == "idempotent")
 
-    async def write(round_number: int, records: list[Record]) -> str:
-        if application.workload != "offsets":
-            await send(producer, *records)
-            return application.ended(len(records))
-        await producer.begin_transaction()
-        await send(producer, *records)
-        await producer.send_offsets_to_transaction({TopicPartition(harness.FIRST_TOPIC, 0): round_number}, application.name)
-        if round_number % 4 == 3:
-            await producer.abort_transaction()
-            return application.ended(0)
-        await producer.commit_transaction()
+    def write(_round_number: int, records: list[Record]) -> str:
+        wait(send(producer, *records))
         return application.ended(len(records))
 
-    application.write_rounds(lambda round_number, records: wait(write(round_number, records)))
+    application.write_rounds(write)
+
+
+class Transactor:
+    """It is fatal to a producer if a connection closes during FindCoordinator. The application then starts another one."""
+
+    def __init__(self, application: Application) -> None:
+        self.application = application
+        self.producer: AIOKafkaProducer | None = None
+
+    def write(self, round_number: int, records: list[Record]) -> str:
+        commits = round_number % 4 != 3
+        count = len(records) if commits else 0
+        try:
+            self.producer = self.producer or new_producer(transactional_id=self.application.name)
+            wait(self.transact(self.producer, round_number, records))
+            wait(self.producer.commit_transaction() if commits else self.producer.abort_transaction())
+        except KafkaError as error:
+            if not is_failed_lookup(error):
+                raise
+            log.warning("the producer is replaced after transaction %d: %r", round_number, error)
+            self.producer = None
+            return f"in-doubt {self.application.index} {count}"
+        return self.application.ended(count)
+
+    async def transact(self, producer: AIOKafkaProducer, round_number: int, records: list[Record]) -> None:
+        await producer.begin_transaction()
+        await send(producer, *records)
+        await producer.send_offsets_to_transaction({TopicPartition(harness.FIRST_TOPIC, 0): round_number}, self.application.name)
+
+
+def is_failed_lookup(error: BaseException | None) -> bool:
+    if error is None:
+        return False
+    is_in_lookup = any(frame.name == "coordinator_lookup" for frame in traceback.extract_tb(error.__traceback__))
+    return (isinstance(error, KafkaConnectionError) and is_in_lookup) or is_failed_lookup(error.__cause__ or error.__context__)
+
+
+def new_producer(**settings: object) -> Any:
+    producer = wait(start(AIOKafkaProducer, **settings))
+    # aiokafka does not track a topic that it knows from its bootstrap. It would forget this one's leaders when it meets a new topic.
+    loop.call_soon_threadsafe(producer.client.add_topic, harness.FIRST_TOPIC)
+    return producer
 
 
 @contextlib.contextmanager
