@@ -44,7 +44,9 @@ class Transactor:
             wait(self.transact(self.producer, round_number, records))
             wait(self.producer.commit_transaction() if commits else self.producer.abort_transaction())
         except KafkaError as error:
-            if not is_failed_lookup(error):
+            # The producer raises a copy of its sender's error, which lacks the cause.
+            sender = self.producer and self.producer._sender.sender_task
+            if not is_failed_lookup(sender.exception() if sender and sender.done() else error):
                 raise
             log.warning("the producer is replaced after transaction %d: %r", round_number, error)
             self.producer = None

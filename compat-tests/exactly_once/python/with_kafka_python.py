@@ -5,7 +5,7 @@ import itertools
 from collections.abc import Generator, Iterator
 
 from kafka import KafkaConsumer, KafkaProducer, OffsetAndMetadata, TopicPartition  # type: ignore[import-untyped]
-from kafka.errors import KafkaConnectionError, KafkaError  # type: ignore[import-untyped]
+from kafka.errors import KafkaConnectionError, KafkaError, KafkaTimeoutError  # type: ignore[import-untyped]
 
 import harness
 from harness import BOOTSTRAP, Application, Record, Sender, log
@@ -50,7 +50,9 @@ class Transactor:
         return self.application.ended(len(records))
 
     def abandon(self) -> None:
-        self.producer.close(timeout=0)
+        # `close` gives up if records are still buffered. The producer then stays until its successor fences it.
+        with contextlib.suppress(KafkaTimeoutError):
+            self.producer.close(timeout=0)
 
 
 @contextlib.contextmanager

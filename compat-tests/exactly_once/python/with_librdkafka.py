@@ -149,8 +149,9 @@ def new_sender() -> Iterator[Sender]:
         errors: list[KafkaError | None] = []
         producer.produce(record.topic, record.value, record.key, record.partition, on_delivery=lambda error, _: errors.append(error))
         producer.flush()
-        if errors != [None]:
-            raise KafkaException(*errors)
+        [error] = errors
+        if error is not None:
+            raise KafkaException(error)
 
     yield send
 
