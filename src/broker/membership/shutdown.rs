@@ -9,11 +9,11 @@
 
 use std::{
     sync::atomic::Ordering::{Relaxed, Release},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use cluster::ClusterImage;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::warn;
 
 use super::FAST_HEARTBEAT_INTERVAL;
@@ -30,8 +30,11 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time the broker stops even if it still leads partitions.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// The time for which a broker redirects clients after its partitions have moved.
-const REDIRECT_TIME: Duration = Duration::from_millis(1500);
+/// A broker redirects clients until this time after it has begun to hand its partitions over.
+const REDIRECT_TIME: Duration = Duration::from_millis(2500);
+
+/// The time that clients get even if the partitions have moved late.
+const REDIRECT_TIME_MIN: Duration = Duration::from_secs(1);
 
 impl Broker {
     /// Performs a controlled shutdown. The broker serves until other brokers lead its partitions, and its clients have had time to go there.
@@ -41,6 +44,7 @@ impl Broker {
         }
         // If a directory fails before the next start, only the controller knows which logs were in it.
         let _ = timeout(REPORT_TIMEOUT, self.report_directories()).await;
+        let began = Instant::now();
         if let Some(controller) = self.link().own().filter(|_| self.link().is_alone()) {
             let relieved = controller.relieve_own_broker(self.epoch());
             if !matches!(timeout(RESPONSE_TIMEOUT, relieved).await, Ok(Ok(()))) {
@@ -49,9 +53,9 @@ impl Broker {
                     "not all other brokers have heard that this one stops: it stops all the same"
                 );
             } else if self.can_redirect(&self.image()) {
-                sleep(REDIRECT_TIME).await;
+                sleep_until(redirect_end(began)).await;
             }
-        } else if timeout(SHUTDOWN_TIMEOUT, self.request_shutdown())
+        } else if timeout(SHUTDOWN_TIMEOUT, self.request_shutdown(began))
             .await
             .is_err()
         {
@@ -60,18 +64,18 @@ impl Broker {
     }
 
     /// Sends heartbeats until the controller lets this broker stop.
-    async fn request_shutdown(&self) {
-        let mut moved_at: Option<Instant> = None;
+    async fn request_shutdown(&self, began: Instant) {
+        let mut end = None;
         loop {
-            let redirects = self.can_redirect(&self.image())
-                && moved_at.is_none_or(|at| at.elapsed() < REDIRECT_TIME);
+            let redirects =
+                self.can_redirect(&self.image()) && end.is_none_or(|end| Instant::now() < end);
             self.membership.redirects_clients.store(redirects, Relaxed);
             self.membership.wants_shutdown.store(true, Release);
             match timeout(RESPONSE_TIMEOUT, self.heartbeat()).await {
                 Ok(Ok(response)) if response.should_shut_down || response.error_code != 0 => return,
                 Ok(Ok(_)) => {
                     // The controller has moved the partitions before its first response.
-                    moved_at.get_or_insert_with(Instant::now);
+                    end.get_or_insert_with(|| redirect_end(began));
                     sleep(FAST_HEARTBEAT_INTERVAL).await;
                 }
                 Ok(Err(_)) | Err(_) => {
@@ -90,4 +94,9 @@ impl Broker {
         let mut others = image.brokers.values().filter(|it| it.id != self.node_id());
         coordinators::are_in_use(image) && others.any(|it| it.is_active())
     }
+}
+
+/// When a broker whose partitions have just moved stops redirecting clients.
+fn redirect_end(began: Instant) -> Instant {
+    (began + REDIRECT_TIME).max(Instant::now() + REDIRECT_TIME_MIN)
 }

@@ -132,7 +132,7 @@ fn a_coordinator_that_stops_stays_listed_and_redirects_its_clients_for_a_moment(
             cluster.nodes[&old].terminate();
             until_equal(|| fetch_offset(old), Err(ErrorCode::NotCoordinator));
             // Clients need this time to send their next request.
-            pause(Duration::from_millis(1200));
+            pause(Duration::from_secs(2));
             assert_eq!(brokers(&mut connect(other)), [1, 2, 3]);
             assert_eq!(fetch_offset(old), Err(ErrorCode::NotCoordinator));
             until(|| cluster.nodes[&old].process().is_none());
