@@ -109,11 +109,9 @@ func (client *client) start(program string) {
 	// A client at full speed takes all CPU time that it gets, and a starved node would be fenced.
 	// The priority drops only after the start, which could otherwise take a JVM minutes.
 	client.awaitProducers(endOffsets(client.topics[0]))
-	niceness := ownNiceness() + 2
 	if client.runsAtFullSpeed() {
-		niceness += 3
+		Check(syscall.Setpriority(syscall.PRIO_PGRP, process.Process.Pid, min(ownNiceness()+8, 19)))
 	}
-	Check(syscall.Setpriority(syscall.PRIO_PGRP, process.Process.Pid, min(niceness, 19)))
 }
 
 func ownNiceness() int { return 20 - Must(syscall.Getpriority(syscall.PRIO_PROCESS, 0)) }

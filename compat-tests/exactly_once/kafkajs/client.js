@@ -97,15 +97,26 @@ async function send(sender, records) {
   await Promise.all(records.map((record) => sender.send(record)));
 }
 
-/** @param {string} workload @param {string} name */
+/** @param {string} workload @param {string} name @returns {Promise<kafkajs.Producer>} */
 async function newProducer(workload, name) {
   const producer = kafka.producer({
     idempotent: workload !== "acks-1",
     transactionalId: workload === "offsets" ? name : undefined,
     createPartitioner: kafkajs.Partitioners.DefaultPartitioner,
   });
-  await producer.connect();
-  return producer;
+  try {
+    await producer.connect();
+    return producer;
+  } catch (error) {
+    // `connect` sends a transactional producer's first request to its coordinator.
+    if (workload !== "offsets" || !isTransient(error)) {
+      throw error;
+    }
+    console.error(`${name} cannot start yet: ${error}`);
+    await producer.disconnect();
+    await sleep(100);
+    return newProducer(workload, name);
+  }
 }
 
 /** @param {number} index @param {number} transaction @param {number} number */
