@@ -77,7 +77,8 @@ func consume() {
 			if record, err := member.ReadMessage(subscription); err == nil {
 				fmt.Println("consumed", record.Topic, record.Partition, record.Offset, record.Offset+1)
 			} else if subscription.Err() == nil {
-				harness.Tolerate("member", err, kafka.NotCoordinatorForGroup, kafka.GroupCoordinatorNotAvailable, kafka.GroupLoadInProgress)
+				harness.Tolerate("member", err,
+					kafka.NotCoordinatorForGroup, kafka.GroupCoordinatorNotAvailable, kafka.GroupLoadInProgress, kafka.LeaderNotAvailable)
 			}
 		}
 		Check(member.Close())

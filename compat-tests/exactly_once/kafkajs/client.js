@@ -142,11 +142,17 @@ async function consume() {
 /** @param {string} groupId @param {string[]} topics @param {(payload: kafkajs.EachMessagePayload) => void} take */
 async function startConsumer(groupId, topics, take) {
   const consumer = kafka.consumer({ groupId, sessionTimeout: SESSION_TIMEOUT_MS, maxWaitTimeInMs: FETCH_WAIT_MS });
-  // KafkaJS restarts a consumer by itself after a retriable error.
-  consumer.on(consumer.events.CRASH, ({ payload }) => payload.restart || fatal(groupId)(payload.error));
+  const run = () => consumer.run({ eachMessage: async (payload) => take(payload) });
+  // KafkaJS restarts a consumer by itself after a retriable error, but not if no broker has named the group's coordinator.
+  consumer.on(consumer.events.CRASH, ({ payload: { restart, error } }) => {
+    if (!restart) {
+      const lacksCoordinator = error.message === "Failed to find group coordinator";
+      (lacksCoordinator ? sleep(100).then(consumer.connect).then(run) : Promise.reject(error)).catch(fatal(groupId));
+    }
+  });
   await consumer.connect();
   await subscribe(consumer, topics);
-  await consumer.run({ eachMessage: async (payload) => take(payload) });
+  await run();
   return consumer;
 }
 
