@@ -68,8 +68,9 @@ def is_failed_lookup(error: BaseException | None) -> bool:
 
 def new_producer(**settings: object) -> Any:
     producer = wait(start(AIOKafkaProducer, **settings))
-    # aiokafka does not track a topic that it knows from its bootstrap. It would forget this one's leaders when it meets a new topic.
-    loop.call_soon_threadsafe(producer.client.add_topic, harness.FIRST_TOPIC)
+    # aiokafka does not track a topic that it knows from its bootstrap. It would forget its leaders when it meets a new topic.
+    for topic in harness.topics:
+        loop.call_soon_threadsafe(producer.client.add_topic, topic)
     return producer
 
 
