@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import threading
+import time
 import traceback
 from collections.abc import Coroutine, Generator, Iterator
 from typing import Any, TypeVar
@@ -40,7 +41,7 @@ class Transactor:
         commits = round_number % 4 != 3
         count = len(records) if commits else 0
         try:
-            self.producer = self.producer or new_producer(transactional_id=self.application.name)
+            self.producer = self.producer or self.start()
             wait(self.transact(self.producer, round_number, records))
             wait(self.producer.commit_transaction() if commits else self.producer.abort_transaction())
         except KafkaError as error:
@@ -52,6 +53,15 @@ class Transactor:
             self.producer = None
             return f"in-doubt {self.application.index} {count}"
         return self.application.ended(count)
+
+    def start(self) -> Any:
+        """The cluster may still be down, and a bootstrap does not wait for it."""
+        while True:
+            try:
+                return new_producer(transactional_id=self.application.name)
+            except KafkaConnectionError as error:
+                log.warning("the producer cannot start yet: %r", error)
+                time.sleep(0.1)
 
     async def transact(self, producer: AIOKafkaProducer, round_number: int, records: list[Record]) -> None:
         await producer.begin_transaction()
