@@ -228,7 +228,7 @@ fn brokers(asked: &Broker, image: &ClusterImage, ctx: &Context) -> Vec<MetadataR
         });
         responses.collect()
     };
-    match listed(&|it| asked.is_listed(it)) {
+    match listed(&|it| asked.is_listed(it, ctx.software)) {
         // All brokers are fenced, as when they stop together. librdkafka forgets every broker that a response omits, and the bootstrap
         // servers too. After an empty list it never connects again.
         none if none.is_empty() => listed(&|_| true),

@@ -1,4 +1,4 @@
-//! Metadata responses just after a broker has crashed.
+//! Metadata responses just after a broker has crashed or stopped.
 //!
 //! A client requests metadata from another broker as soon as its connection to a leader closes. The cluster needs some milliseconds longer
 //! to elect the next leader. librdkafka waits a second before its next request, so the first response has to be right:
@@ -6,6 +6,9 @@
 //! - The response waits for the election if this broker has lost its own connection to that leader.
 //! - The crashed broker stays in the list of brokers for `broker.session.timeout.ms`, the time that Apache Kafka takes to notice a crash.
 //!   If one response removes both a broker and a leader, librdkafka needs another second to move its records.
+//!
+//! A broker that has stopped stays in the list for as long, but only for librdkafka. That hangs if its cached group coordinator leaves the
+//! list (librdkafka#5511), and looks for another if it is merely down. Other clients would only send their admin requests there in vain.
 
 use std::{
     collections::HashMap,
@@ -15,14 +18,20 @@ use std::{
 
 use cluster::{self, ClusterImage};
 
-use crate::{broker::Broker, process::lock};
+use crate::{broker::Broker, process::lock, request::Software};
 
 /// The longest wait for an election. It is enough even if the active controller has crashed too.
 const ELECTION_MAX: Duration = Duration::from_millis(500);
 
-/// When each broker was fenced without a controlled shutdown.
+/// The last fencing of each broker that has not been unfenced since.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct Departures(Mutex<HashMap<i32, Instant>>);
+pub(in crate::broker) struct Departures(Mutex<HashMap<i32, Departure>>);
+
+#[derive(Debug, Clone, Copy)]
+struct Departure {
+    fenced_at: Instant,
+    is_controlled_shutdown: bool,
+}
 
 impl Departures {
     /// Records the fencings and unfencings between two images.
@@ -36,15 +45,14 @@ impl Departures {
         for (id, broker) in &after.brokers {
             if !broker.fenced {
                 lock(&self.0).remove(id);
-            } else if served(id) && !broker.in_controlled_shutdown {
-                lock(&self.0).insert(*id, now);
+            } else if served(id) {
+                let departure = Departure {
+                    fenced_at: now,
+                    is_controlled_shutdown: broker.in_controlled_shutdown,
+                };
+                lock(&self.0).insert(*id, departure);
             }
         }
-    }
-
-    fn is_within(&self, time: Duration, id: i32, now: Instant) -> bool {
-        let fenced = lock(&self.0).get(&id).copied();
-        fenced.is_some_and(|fenced| now.saturating_duration_since(fenced) < time)
     }
 }
 
@@ -70,13 +78,15 @@ impl Broker {
         let _ = tokio::time::timeout(ELECTION_MAX, elected).await;
     }
 
-    /// Whether Metadata responses list the broker.
-    pub(crate) fn is_listed(&self, broker: &cluster::Broker) -> bool {
-        let session = self.fixed_config().broker_session_timeout;
-        !broker.fenced
-            || self
-                .membership
-                .departures
-                .is_within(session, broker.id, Instant::now())
+    /// Whether Metadata responses list the broker for a client with this software.
+    pub(crate) fn is_listed(&self, broker: &cluster::Broker, software: Software) -> bool {
+        if !broker.fenced {
+            return true;
+        }
+        let departure = lock(&self.membership.departures.0).get(&broker.id).copied();
+        departure.is_some_and(|it| {
+            (!it.is_controlled_shutdown || software == Software::Librdkafka)
+                && it.fenced_at.elapsed() < self.fixed_config().broker_session_timeout
+        })
     }
 }

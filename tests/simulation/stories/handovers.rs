@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kafka_protocol::messages::{
-    AlterPartitionReassignmentsRequest, BrokerId, ElectLeadersRequest,
+    AlterPartitionReassignmentsRequest, ApiVersionsRequest, BrokerId, ElectLeadersRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
 };
 use protocol::error::ErrorCode;
@@ -138,6 +138,26 @@ fn a_coordinator_that_stops_stays_listed_and_redirects_its_clients_for_a_moment(
             until(|| cluster.nodes[&old].process().is_none());
         });
         until_equal(|| brokers(&mut connect(other)), others(old).to_vec());
+    });
+}
+
+/// An application that sends offsets only every few seconds misses the redirection.
+#[test]
+fn librdkafka_sees_a_broker_that_has_stopped_for_a_session() {
+    simulate(|| {
+        let cluster = Cluster::start(THREE);
+        create_group();
+        stop(&cluster, 1);
+        let mut librdkafka = connect(2);
+        let versions = ApiVersionsRequest::default()
+            .with_client_software_name("librdkafka".into())
+            .with_client_software_version("2.16.0".into());
+        librdkafka.call(3, &versions);
+        pause(Duration::from_secs(5));
+        assert_eq!(brokers(&mut librdkafka), [1, 2, 3]);
+        assert_eq!(brokers(&mut connect(2)), [2, 3]);
+        pause(Duration::from_secs(5));
+        assert_eq!(brokers(&mut librdkafka), [2, 3]);
     });
 }
 
