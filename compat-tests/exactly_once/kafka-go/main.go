@@ -78,7 +78,9 @@ func consume() {
 				fmt.Println("consumed", record.Topic, record.Partition, record.Offset, record.Offset+1)
 			} else if subscription.Err() == nil {
 				harness.Tolerate("member", err,
-					kafka.NotCoordinatorForGroup, kafka.GroupCoordinatorNotAvailable, kafka.GroupLoadInProgress, kafka.LeaderNotAvailable)
+					kafka.NotCoordinatorForGroup, kafka.GroupCoordinatorNotAvailable, kafka.GroupLoadInProgress, kafka.LeaderNotAvailable,
+					// A rebalance cancels the reader's attempt to connect.
+					context.Canceled)
 			}
 		}
 		Check(member.Close())
