@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kafka_protocol::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, BrokerId, ElectLeadersRequest,
+    MetadataRequest,
     alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
 };
 use protocol::error::ErrorCode;
@@ -18,9 +19,7 @@ use super::{
 };
 use crate::{
     common::{
-        Client, batch,
-        nodes::brokers,
-        produce_request,
+        Client, batch, produce_request,
         roaming::{are_in_sync, leader},
         topic_name, values,
         wait::{until, until_equal},
@@ -128,16 +127,17 @@ fn a_coordinator_that_stops_stays_listed_and_redirects_its_clients_for_a_moment(
         let cluster = Cluster::start(THREE);
         let old = create_group();
         let [other, _] = others(old);
-        check_within(Duration::from_secs(3), || {
+        // Without the redirection, the stop of an active controller takes a second.
+        check_within(Duration::from_secs(1 + 3), || {
             cluster.nodes[&old].terminate();
             until_equal(|| fetch_offset(old), Err(ErrorCode::NotCoordinator));
             // Clients need this time to send their next request.
             pause(Duration::from_secs(2));
-            assert_eq!(brokers(&mut connect(other)), [1, 2, 3]);
+            assert_eq!(listed(&mut connect(other)), [1, 2, 3]);
             assert_eq!(fetch_offset(old), Err(ErrorCode::NotCoordinator));
             until(|| cluster.nodes[&old].process().is_none());
         });
-        until_equal(|| brokers(&mut connect(other)), others(old).to_vec());
+        until_equal(|| listed(&mut connect(other)), others(old).to_vec());
     });
 }
 
@@ -154,10 +154,10 @@ fn librdkafka_sees_a_broker_that_has_stopped_for_a_session() {
             .with_client_software_version("2.16.0".into());
         librdkafka.call(3, &versions);
         pause(Duration::from_secs(5));
-        assert_eq!(brokers(&mut librdkafka), [1, 2, 3]);
-        assert_eq!(brokers(&mut connect(2)), [2, 3]);
+        assert_eq!(listed(&mut librdkafka), [1, 2, 3]);
+        assert_eq!(listed(&mut connect(2)), [2, 3]);
         pause(Duration::from_secs(5));
-        assert_eq!(brokers(&mut librdkafka), [2, 3]);
+        assert_eq!(listed(&mut librdkafka), [2, 3]);
     });
 }
 
@@ -240,6 +240,12 @@ fn check_records(id: i32, acknowledged: &[String]) {
     let records = response.responses[0].partitions[0].records.take().unwrap();
     let stored = Vec::from_iter(values(records).into_iter().map(|(_, value)| value));
     assert_eq!(stored[..acknowledged.len()], *acknowledged);
+}
+
+/// The ids of the brokers in a Metadata response.
+fn listed(client: &mut Client) -> Vec<i32> {
+    let response = client.call(9, &MetadataRequest::default());
+    response.brokers.iter().map(|it| it.node_id.0).collect()
 }
 
 fn election() -> ElectLeadersRequest {
