@@ -13,7 +13,7 @@ KILLS ?= 200
 MINUTES ?= 10
 
 # For `make semver` and `make upgrade`: the commit of the last release.
-RELEASED ?= c8c10e0
+RELEASED ?= 7b002c2
 
 # For `make run`: cargo features besides the default ones, `tiered` and `gssapi`.
 FEATURES =

@@ -42,7 +42,8 @@ const SECOND: &str = "54c7dc0";
 const THIRD: &str = "2116a43";
 const FOURTH: &str = "2d15cd5";
 const FIFTH: &str = "c8c10e0";
-const RELEASES: [&str; 5] = [FIRST, SECOND, THIRD, FOURTH, FIFTH];
+const SIXTH: &str = "7b002c2";
+const RELEASES: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
 
 /// ACLs can be listed only with an authorizer.
 const AUTHORIZER: [(&str, &str); 2] = [
@@ -85,7 +86,7 @@ fn a_directory_whose_broker_was_killed_opens_whole() {
 /// Node 2 was stopped, and the others were killed.
 #[test]
 fn the_directories_of_a_cluster_open_whole() {
-    [SECOND, THIRD, FOURTH, FIFTH]
+    [SECOND, THIRD, FOURTH, FIFTH, SIXTH]
         .into_iter()
         .for_each(check_cluster);
 }
@@ -111,7 +112,9 @@ fn check_cluster(release: &str) {
 #[test]
 #[cfg(feature = "tiered")]
 fn remote_segments_and_schemas_open_whole() {
-    [THIRD, FOURTH, FIFTH].into_iter().for_each(check_services);
+    [THIRD, FOURTH, FIFTH, SIXTH]
+        .into_iter()
+        .for_each(check_services);
 }
 
 #[cfg(feature = "tiered")]
@@ -155,7 +158,7 @@ fn check_services(release: &str) {
 /// Most records of `synced` are only in the journal. `deleted` was deleted shortly before the power cut.
 #[test]
 fn the_journal_and_a_deleted_topic_open_whole_after_a_power_cut() {
-    [FOURTH, FIFTH].into_iter().for_each(check_power_cut);
+    [FOURTH, FIFTH, SIXTH].into_iter().for_each(check_power_cut);
 }
 
 fn check_power_cut(release: &str) {
