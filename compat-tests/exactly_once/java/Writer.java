@@ -110,6 +110,8 @@ final class Writer implements Runnable {
             producer.abortTransaction();
             return ended(0);
         }
+        // The sender thread checks for unsent batches before it takes the next request. If it stalls in between, EndTxn overtakes them.
+        producer.flush();
         producer.commitTransaction();
         return ended(count);
     }
