@@ -17,7 +17,7 @@ use protocol::{
 
 use super::{
     common::leader_hints,
-    share_fetch::{acknowledge, code_of, endpoint, leader, member},
+    share_fetch::{NO_HINT, acknowledge, code_of, endpoint, leader, member},
 };
 use crate::{
     broker::Broker,
@@ -55,7 +55,8 @@ pub(crate) async fn handle(
     let mut responses: Vec<ShareAcknowledgeTopicResponse> = Vec::new();
     let mut leaders = Vec::new();
     for (place, outcome) in acknowledge(broker, ctx, &member, &req.topics, allowed).await {
-        let leader = outcome.as_ref().err().and_then(leader);
+        let error = outcome.as_ref().err();
+        let leader = error.map(|err| leader(err).unwrap_or(NO_HINT));
         leaders.extend(leader.as_ref().map(|it| it.leader_id));
         let partition = AcknowledgedPartition {
             partition_index: place.index,

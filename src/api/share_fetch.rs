@@ -350,11 +350,17 @@ async fn fetch(
             let data = answer.partition(place);
             if let Err(err) = share {
                 data.error_code = err.read_code().code();
-                data.current_leader = leader(&err).unwrap_or_default();
+                data.current_leader = leader(&err).unwrap_or(NO_HINT);
             }
         }
     }
 }
+
+/// The field's default names broker 0. franz-go would fetch the partition from there until its leader changes.
+pub(super) const NO_HINT: LeaderIdAndEpoch = LeaderIdAndEpoch {
+    leader_id: -1,
+    leader_epoch: -1,
+};
 
 /// Who leads instead, if that is why a partition is refused.
 pub(super) fn leader(err: &Error) -> Option<LeaderIdAndEpoch> {

@@ -209,6 +209,7 @@ fn a_member_retries_its_fetch_while_the_share_coordinator_is_away() {
     leader.client().create_topic_on("__share_group_state", &[2]);
     let mut member = Member::open(&leader, "a");
     coordinator.stop();
-    let code = member.fetch(20_000, &[]).error_code;
-    assert_eq!(code, ErrorCode::NotLeaderOrFollower.code());
+    let partition = member.fetch(20_000, &[]);
+    assert_eq!(partition.error_code, ErrorCode::NotLeaderOrFollower.code());
+    assert_eq!(partition.current_leader.leader_id, -1);
 }
