@@ -21,6 +21,7 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
+use protocol::error::ErrorCode;
 
 use crate::common::{
     nodes::{Nodes, PATIENCE, brokers},
@@ -207,8 +208,15 @@ impl Member {
             .with_rebalance_timeout_ms(30_000)
             .with_protocol_type("consumer".into())
             .with_protocols(vec![protocol]);
-        // The last version in which a member is given its id at once.
-        let joined = coordinator.call(3, &request, |answer| answer.error_code);
+        // The member gets its id first. Otherwise each repeated request would add a member that never syncs.
+        let id_is_required = ErrorCode::MemberIdRequired.code();
+        let named = coordinator.call(4, &request, |answer| {
+            Some(answer.error_code)
+                .filter(|code| *code != id_is_required)
+                .unwrap_or(0)
+        });
+        let request = request.with_member_id(named.member_id);
+        let joined = coordinator.call(4, &request, |answer| answer.error_code);
         let (id, generation) = (joined.member_id, joined.generation_id);
         let assignment = SyncGroupRequestAssignment::default().with_member_id(id.clone());
         let request = SyncGroupRequest::default()
