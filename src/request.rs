@@ -2,9 +2,11 @@
 
 mod context;
 pub(crate) mod error;
+mod node_client;
 pub(crate) mod quotas;
 
 pub(crate) use self::{
     context::{Context, Role, Software},
     error::Error,
+    node_client::NodeClient,
 };

@@ -1,5 +1,6 @@
 //! Sockets: who may connect, what a connection does, and which handler answers which request.
 
+mod admission;
 mod authentication;
 mod connection;
 mod dispatch;

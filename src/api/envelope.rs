@@ -39,6 +39,7 @@ pub(crate) fn unpack(
     activity.set_client_id(request.header.client_id.as_deref());
     let access = broker.access(&principal, peer, request.header.api_key);
     let ctx = Context {
+        node: None,
         version: request.header.version,
         client_id: request.header.client_id.clone(),
         access: access.observed_by(&activity),

@@ -197,6 +197,7 @@ mod tests {
             version: 1,
             client_id: None,
             software: crate::request::Software::Other,
+            node: None,
             principal: Principal::anonymous(),
             access: Default::default(),
             by_token: false,

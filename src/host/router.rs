@@ -28,10 +28,7 @@ use tokio::{sync::watch, time::sleep};
 
 pub(crate) use self::requests::Outbound;
 use super::leader::Leader;
-use crate::process::lock;
-
-/// The client id of these requests is this prefix and the node id.
-pub(crate) const CLIENT_ID_PREFIX: &str = "sordini-broker-";
+use crate::{process::lock, request::NodeClient};
 
 /// The most idle connections to one address.
 const IDLE_MAX: usize = 4;
@@ -100,7 +97,7 @@ impl Router {
         stopping: watch::Receiver<bool>,
     ) -> Self {
         let pool = |security: &Security| Pool {
-            caller: security.caller(&format!("{CLIENT_ID_PREFIX}{}", config.node_id)),
+            caller: security.caller(&NodeClient::Broker.client_id(config.node_id)),
             idle: Mutex::default(),
         };
         Self {

@@ -12,7 +12,7 @@ use kafka_protocol::protocol::StrBytes;
 use protocol::{ApiKey, messages::ApiVersionsRequest, versions};
 use security::{acl::access::Access, principal::Principal};
 
-use super::{Error, quotas::QuotaUsage};
+use super::{Error, NodeClient, quotas::QuotaUsage};
 
 /// The facts about a request that are not in its body.
 #[derive(Debug, Clone)]
@@ -25,6 +25,8 @@ pub(crate) struct Context {
     pub(crate) version: i16,
     pub(crate) client_id: Option<StrBytes>,
     pub(crate) software: Software,
+    /// Set if the request is another node's own work, and that node is authorized.
+    pub(crate) node: Option<NodeClient>,
     /// The client's identity.
     pub(crate) principal: Principal,
     /// The client's permissions.

@@ -238,6 +238,16 @@ impl Quotas {
         milliseconds(waits_ms)
     }
 
+    /// Refunds a connection that [`Self::connect`] has counted, and that has turned out to be a node's.
+    pub(crate) fn refund_connection(&self, address: IpAddr) {
+        if let Some(limit) = self.followed.load().rules.of_address(address) {
+            let (window, now) = (self.windows.clients, clock::steady_now());
+            let mut buckets = lock(&self.connected);
+            let rate = buckets.of(address, now, window);
+            rate.record(-1.0, limit, now, window);
+        }
+    }
+
     /// Counts a new connection from anywhere. Returns how long to accept no other, by `limit` connections a second.
     pub(crate) fn accept(&self, limit: f64) -> Duration {
         self.accept_at(&mut lock(&self.accepted), limit)

@@ -18,6 +18,7 @@
 
 mod closing;
 mod memory;
+mod nodes;
 mod sending;
 
 use std::{
@@ -48,6 +49,7 @@ use tracing::debug;
 
 use self::{closing::Ending, memory::Holdings};
 use super::{
+    admission::Admission,
     authentication::{self, Ended, Entrance, Met, Session},
     dispatch,
     door::Guest,
@@ -58,9 +60,9 @@ use super::{
 };
 use crate::{
     api::fetch,
-    broker::{Broker, accounts::Accounts, budget::TICK, membership::witness},
+    broker::{Broker, accounts::Accounts, budget::TICK},
     metrics::SoftwareToken,
-    request::{Context, Role, Software},
+    request::{Context, NodeClient, Role, Software},
     services::activity::connection::Activity,
 };
 
@@ -87,6 +89,8 @@ enum Close {
     Idle,
     /// The client has disconnected while a request was waiting, or while the connection was muted.
     Gone,
+    /// The connection is a client's, and beyond the limits.
+    Refused,
     Io(io::Error),
 }
 
@@ -102,12 +106,17 @@ pub(super) struct Connection {
     peer: SocketAddr,
     listener: Arc<str>,
     role: Role,
+    admission: Admission,
+    /// The first request has shown whether the connection is a node's.
+    is_admitted: bool,
     principal: Principal,
     activity: Arc<Activity>,
     /// The SASL session, on a listener that requires authentication.
     session: Option<Box<Session>>,
     /// The client id of the last request.
     client_id: Option<StrBytes>,
+    /// The node's client that this client id names.
+    claimed_node: Option<NodeClient>,
     software: Software,
     /// Set when the client first names its software.
     software_token: OnceLock<SoftwareToken>,
@@ -120,7 +129,7 @@ pub(super) struct Connection {
     frame_max: usize,
     /// The id and the epoch of the broker that sends its heartbeats on this connection.
     heartbeat_sender: Option<(i32, i64)>,
-    /// The peer is a [`witness`]: another broker that probes whether this one is alive.
+    /// The peer is a [`NodeClient::Witness`].
     is_witness: bool,
     /// Members of share groups have fetched here.
     has_share_sessions: bool,
@@ -134,6 +143,7 @@ impl Connection {
     pub(super) fn new(
         broker: Arc<Broker>,
         guest: Guest,
+        admission: Admission,
         activity: Arc<Activity>,
         role: Role,
     ) -> Box<Self> {
@@ -148,9 +158,12 @@ impl Connection {
             listener: Arc::clone(&activity.listener),
             activity,
             role,
+            admission,
+            is_admitted: false,
             principal: guest.principal,
             session: None,
             client_id: None,
+            claimed_node: None,
             software: Software::default(),
             software_token: OnceLock::new(),
             read_at: Instant::now(),
@@ -171,12 +184,15 @@ impl Connection {
     }
 
     /// Serves another controller, for as long as its session lasts and the ACLs allow it.
-    pub(super) async fn serve_voter(self: Box<Self>, voters: &Voters) {
+    pub(super) async fn serve_voter(mut self: Box<Self>, voters: &Voters) {
         let (broker, principal) = (&self.broker, &self.principal);
         let is_authorized = || {
             let access = broker.access(principal, self.peer.ip(), ApiKey::Vote);
             access.cluster(Operation::CLUSTER_ACTION).is_ok()
         };
+        if is_authorized() {
+            self.admission.accept_node(broker, self.peer);
+        }
         let admission = voters::Admission {
             ends_at: self.session.as_ref().and_then(|it| it.ends_at()),
             is_authorized: &is_authorized,
@@ -432,6 +448,7 @@ impl Connection {
             version,
             client_id,
             software: self.software,
+            node: None,
             principal: self.principal.clone(),
             by_token: self.session.as_ref().is_some_and(|it| it.is_by_token()),
             access: access.observed_by(&self.activity),
@@ -449,6 +466,8 @@ impl Connection {
         if self.client_id != header.client_id {
             self.client_id = header.client_id.as_deref().map(|id| id.to_owned().into());
             self.activity.set_client_id(self.client_id.as_deref());
+            let client_id = self.client_id.as_deref().unwrap_or_default();
+            self.claimed_node = NodeClient::claimed_by(client_id.as_bytes());
         }
         header.client_id.clone_from(&self.client_id);
     }
@@ -486,16 +505,11 @@ impl Connection {
             self.activity.record_invalid_request(&reason);
             return Err(Close::Protocol(reason));
         }
-        let quotas = &self.broker.quotas;
-        let usage = match self.role {
-            Role::Broker => quotas.usage(&self.principal, self.client_id.as_ref(), size),
-            Role::Controller => None,
-        };
-        let client_id = request.header.client_id.clone();
-        let ctx = Context {
-            usage: usage.clone(),
-            ..self.context(api_key, request.header.version, client_id)
-        };
+        let ctx = self.request_context(api_key, request.header.version, size);
+        if !self.is_admitted {
+            Box::pin(self.admit(ctx.node)).await?;
+        }
+        let usage = ctx.usage.clone();
         self.activity.count_request(size, ctx.now);
         let mut meter = Meter {
             api_key: request.header.api_key,
@@ -519,9 +533,7 @@ impl Connection {
             self.heartbeat_sender = Some((beat.broker_id.0, beat.broker_epoch));
         }
         if api_key == ApiKey::ApiVersions {
-            let client_id = self.client_id.as_deref().unwrap_or_default();
-            self.is_witness |= client_id.starts_with(witness::CLIENT_ID_PREFIX)
-                && ctx.access.has_cluster(Operation::CLUSTER_ACTION);
+            self.is_witness |= ctx.node == Some(NodeClient::Witness);
         } else if self.is_witness {
             return Err(Close::Protocol(format!("a witness has sent {api_key:?}")));
         }

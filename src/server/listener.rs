@@ -1,4 +1,4 @@
-//! Accepting connections, within `max.connections` and `max.connections.per.ip`.
+//! Accepting connections, and starting their tasks.
 
 use std::{
     io,
@@ -7,25 +7,21 @@ use std::{
     time::Duration,
 };
 
-use config::{Config, Sasl};
+use config::{Config, Sasl, Sockets};
 use network::{run_queue, task};
 use security::{quotas::rate::Rate, tls};
 use socket2::SockRef;
 use tokio::net::{TcpListener, TcpStream};
-use tracing::{debug, info, warn};
+use tracing::warn;
 
-use super::{Port, connection::Connection, door};
+use super::{Port, admission, connection::Connection, door};
 use crate::{
-    broker::{Broker, listeners::connections::Limits},
-    metrics::Listener as Counts,
-    request::Role,
+    broker::Broker, metrics::Listener as Counts, request::Role,
     services::activity::connection::Activity,
 };
 
 /// How long to wait after the system had no descriptor or memory for a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-
-const REFUSED: &str = "refusing a connection: max.connections, max.connections.per.ip or the limit of open files is reached";
 
 /// The socket of one named listener: a [`Port`] that refuses connections, until [`Listener::listen`] opens it.
 #[derive(Debug)]
@@ -47,10 +43,19 @@ impl Listener<Port> {
         tls: Option<Arc<tls::Server>>,
         config: &Config,
     ) -> io::Result<Self> {
+        // Buffers that are sized for clients would slow nodes down. A client gets its send buffer with its first request.
+        let sockets = Sockets {
+            send_buffer_bytes: None,
+            receive_buffer_bytes: config
+                .sockets
+                .receive_buffer_bytes
+                .filter(|_| role == Role::Broker),
+            ..config.sockets
+        };
         Ok(Self {
             name: listener.name.as_str().into(),
             role,
-            socket: Port::reserve(&listener.host, listener.port, config.sockets).await?,
+            socket: Port::reserve(&listener.host, listener.port, sockets).await?,
             tls,
             sasl: config.sasl.get(&listener.name).cloned(),
         })
@@ -116,17 +121,11 @@ impl Listener {
     fn pause(&self, broker: &Broker, rate: &mut Rate) -> Duration {
         let (config, quotas) = (broker.config(), &broker.quotas);
         let of_all = config.max_connection_creation_rate;
-        let of_all = of_all.filter(|_| !self.is_for_nodes(&config));
+        let of_all = of_all.filter(|_| !admission::is_for_nodes(&config, &self.name, self.role));
         let own = config.limits_of(&self.name).max_connection_creation_rate;
         let for_all = of_all.map(|limit| quotas.accept(limit.into()));
         let for_own = own.map(|limit| quotas.accept_at(rate, limit.into()));
         for_all.max(for_own).unwrap_or_default()
-    }
-
-    /// Nodes that have a listener of their own are not held to the limits that clients use up (KIP-402, KIP-612).
-    fn is_for_nodes(&self, config: &Config) -> bool {
-        self.role == Role::Controller
-            || 1 < config.listeners.len() && *self.name == *config.inter_broker_listener_name
     }
 
     /// The next connection.
@@ -160,56 +159,22 @@ impl Listener {
         socket: TcpStream,
         peer: SocketAddr,
     ) {
-        let config = broker.config();
-        let limits = Limits {
-            // A broker that is alone has only clients, at its inter-broker listener too.
-            all: match self.is_for_nodes(&config)
-                && (self.role == Role::Controller || 1 < broker.image().brokers.len())
-            {
-                true => usize::MAX,
-                false => config.max_connections,
-            },
-            from_one_ip: broker
-                .connections
-                .own_limit(&peer.ip())
-                .unwrap_or(config.max_connections_per_ip),
-        };
-        // Only this task opens connections here, so there are no more by the time that it does.
-        let open = counts.created.load(Relaxed) - counts.closed.load(Relaxed);
-        let permit = match config.limits_of(&self.name).max_connections {
-            Some(max) if max as u64 <= open => None,
-            _ => broker.connections.acquire(peer.ip(), limits),
-        };
-        let Some(permit) = permit else {
-            counts.refused.fetch_add(1, Relaxed);
-            if broker.should_log(peer.ip(), REFUSED) {
-                info!(%peer, "{REFUSED}");
-            } else {
-                debug!(%peer, "{REFUSED}");
-            }
+        let Some((socket, mut admission)) =
+            admission::admit(broker, &self.name, self.role, socket, peer)
+        else {
             return;
         };
-        let held_for = broker.quotas.connect(peer.ip());
-        if !held_for.is_zero() {
-            counts.refused.fetch_add(1, Relaxed);
-            debug!(%peer, "refusing a connection: connection_creation_rate is reached");
-            // A client that is closed at once comes back at once.
-            task::spawn(async move {
-                tokio::time::sleep(held_for).await;
-                drop((socket, permit));
-            });
-            return;
-        }
         counts.created.fetch_add(1, Relaxed);
         let open = Open(Arc::clone(counts));
-        let id = permit.id;
+        let id = admission.permit.id;
         let voters = match self.role {
             Role::Broker => None,
             Role::Controller => broker.link().voters().cloned(),
         };
         let (server, tls, sasl) = (Arc::clone(broker), self.tls(), self.sasl.clone());
         let (name, role) = (Arc::clone(&self.name), self.role);
-        let watched = permit.watch(&socket, peer);
+        let watched = admission.permit.watch(&socket, peer);
+        let expiry = admission.expiry();
         let serve = async move {
             let activity = Activity::new(&server.services.events, peer, &name);
             let guest = match door::enter(socket, tls.as_deref(), sasl.is_some()).await {
@@ -219,9 +184,9 @@ impl Listener {
                 }
             };
             if role == Role::Broker {
-                permit.list(&activity);
+                admission.permit.list(&activity);
             }
-            let mut connection = Connection::new(server, guest, activity, role);
+            let mut connection = Connection::new(server, guest, admission, activity, role);
             // On the heap, because it is over soon and the task stays.
             if let Some(sasl) = sasl
                 && !Box::pin(connection.authenticate(sasl)).await
@@ -234,7 +199,7 @@ impl Listener {
                 }
                 _ => connection.serve().await,
             }
-            drop((permit, open));
+            drop(open);
         };
         let task = match role {
             Role::Broker => run_queue::spawn(watched.serve(Box::pin(serve))),
@@ -243,6 +208,14 @@ impl Listener {
         };
         let name = Arc::clone(&self.name);
         broker.connections.remember(id, name, task.abort_handle());
+        if let Some(expiry) = expiry {
+            let task = task.abort_handle();
+            task::spawn(async move {
+                if expiry.await {
+                    task.abort();
+                }
+            });
+        }
     }
 }
 

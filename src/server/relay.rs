@@ -185,6 +185,7 @@ fn context(broker: &Broker, user: &User, listener: &str, api_key: ApiKey) -> Con
         version: 0,
         client_id: None,
         software: Software::Other,
+        node: None,
         principal: user.principal.clone(),
         access: broker.access(&user.principal, user.address.ip(), api_key),
         by_token: user.by_token,

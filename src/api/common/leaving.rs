@@ -10,8 +10,8 @@ use protocol::error::ErrorCode;
 use super::response::Response;
 use crate::{
     broker::Broker,
-    host::router::{CLIENT_ID_PREFIX, Outbound},
-    request::Context,
+    host::router::Outbound,
+    request::{Context, NodeClient},
 };
 
 /// How long a leave is retried. It delays the client's shutdown.
@@ -31,7 +31,8 @@ where
 {
     // Two brokers may each take the other for the coordinator, so only the first one forwards.
     let client_id = ctx.client_id.as_deref().unwrap_or_default();
-    if client_id.starts_with(CLIENT_ID_PREFIX) || broker.groups().partition_of(group_id).is_none() {
+    let is_forwarded = NodeClient::claimed_by(client_id.as_bytes()).is_some();
+    if is_forwarded || broker.groups().partition_of(group_id).is_none() {
         return call_local().await;
     }
     let attempt = || async {

@@ -1,7 +1,11 @@
 //! The open connections of all listeners, counted for `max.connections` and `max.connections.per.ip`.
+//!
+//! The limits are for clients, but a connection shows that it is a node's only with its first request. Until then it counts as a client's.
+//! A few connections beyond the limits are admitted provisionally, so that clients cannot lock a node out.
 
 use std::{
     collections::{BTreeMap, HashMap},
+    hash::Hash,
     io,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
     os::fd::AsRawFd,
@@ -13,6 +17,10 @@ use tokio::{sync::Notify, task::AbortHandle};
 
 use super::blocked::Socket;
 use crate::{process::lock, services::activity::connection::Activity};
+
+/// The most provisional connections, and the most from one address. They bound the handshakes that refused clients cause.
+const PROVISIONAL_MAX: usize = 64;
+const PROVISIONAL_FROM_ONE_IP_MAX: usize = 8;
 
 /// The limits of `max.connections.per.ip.overrides`, by address.
 #[derive(Debug, Default)]
@@ -55,8 +63,8 @@ pub(crate) struct Connections {
 
 #[derive(Debug, Default)]
 struct Permits {
-    taken: usize,
-    by_ip: HashMap<IpAddr, usize>,
+    clients: Counts,
+    provisional: Counts,
     /// The listener and the task of each connection, by permit id. `None` until the task is registered.
     tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
     /// The connections that the console lists, by the ids of their permits.
@@ -65,17 +73,37 @@ struct Permits {
     next_id: u64,
 }
 
-/// `max.connections` and `max.connections.per.ip`. Both can change at run time.
+/// The number of connections that count against one set of [`Limits`].
+#[derive(Debug, Default)]
+struct Counts {
+    all: usize,
+    by_ip: HashMap<IpAddr, usize>,
+    by_listener: HashMap<Arc<str>, usize>,
+}
+
+/// `max.connections`, `max.connections.per.ip` and a listener's own `max.connections`. All can change at run time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) all: usize,
     pub(crate) from_one_ip: usize,
+    pub(crate) of_listener: usize,
+}
+
+/// Which limits a connection counts against.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Standing {
+    Client,
+    /// The connection is beyond the limits, and may stay only if it is a node's.
+    Provisional,
+    Node,
 }
 
 /// Counts one connection against the limits until it is dropped.
 pub(crate) struct ConnectionPermit {
     connections: Arc<Connections>,
     ip: IpAddr,
+    listener: Arc<str>,
+    standing: Standing,
     pub(crate) id: u64,
 }
 
@@ -99,7 +127,7 @@ impl Connections {
     }
 
     pub(crate) fn count(&self) -> usize {
-        lock(&self.permits).taken
+        lock(&self.permits).tasks.len()
     }
 
     /// Returns when no connection is left.
@@ -113,24 +141,49 @@ impl Connections {
         }
     }
 
+    /// `None` if a limit is reached.
     pub(crate) fn acquire(
         self: &Arc<Self>,
         ip: IpAddr,
+        listener: &Arc<str>,
+        limits: Limits,
+    ) -> Option<ConnectionPermit> {
+        self.acquire_as(Standing::Client, ip, listener, limits)
+    }
+
+    /// Admits a connection that is beyond the limits. `None` if there are too many of those.
+    pub(crate) fn acquire_provisional(
+        self: &Arc<Self>,
+        ip: IpAddr,
+        listener: &Arc<str>,
+    ) -> Option<ConnectionPermit> {
+        let limits = Limits {
+            all: PROVISIONAL_MAX,
+            from_one_ip: PROVISIONAL_FROM_ONE_IP_MAX,
+            of_listener: PROVISIONAL_MAX,
+        };
+        self.acquire_as(Standing::Provisional, ip, listener, limits)
+    }
+
+    fn acquire_as(
+        self: &Arc<Self>,
+        standing: Standing,
+        ip: IpAddr,
+        listener: &Arc<str>,
         limits: Limits,
     ) -> Option<ConnectionPermit> {
         let mut permits = lock(&self.permits);
-        let from_ip = permits.by_ip.get(&ip).copied().unwrap_or(0);
-        if limits.all.min(self.max) <= permits.taken || limits.from_one_ip <= from_ip {
+        if self.max <= permits.tasks.len() || !permits.counts(standing)?.add(ip, listener, limits) {
             return None;
         }
-        permits.taken += 1;
-        permits.by_ip.insert(ip, from_ip + 1);
         let id = permits.next_id;
         permits.next_id += 1;
         permits.tasks.insert(id, None);
         Some(ConnectionPermit {
             connections: Arc::clone(self),
             ip,
+            listener: Arc::clone(listener),
+            standing,
             id,
         })
     }
@@ -171,7 +224,57 @@ impl Connections {
     }
 }
 
+impl Permits {
+    /// `None` for nodes, which have no limits.
+    fn counts(&mut self, standing: Standing) -> Option<&mut Counts> {
+        match standing {
+            Standing::Client => Some(&mut self.clients),
+            Standing::Provisional => Some(&mut self.provisional),
+            Standing::Node => None,
+        }
+    }
+}
+
+impl Counts {
+    /// Returns `false`, and counts nothing, if a limit is reached.
+    fn add(&mut self, ip: IpAddr, listener: &Arc<str>, limits: Limits) -> bool {
+        let from_ip = self.by_ip.get(&ip).copied().unwrap_or(0);
+        let of_listener = self.by_listener.get(listener).copied().unwrap_or(0);
+        let has_room = self.all < limits.all
+            && from_ip < limits.from_one_ip
+            && of_listener < limits.of_listener;
+        if has_room {
+            self.all += 1;
+            self.by_ip.insert(ip, from_ip + 1);
+            self.by_listener
+                .insert(Arc::clone(listener), of_listener + 1);
+        }
+        has_room
+    }
+
+    fn remove(&mut self, ip: IpAddr, listener: &Arc<str>) {
+        self.all -= 1;
+        decrement(&mut self.by_ip, &ip);
+        decrement(&mut self.by_listener, listener);
+    }
+}
+
+fn decrement<K: Hash + Eq>(counts: &mut HashMap<K, usize>, key: &K) {
+    match counts.get_mut(key) {
+        Some(count @ 2..) => *count -= 1,
+        _ => drop(counts.remove(key)),
+    }
+}
+
 impl ConnectionPermit {
+    /// Stops counting the connection against the limits, because it is a node's.
+    pub(crate) fn exempt(&mut self) {
+        let standing = std::mem::replace(&mut self.standing, Standing::Node);
+        if let Some(counts) = lock(&self.connections.permits).counts(standing) {
+            counts.remove(self.ip, &self.listener);
+        }
+    }
+
     /// Lets [`Connections::close_blocked`] close the socket, until the permit is dropped.
     pub(crate) fn watch(&self, socket: &impl AsRawFd, peer: SocketAddr) -> Arc<Socket> {
         let socket = Arc::new(Socket::new(socket, peer));
@@ -190,18 +293,14 @@ impl ConnectionPermit {
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         let mut permits = lock(&self.connections.permits);
-        permits.taken -= 1;
+        if let Some(counts) = permits.counts(self.standing) {
+            counts.remove(self.ip, &self.listener);
+        }
         permits.tasks.remove(&self.id);
         permits.activities.remove(&self.id);
         permits.sockets.remove(&self.id);
-        if permits.taken == 0 {
+        if permits.tasks.is_empty() {
             self.connections.empty.notify_waiters();
-        }
-        if let Some(count) = permits.by_ip.get_mut(&self.ip) {
-            *count -= 1;
-            if *count == 0 {
-                permits.by_ip.remove(&self.ip);
-            }
         }
     }
 }
@@ -216,26 +315,23 @@ mod tests {
         let limits = Limits {
             all: 3,
             from_one_ip: 2,
+            of_listener: usize::MAX,
         };
+        let acquire = |ip, limits| connections.acquire(ip, &"PLAINTEXT".into(), limits);
         let (here, there) = ([127, 0, 0, 1].into(), [127, 0, 0, 2].into());
-        let first = connections.acquire(here, limits).expect("the first of two");
-        let _second = connections
-            .acquire(here, limits)
-            .expect("the second of two");
+        let first = acquire(here, limits).expect("the first of two");
+        let _second = acquire(here, limits).expect("the second of two");
         assert!(
-            connections.acquire(here, limits).is_none(),
+            acquire(here, limits).is_none(),
             "two from one address are enough"
         );
-        let _third = connections.acquire(there, limits).expect("another address");
-        assert!(
-            connections.acquire(there, limits).is_none(),
-            "three are enough"
-        );
+        let _third = acquire(there, limits).expect("another address");
+        assert!(acquire(there, limits).is_none(), "three are enough");
         drop(first);
-        let _again = connections.acquire(here, limits).expect("a free seat");
+        let _again = acquire(here, limits).expect("a free seat");
         let fewer = Limits { all: 2, ..limits };
         assert!(
-            connections.acquire(there, fewer).is_none(),
+            acquire(there, fewer).is_none(),
             "there are more than that already"
         );
     }

@@ -23,12 +23,10 @@ use tokio::{
 };
 use tracing::{debug, info, warn};
 
+use crate::request::NodeClient;
 use crate::{broker::Broker, host::Contact};
 
 const LOG: &str = "sordini::broker::witness";
-
-/// The client id of a witness begins with this, and ends with its node id.
-pub(crate) const CLIENT_ID_PREFIX: &str = "sordini-witness-";
 
 /// The newest version without features in the response. It has the throttle time.
 const PROBE_VERSION: i16 = 2;
@@ -120,7 +118,7 @@ impl Witness {
     pub(super) fn new(node_id: i32, security: &Security, contact: Arc<Contact>) -> Self {
         Self {
             contact,
-            caller: security.caller(&format!("{CLIENT_ID_PREFIX}{node_id}")),
+            caller: security.caller(&NodeClient::Witness.client_id(node_id)),
             is_wanted: watch::Sender::default(),
             reports: watch::Sender::default(),
         }

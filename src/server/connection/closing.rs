@@ -65,6 +65,7 @@ impl Connection {
                     "silent for {silent_ms} ms (connections.max.idle.ms)"
                 ));
             }
+            Err(Close::Refused) => (),
             Err(Close::Protocol(reason)) => self.log_close(&reason),
         }
         self.inbox = Inbox::default();

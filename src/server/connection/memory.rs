@@ -37,7 +37,7 @@ use crate::{
         Budget, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, Grant, Held, Pace, Sender, Stage,
         TICK, Turn,
     },
-    request::Role,
+    request::{NodeClient, Role},
 };
 
 /// A frame is charged once this many bytes of it have arrived.
@@ -57,9 +57,6 @@ const SHARE_FETCH_WAIT_MAX_MS: i32 = 2000;
 const WAIT_QUIET_MAX: Duration = Duration::from_secs(5);
 
 const WAITED: &str = "requests wait for memory: the budget of queued.max.request.bytes is used up";
-
-/// The client ids of nodes and of their followers begin with one of these and the node id. They count only with CLUSTER_ACTION.
-const NODE_CLIENT_IDS: [&str; 3] = ["sordini-broker-", "sordini-controller-", "broker-"];
 
 /// The grants of one connection.
 #[derive(Default)]
@@ -305,10 +302,7 @@ impl Connection {
 
     fn sender(&self, api_key: ApiKey, client_id: &[u8]) -> Sender {
         let at_controller = self.role == Role::Controller;
-        let is_named_node = NODE_CLIENT_IDS
-            .iter()
-            .filter_map(|id| client_id.strip_prefix(id.as_bytes())?.first())
-            .any(u8::is_ascii_digit);
+        let is_named_node = NodeClient::claimed_by(client_id).is_some();
         let claimed = match api_key {
             ApiKey::Fetch | ApiKey::OffsetForLeaderEpoch if is_named_node || at_controller => {
                 Sender::Replication

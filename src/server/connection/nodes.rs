@@ -1,0 +1,65 @@
+//! The connections of other nodes. A node's own work is never charged or refused as a client's:
+//!
+//! - Its connections do not count against the limits, and their send buffers are left to the kernel.
+//! - Its requests are not charged to quotas.
+//! - It needs no permission besides CLUSTER_ACTION for the requests that clients send too.
+
+use protocol::ApiKey;
+use security::acl::{Operation, access::Access};
+use socket2::SockRef;
+
+use super::{Close, Connection};
+use crate::request::{Context, NodeClient, Role};
+
+/// The requests of clients by which nodes read and write partitions. They also create topics and pass on leaves, for clients that they
+/// have authorized.
+const OWN_WORK: [ApiKey; 8] = [
+    ApiKey::CreateTopics,
+    ApiKey::Produce,
+    ApiKey::Fetch,
+    ApiKey::ListOffsets,
+    ApiKey::LeaveGroup,
+    ApiKey::ConsumerGroupHeartbeat,
+    ApiKey::ShareGroupHeartbeat,
+    ApiKey::StreamsGroupHeartbeat,
+];
+
+impl Connection {
+    /// The context of a request of `size` bytes, with the permissions and the quotas of its sender.
+    pub(super) fn request_context(&self, api_key: ApiKey, version: i16, size: usize) -> Context {
+        let mut ctx = self.context(api_key, version, self.client_id.clone());
+        ctx.node = self
+            .claimed_node
+            .filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
+        match ctx.node {
+            Some(_) if OWN_WORK.contains(&api_key) => ctx.access = Access::default(),
+            None if self.role == Role::Broker => {
+                let client_id = self.client_id.as_ref();
+                ctx.usage = self.broker.quotas.usage(&self.principal, client_id, size);
+            }
+            _ => (),
+        }
+        ctx
+    }
+
+    /// Decides by the first request whether the connection is a node's or a client's.
+    pub(super) async fn admit(&mut self, node: Option<NodeClient>) -> Result<(), Close> {
+        self.is_admitted = true;
+        let broker = &self.broker;
+        if node.is_some() {
+            self.admission.accept_node(broker, self.peer);
+            return Ok(());
+        }
+        if !self
+            .admission
+            .accept_client(broker, &self.listener, self.peer)
+            .await
+        {
+            return Err(Close::Refused);
+        }
+        if let Some(size) = broker.fixed_config().sockets.send_buffer_bytes {
+            SockRef::from(self.stream.socket()).set_send_buffer_size(size)?;
+        }
+        Ok(())
+    }
+}
