@@ -1,8 +1,10 @@
 //! A connection to another broker: a request goes out, its response comes back.
 //!
 //! Connecting includes an ApiVersions request, so a caller names the newest version that it can build and gets the newest that
-//! both sides support. Requests are sent one at a time, except by a [`pipeline`].
+//! both sides support. Requests are sent one at a time, except by a [`pipeline`] and a [`multiplexer`].
 
+#[doc(hidden)]
+pub mod multiplexer;
 pub mod pipeline;
 pub mod relay;
 pub mod wire;
@@ -10,11 +12,13 @@ pub mod wire;
 use std::{
     io,
     ops::RangeInclusive,
+    pin::Pin,
     sync::Arc,
+    task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::{
     messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader},
     protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
@@ -25,7 +29,7 @@ use protocol::{
     frame::{Inbox, TooLarge, USUAL_SIZE},
     message::Message,
 };
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use self::relay::Relay;
 use crate::stream::{Caller, Failure, Stream};
@@ -37,6 +41,10 @@ const RESPONSE_MAX: usize = 256 << 20;
 /// those that may be at level 0.
 const API_VERSIONS: i16 = 4;
 
+/// A connection that has been idle for this long is not used again. A firewall or a NAT may have forgotten it, and would drop the next
+/// request without a word.
+const IDLE_MAX: Duration = Duration::from_secs(30);
+
 /// An open connection to a broker that has said which versions it serves.
 #[derive(Debug)]
 pub struct Peer {
@@ -45,6 +53,8 @@ pub struct Peer {
     transport: Transport,
     /// When the SASL session is so close to expiry that a new connection should be used.
     ends_at: Option<Instant>,
+    /// When the last call ended.
+    used_at: Instant,
     inbox: Inbox,
     correlation_id: i32,
     versions: ApiVersionsResponse,
@@ -149,6 +159,7 @@ impl Peer {
             client_id: client_id.to_owned().into(),
             transport,
             ends_at,
+            used_at: Instant::now(),
             inbox: Inbox::default(),
             correlation_id: 0,
             versions: ApiVersionsResponse::default(),
@@ -185,9 +196,11 @@ impl Peer {
     }
 
     /// Has the other side closed the connection, or sent unsolicited bytes while no response was awaited? Or has this side's SASL
-    /// session expired?
+    /// session expired, or has the connection been idle for so long that a firewall may have dropped it?
     pub fn has_ended(&mut self) -> bool {
-        self.ends_at.is_some_and(|end| end <= Instant::now())
+        let now = Instant::now();
+        self.ends_at.is_some_and(|end| end <= now)
+            || IDLE_MAX <= now - self.used_at
             || self.transport.stream().is_ok_and(Stream::has_ended)
     }
 
@@ -218,16 +231,7 @@ impl Peer {
         request: ApiKey,
         known: RangeInclusive<i16>,
     ) -> Result<i16, Error> {
-        let served = served(&self.versions, request as i16);
-        let common = served.and_then(|(min, max)| {
-            let version = max.min(*known.end());
-            (min.max(*known.start()) <= version).then_some(version)
-        });
-        common.ok_or_else(|| Error::Unserved {
-            address: self.address.clone(),
-            request,
-            served,
-        })
+        common_version(&self.address, &self.versions, request, known)
     }
 
     /// Sends a request in `version` and waits for its response. Each of the two may take `timeout`.
@@ -272,6 +276,7 @@ impl Peer {
         timeout: Duration,
     ) -> Result<(), Error> {
         let frame = self.encode(version, request)?;
+        self.used_at = Instant::now();
         self.write(frame, timeout).await
     }
 
@@ -308,6 +313,25 @@ impl Peer {
         let sent = tokio::time::timeout(timeout, stream.send(&frame)).await;
         let sent = sent.map_err(|_| silent(&self.address, timeout))?;
         sent.map_err(|err| self.broken(err))
+    }
+
+    /// Writes the frames in `outbox`, as far as the socket takes them.
+    fn poll_write(
+        &mut self,
+        cx: &mut Context<'_>,
+        outbox: &mut BytesMut,
+    ) -> Poll<Result<(), Error>> {
+        let mut write = || {
+            let mut stream = Pin::new(self.transport.stream()?);
+            while !outbox.is_empty() {
+                match ready!(stream.as_mut().poll_write(cx, outbox))? {
+                    0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                    size => outbox.advance(size),
+                }
+            }
+            stream.poll_flush(cx)
+        };
+        write().map_err(|err| self.broken(err))
     }
 
     /// Appends a request with the next correlation id to `out`.
@@ -375,12 +399,14 @@ impl Peer {
                 .next(RESPONSE_MAX)
                 .map_err(|err: TooLarge| self.not_kafka(err.to_string()))?;
             if let Some(frame) = next {
+                self.used_at = Instant::now();
                 return Ok(frame);
             }
             let read = match &mut self.transport {
                 Transport::Stream(stream) => stream.read_buf(&mut self.inbox.room()).await,
                 Transport::Relay(relay, request) => {
                     let response = relay.call(&self.address, std::mem::take(request)).await;
+                    self.used_at = Instant::now();
                     return response.map_err(|err| self.broken(err));
                 }
             };
@@ -428,6 +454,24 @@ impl Transport {
 
 pub fn key<R: Request>() -> ApiKey {
     R::key()
+}
+
+fn common_version(
+    address: &str,
+    versions: &ApiVersionsResponse,
+    request: ApiKey,
+    known: RangeInclusive<i16>,
+) -> Result<i16, Error> {
+    let served = served(versions, request as i16);
+    let common = served.and_then(|(min, max)| {
+        let version = max.min(*known.end());
+        (min.max(*known.start()) <= version).then_some(version)
+    });
+    common.ok_or_else(|| Error::Unserved {
+        address: address.to_owned(),
+        request,
+        served,
+    })
 }
 
 fn served(versions: &ApiVersionsResponse, key: i16) -> Option<(i16, i16)> {

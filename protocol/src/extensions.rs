@@ -61,6 +61,9 @@ tags! {
     REDIRECTS_CLIENTS = 20_016 in BrokerHeartbeat;
     /// Empty in the request of a node that reads a partition for itself. It also gets the batches that compaction has emptied.
     EMPTY_BATCHES = 20_017 in Fetch;
+    /// Empty in the response to a broker's multiplexer. Later requests on that connection are served at the same time, and their
+    /// responses come in any order.
+    MULTIPLEXED = 20_018 in ApiVersions;
     /// A client's call that lists or undeletes topics, and the outcome of any call.
     UNDELETE = 20_102 in CreateTopics;
     /// A call between nodes during an undelete.

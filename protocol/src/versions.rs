@@ -123,6 +123,19 @@ pub const SERVED: &[(ApiKey, Range)] = &[
 /// The requests of [`between_brokers`]. They are served, but not advertised.
 pub const BETWEEN_BROKERS: &[ApiKey] = &[ApiKey::SchemaRegistry, ApiKey::Console];
 
+/// The calls that brokers make for each transaction or acknowledgement, and that may therefore share a multiplexed connection. Their
+/// responses are hardly larger than the requests, and a caller repeats one that gets no response.
+#[doc(hidden)]
+pub const MULTIPLEXED: &[ApiKey] = &[
+    ApiKey::AddPartitionsToTxn,
+    ApiKey::WriteTxnMarkers,
+    ApiKey::InitializeShareGroupState,
+    ApiKey::ReadShareGroupState,
+    ApiKey::WriteShareGroupState,
+    ApiKey::DeleteShareGroupState,
+    ApiKey::ReadShareGroupStateSummary,
+];
+
 /// Requests from brokers and other controllers. Only controllers' listeners serve them.
 pub const OF_CONTROLLERS_ALONE: &[ApiKey] = &[
     ApiKey::Vote,

@@ -9,10 +9,12 @@
 //!   else it is sent back to its bootstrap servers.
 //! - A refusal carries neither keys nor features.
 //! - sordini's own tools and nodes are also told which program this is (`protocol::program`).
+//! - A broker's multiplexer is told that its calls are served at the same time.
 //!
 //! Versions: v3 the client's software, features as tagged fields (KIP-584); v4 also features that may be
 //! at level 0, which clients of v3 take for an error (KAFKA-17011); v5 whom the client means.
 
+use bytes::Bytes;
 use config::features;
 use kafka_protocol::{
     messages::{
@@ -24,12 +26,16 @@ use kafka_protocol::{
 use protocol::{
     ApiKey,
     error::ErrorCode,
+    extensions::tag,
     messages::ApiVersionsRequest,
     program,
     versions::{self, Range},
 };
 
-use crate::{broker::Broker, request::Context};
+use crate::{
+    broker::Broker,
+    request::{Context, NodeClient},
+};
 
 /// First version with the name and version of the client's software, and with features.
 const CLIENT_SOFTWARE: i16 = 3;
@@ -81,6 +87,11 @@ pub(crate) fn handle(
             broker.link().own().map(|own| own.decisions().part()),
         );
         program::tell_voters(&mut response, broker.image().voter_ids());
+    }
+    if ctx.node == Some(NodeClient::Multiplexer) {
+        response
+            .unknown_tagged_fields
+            .insert(tag::MULTIPLEXED, Bytes::new());
     }
     let image = broker.image();
     // Its level is in the quorum's control records, and not among the metadata's features.

@@ -2,16 +2,18 @@
 //!
 //! - A call ends as soon as the cluster no longer has its route. A frozen node therefore delays it until that node is fenced, and not
 //!   for the request's timeout.
-//! - A request has a connection to itself, so that none waits for another.
+//! - No call waits for another. The frequent ones share one multiplexed connection to each broker. Any other call has a connection of
+//!   the [`pool`] to itself, and so has each call to Apache Kafka or to a release that does not multiplex.
 //! - Callers serve a request to this broker directly, and encode nothing.
 //!
 //! Fetchers, witnesses and Raft keep connections of their own, because they use each one continuously.
 
+mod multiplexers;
+mod pool;
 mod requests;
 
 use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -21,17 +23,15 @@ use config::Config;
 use controller::metadata::{ActiveController, Images, Location};
 use network::{
     peer::{self, Peer},
-    stream::{Caller, Security},
+    stream::Security,
 };
-use protocol::{ApiKey, error::ErrorCode, program::Program};
+use protocol::{ApiKey, error::ErrorCode, program::Program, versions};
 use tokio::{sync::watch, time::sleep};
 
 pub(crate) use self::requests::Outbound;
+use self::{multiplexers::Multiplexers, pool::Pool};
 use super::leader::Leader;
-use crate::{process::lock, request::NodeClient};
-
-/// The most idle connections to one address.
-const IDLE_MAX: usize = 4;
+use crate::request::NodeClient;
 
 /// The first pause between two attempts, and the longest.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -42,6 +42,7 @@ pub(crate) struct Router {
     active: ActiveController,
     /// `inter.broker.listener.name`
     listener: String,
+    multiplexers: Multiplexers,
     brokers: Pool,
     controllers: Pool,
     stopping: watch::Receiver<bool>,
@@ -80,12 +81,9 @@ enum Cause {
     Kafka,
     #[error(transparent)]
     Peer(#[from] peer::Error),
-}
-
-/// The idle connections of one listener, by address.
-struct Pool {
-    caller: Caller,
-    idle: Mutex<HashMap<String, Vec<Peer>>>,
+    /// All calls that have waited for one connection share its error.
+    #[error(transparent)]
+    Shared(#[from] Arc<peer::Error>),
 }
 
 impl Router {
@@ -96,16 +94,16 @@ impl Router {
         [brokers, controllers]: [&Security; 2],
         stopping: watch::Receiver<bool>,
     ) -> Self {
-        let pool = |security: &Security| Pool {
-            caller: security.caller(&NodeClient::Broker.client_id(config.node_id)),
-            idle: Mutex::default(),
+        let caller = |security: &Security, client: NodeClient| {
+            security.caller(&client.client_id(config.node_id))
         };
         Self {
             images,
             active,
             listener: config.inter_broker_listener_name.clone(),
-            brokers: pool(brokers),
-            controllers: pool(controllers),
+            multiplexers: Multiplexers::new(caller(brokers, NodeClient::Multiplexer)),
+            brokers: Pool::new(caller(brokers, NodeClient::Broker)),
+            controllers: Pool::new(caller(controllers, NodeClient::Broker)),
             stopping,
         }
     }
@@ -140,18 +138,29 @@ impl Router {
         route: Route<'_>,
         request: &R,
     ) -> Result<R::Response, Error> {
-        let version = |peer: &Peer| match R::key() {
-            // ApiVersions does not list the requests that only sordini has. Apache Kafka would log an error for each.
-            ApiKey::Console | ApiKey::SchemaRegistry => match Program::of(peer.versions()) {
-                Program::Kafka => Err(Cause::Kafka),
-                Program::Sordini { .. } => Ok(R::NEWEST),
-            },
-            key => Ok(peer.version_within(key, *R::versions().start()..=R::NEWEST)?),
+        let mut was_sent = false;
+        let call = async {
+            let (pool, address) = self.destination(route)?;
+            if versions::MULTIPLEXED.contains(&R::key())
+                && let Some(multiplexer) = self.multiplexers.get(&address, R::TIMEOUT).await?
+            {
+                let version = multiplexer.version::<R>(R::NEWEST)?;
+                was_sent = true;
+                return Ok(multiplexer.call(version, request, R::TIMEOUT).await?);
+            }
+            let mut peer = pool.take(&address, R::TIMEOUT).await?;
+            let response = match version_for::<R>(&peer) {
+                Ok(version) => {
+                    was_sent = true;
+                    Ok(peer.call(version, request, R::TIMEOUT).await?)
+                }
+                Err(cause) => Err(cause),
+            };
+            pool.keep(peer);
+            response
         };
-        let call = |mut peer: Peer, version| async move {
-            Ok((peer.call(version, request, R::TIMEOUT).await?, peer))
-        };
-        self.exchange(route, R::TIMEOUT, version, call).await
+        let response = self.unless_lost(route, call).await;
+        response.map_err(|cause| Error { was_sent, cause })
     }
 
     /// Like [`Self::call`], with a body that is encoded already. The response's body is not decoded.
@@ -162,20 +171,21 @@ impl Router {
         body: &[u8],
         timeout: Duration,
     ) -> Result<Bytes, Error> {
-        let call = |mut peer: Peer, version| async move {
-            Ok((peer.call_written(key, version, body, timeout).await?, peer))
+        let mut was_sent = false;
+        let call = async {
+            let (pool, address) = self.destination(route)?;
+            let mut peer = pool.take(&address, timeout).await?;
+            was_sent = true;
+            let response = peer.call_written(key, version, body, timeout).await?;
+            pool.keep(peer);
+            Ok(response)
         };
-        self.exchange(route, timeout, |_| Ok(version), call).await
+        let response = self.unless_lost(route, call).await;
+        response.map_err(|cause| Error { was_sent, cause })
     }
 
-    /// Runs `call` on a connection of the route, with the version that `version` chooses for it.
-    async fn exchange<T, F: Future<Output = Result<(T, Peer), peer::Error>>>(
-        &self,
-        route: Route<'_>,
-        timeout: Duration,
-        version: impl FnOnce(&Peer) -> Result<i16, Cause>,
-        call: impl FnOnce(Peer, i16) -> F,
-    ) -> Result<T, Error> {
+    /// The pool and the `host:port` of a route.
+    fn destination(&self, route: Route<'_>) -> Result<(&Pool, String), Cause> {
         let (pool, address) = match route {
             Route::Leader(leader) => (&self.brokers, self.address_of(leader.id)),
             Route::Broker(id) => (&self.brokers, self.address_of(id)),
@@ -183,28 +193,19 @@ impl Router {
             Route::Voter(address) => (&self.controllers, Some(address.to_owned())),
             Route::Controller(Location::Here) => (&self.controllers, None),
         };
-        let mut was_sent = false;
-        let exchange = async {
-            let address = address.ok_or(Cause::NoAddress)?;
-            let peer = pool.take(&address, timeout).await?;
-            let version = match version(&peer) {
-                Ok(version) => version,
-                Err(cause) => {
-                    pool.keep(peer);
-                    return Err(cause);
-                }
-            };
-            was_sent = true;
-            let (response, peer) = call(peer, version).await?;
-            pool.keep(peer);
-            Ok(response)
-        };
-        let response = tokio::select! {
+        Ok((pool, address.ok_or(Cause::NoAddress)?))
+    }
+
+    async fn unless_lost<T>(
+        &self,
+        route: Route<'_>,
+        call: impl Future<Output = Result<T, Cause>>,
+    ) -> Result<T, Cause> {
+        tokio::select! {
             biased;
-            response = exchange => response,
+            response = call => response,
             () = self.lost(route) => Err(Cause::RouteLost),
-        };
-        response.map_err(|cause| Error { was_sent, cause })
+        }
     }
 
     /// Repeats `attempt` while its error `is_retriable`. Returns the last error after `timeout`, or when the broker stops. An attempt that
@@ -262,29 +263,15 @@ impl Router {
     }
 }
 
-impl Pool {
-    async fn take(&self, address: &str, timeout: Duration) -> Result<Peer, peer::Error> {
-        let kept = {
-            let mut idle = lock(&self.idle);
-            // Nodes that have gone leave nothing behind.
-            idle.retain(|_, peers| {
-                peers.retain_mut(|peer| !peer.has_ended());
-                !peers.is_empty()
-            });
-            idle.get_mut(address).and_then(Vec::pop)
-        };
-        match kept {
-            Some(peer) => Ok(peer),
-            None => Peer::connect(address, &self.caller, timeout).await,
-        }
-    }
-
-    fn keep(&self, peer: Peer) {
-        let mut idle = lock(&self.idle);
-        let peers = idle.entry(peer.address().to_owned()).or_default();
-        if peers.len() < IDLE_MAX {
-            peers.push(peer);
-        }
+/// The newest version of `R` that both sides know.
+fn version_for<R: Outbound>(peer: &Peer) -> Result<i16, Cause> {
+    match R::key() {
+        // ApiVersions does not list the requests that only sordini has. Apache Kafka would log an error for each.
+        ApiKey::Console | ApiKey::SchemaRegistry => match Program::of(peer.versions()) {
+            Program::Kafka => Err(Cause::Kafka),
+            Program::Sordini { .. } => Ok(R::NEWEST),
+        },
+        key => Ok(peer.version_within(key, *R::versions().start()..=R::NEWEST)?),
     }
 }
 

@@ -10,6 +10,8 @@ use std::fmt;
 pub(crate) enum NodeClient {
     /// A broker's router, or its follower of the metadata log.
     Broker,
+    /// The multiplexed connection of a broker's router.
+    Multiplexer,
     Controller,
     /// A replica fetcher of sordini or of Apache Kafka.
     Fetcher,
@@ -17,8 +19,9 @@ pub(crate) enum NodeClient {
     Witness,
 }
 
-/// The text before the node id in a client id, and the text that must follow it.
-const CLIENT_IDS: [(NodeClient, &str, &str); 4] = [
+/// The text before the node id in a client id, and the text that must follow it. The first row that matches counts.
+const CLIENT_IDS: [(NodeClient, &str, &str); 5] = [
+    (NodeClient::Multiplexer, "sordini-broker-", "-multiplexer"),
     (NodeClient::Broker, "sordini-broker-", ""),
     (NodeClient::Controller, "sordini-controller-", ""),
     (NodeClient::Fetcher, "broker-", "-fetcher-"),
@@ -53,6 +56,10 @@ mod tests {
         for (client_id, client) in [
             ("sordini-broker-12", Some(NodeClient::Broker)),
             ("broker-1-fetcher-0-backlog", Some(NodeClient::Fetcher)),
+            (
+                "sordini-broker-1-multiplexer",
+                Some(NodeClient::Multiplexer),
+            ),
             ("sordini-witness-3", Some(NodeClient::Witness)),
             ("broker-1-monitor", None),
             ("sordini-broker-", None),

@@ -8,7 +8,7 @@
 //!
 //! One task does all of this, so a response that is ready at once costs no wake-up and no lock. Requests are served one at a time, as in
 //! Apache Kafka, with one difference: a Produce that waits for its replicas reserves its place in the outbox, and the next request is
-//! served meanwhile.
+//! served meanwhile. Another broker's frequent calls have a connection on which [all are served at once](multiplexing).
 //!
 //! If the client disconnects, its waiting Fetch, ShareFetch, JoinGroup or SyncGroup is dropped. Every other request is finished, so
 //! that no change is left half done.
@@ -18,6 +18,7 @@
 
 mod closing;
 mod memory;
+mod multiplexing;
 mod nodes;
 mod sending;
 
@@ -131,6 +132,8 @@ pub(super) struct Connection {
     heartbeat_sender: Option<(i32, i64)>,
     /// The peer is a [`NodeClient::Witness`].
     is_witness: bool,
+    /// The peer is a [`NodeClient::Multiplexer`].
+    is_multiplexed: bool,
     /// Members of share groups have fetched here.
     has_share_sessions: bool,
     /// The client is throttled, and no request is read before this time.
@@ -172,6 +175,7 @@ impl Connection {
             memory: Holdings::default(),
             heartbeat_sender: None,
             is_witness: false,
+            is_multiplexed: false,
             has_share_sessions: false,
             muted_until: None,
             ending: Ending::Close,
@@ -347,7 +351,7 @@ impl Connection {
                 continue;
             }
             // The pace of a client is measured by what has been read, so nothing is left to gather while others wait.
-            let gathers = !self.memory.is_contended();
+            let gathers = 0 < self.inbox.missing() && !self.memory.is_contended();
             self.stream
                 .anticipate(if gathers { self.inbox.missing() } else { 0 })?;
             let is_reading = !is_stopping && self.outbox.len() < WAITING_MAX;
@@ -479,6 +483,12 @@ impl Connection {
 
     async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), Close> {
         let size = frame.len();
+        // A call outlives the reads that follow it, and must not keep their buffer alive.
+        let frame = if self.is_multiplexed {
+            bytes::Bytes::copy_from_slice(&frame)
+        } else {
+            frame
+        };
         // In a cluster the request may have to be forwarded to the controller unchanged.
         let forwardable = (!self.broker.link().is_alone()).then(|| frame.clone());
         let checked = request::check(frame).map_err(|err| self.invalid(&err))?;
@@ -521,7 +531,7 @@ impl Connection {
                 }
                 _ => false,
             },
-            holds_memory: grant.is_some(),
+            grant: grant.map(|grant| self.memory.hold(grant)),
             read_at: self.read_at,
             handled_at: ctx.received_at,
             parked_at: None,
@@ -534,11 +544,14 @@ impl Connection {
         }
         if api_key == ApiKey::ApiVersions {
             self.is_witness |= ctx.node == Some(NodeClient::Witness);
+            self.is_multiplexed |= ctx.node == Some(NodeClient::Multiplexer);
         } else if self.is_witness {
             return Err(Close::Protocol(format!("a witness has sent {api_key:?}")));
+        } else if self.is_multiplexed {
+            return self.spawn_call(ctx, request, meter);
         }
         self.has_share_sessions |= api_key == ApiKey::ShareFetch;
-        self.memory.hold(grant, &mut request);
+        self.memory.limit_wait(&mut request);
         let (broker, activity) = (&self.broker, Some(&self.activity));
         let dispatched =
             match forwardable.filter(|_| forwarding::applies_to(broker, &ctx, &request)) {

@@ -1,6 +1,7 @@
 //! The responses of one connection, in the order of their requests.
 //!
-//! A response is ready, or still pending. A ready response stays queued behind a pending one.
+//! A response is ready, or still pending. A ready response stays queued behind a pending one. The calls of a multiplexer are the exception:
+//! each has a task of its own, and its response is sent as soon as it is ready.
 
 use std::{
     collections::VecDeque,
@@ -10,7 +11,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use network::run_queue;
 use protocol::ApiKey;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::reply::{Pending, Reply};
 use crate::metrics::{Metrics, Served, Stages};
@@ -20,6 +23,10 @@ enum Slot {
     Waiting(Pending),
 }
 
+/// Tells a grant from the others of its connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct GrantId(pub(super) u32);
+
 /// The data of a request for the metrics, kept until its response is sent.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Meter {
@@ -27,8 +34,8 @@ pub(super) struct Meter {
     pub(super) version: i16,
     pub(super) size: usize,
     pub(super) is_follower_fetch: bool,
-    /// The request has a grant for its decoded size.
-    pub(super) holds_memory: bool,
+    /// The grant for the request's decoded size, if it has one.
+    pub(super) grant: Option<GrantId>,
     /// When its last byte was read.
     pub(super) read_at: Instant,
     /// When its handler began.
@@ -68,6 +75,31 @@ impl Meter {
 #[derive(Default)]
 pub(super) struct Outbox {
     slots: VecDeque<(Meter, Slot)>,
+    unordered: Option<Box<Unordered>>,
+}
+
+/// The responses that other tasks make. Dropping it cancels those tasks.
+struct Unordered {
+    sender: UnboundedSender<(Meter, Reply)>,
+    finished: UnboundedReceiver<(Meter, Reply)>,
+    /// Of those that are running or finished.
+    count: usize,
+}
+
+/// Sends a task's reply when it is dropped, so that the connection also learns of a panic.
+struct Completion {
+    sender: UnboundedSender<(Meter, Reply)>,
+    meter: Meter,
+    reply: Option<Reply>,
+}
+
+impl Drop for Completion {
+    fn drop(&mut self) {
+        let panicked = || Reply::Close(format!("serving {:?} has panicked", self.meter.api_key));
+        let reply = self.reply.take().unwrap_or_else(panicked);
+        // The connection may have ended.
+        let _ = self.sender.send((self.meter, reply));
+    }
 }
 
 impl Outbox {
@@ -79,12 +111,55 @@ impl Outbox {
         self.slots.push_back((meter, Slot::Waiting(pending)));
     }
 
+    /// Runs `reply` as a task of its own. Its result may overtake any other response.
+    pub(super) fn spawn(
+        &mut self,
+        meter: Meter,
+        reply: impl Future<Output = Reply> + Send + 'static,
+    ) {
+        let unordered = self.unordered.get_or_insert_with(|| {
+            let (sender, finished) = unbounded_channel();
+            Box::new(Unordered {
+                sender,
+                finished,
+                count: 0,
+            })
+        });
+        unordered.count += 1;
+        let completion = Completion {
+            sender: unordered.sender.clone(),
+            meter,
+            reply: None,
+        };
+        run_queue::spawn_detached(async move {
+            let mut completion = completion;
+            tokio::select! {
+                biased;
+                reply = reply => completion.reply = Some(reply),
+                () = completion.sender.closed() => (),
+            }
+        });
+    }
+
+    /// The number of responses that keep their order.
     pub(super) fn len(&self) -> usize {
         self.slots.len()
     }
 
+    pub(super) fn unordered_count(&self) -> usize {
+        self.unordered.as_ref().map_or(0, |it| it.count)
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.slots.is_empty()
+        self.slots.is_empty() && self.unordered_count() == 0
+    }
+
+    /// Takes the response of a task that has finished, if there is one.
+    pub(super) fn take_finished(&mut self) -> Option<(Meter, Reply)> {
+        let unordered = self.unordered.as_mut()?;
+        let finished = unordered.finished.try_recv().ok()?;
+        unordered.count -= 1;
+        Some(finished)
     }
 
     /// Frees the memory of the slots that are not in use.
@@ -92,11 +167,17 @@ impl Outbox {
         self.slots.shrink_to_fit();
     }
 
-    /// Takes the oldest response once it is ready. It is cancel safe: a response that is not returned stays queued.
+    /// Takes the oldest response once it is ready, or that of a task. It is cancel safe: a response that is not returned stays queued.
     ///
     /// Never completes while the outbox is empty.
     pub(super) async fn next(&mut self) -> (Meter, Reply) {
         poll_fn(|cx| {
+            if let Some(unordered) = &mut self.unordered
+                && let Poll::Ready(Some(finished)) = unordered.finished.poll_recv(cx)
+            {
+                unordered.count -= 1;
+                return Poll::Ready(finished);
+            }
             let reply = match self.slots.front_mut() {
                 None => return Poll::Pending,
                 Some((_, Slot::Ready(_))) => None,
@@ -132,7 +213,7 @@ mod tests {
             version: 13,
             size: 0,
             is_follower_fetch: false,
-            holds_memory: false,
+            grant: None,
             read_at: Instant::now(),
             handled_at: Instant::now(),
             parked_at: None,

@@ -37,10 +37,11 @@ const EXCEPTIONS: [(&str, &str); 3] = [
 ];
 
 /// The files that open connections. All but the router probe whether a node is alive.
-const CONNECTING: [&str; 3] = [
+const CONNECTING: [&str; 4] = [
     "src/broker/membership/witness.rs",
     "src/controller/probe.rs",
-    "src/host/router.rs",
+    "src/host/router/multiplexers.rs",
+    "src/host/router/pool.rs",
 ];
 
 /// The services, the creation of their topics, and the handlers that route to a coordinator.

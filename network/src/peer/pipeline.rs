@@ -7,15 +7,14 @@ use std::{
     collections::VecDeque,
     future::poll_fn,
     marker::PhantomData,
-    pin::{Pin, pin},
+    pin::pin,
     task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use kafka_protocol::protocol::{HeaderVersion, Request};
 use nix::sys::socket::{setsockopt, sockopt};
-use tokio::io::AsyncWrite;
 
 use super::{Error, Peer, Transport, key, silent};
 use crate::stream::Stream;
@@ -114,7 +113,7 @@ impl<R: Request> Pipeline<R> {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<R::Response>, Error>> {
-        let written = self.poll_write(cx).map_err(|err| self.peer.broken(err))?;
+        let written = self.peer.poll_write(cx, &mut self.outbox)?;
         if !self.options.has_responses && written.is_ready() && self.in_flight.pop_front().is_some()
         {
             return Poll::Ready(Ok(None));
@@ -131,15 +130,5 @@ impl<R: Request> Pipeline<R> {
         let header_version = R::Response::header_version(self.version);
         let body = self.peer.body(frame, header_version, correlation_id)?;
         Poll::Ready(self.peer.decode::<R>(body, self.version).map(Some))
-    }
-
-    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        while !self.outbox.is_empty() {
-            match ready!(Pin::new(self.peer.transport.stream()?).poll_write(cx, &self.outbox))? {
-                0 => return Poll::Ready(Err(std::io::ErrorKind::WriteZero.into())),
-                size => self.outbox.advance(size),
-            }
-        }
-        Pin::new(self.peer.transport.stream()?).poll_flush(cx)
     }
 }

@@ -14,6 +14,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::frame::Inbox;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, DuplexStream, ReadBuf};
 
+use super::IDLE_MAX;
 use crate::{
     simulation,
     stream::{Caller, Stream},
@@ -29,6 +30,8 @@ pub struct Wire {
     correlation_id: i32,
     /// Shortly before the SASL session ends. The other side closes the connection at the first request after that end.
     expires_at: Option<Instant>,
+    /// When the last call began.
+    used_at: Instant,
 }
 
 #[derive(Debug)]
@@ -54,12 +57,14 @@ impl Wire {
             client_id: Arc::clone(&caller.client_id),
             correlation_id: 0,
             expires_at,
+            used_at: Instant::now(),
         })
     }
 
     /// Sends a request and returns the body of its response.
     pub async fn call(&mut self, key: i16, version: i16, body: &[u8]) -> io::Result<Bytes> {
         self.correlation_id = self.correlation_id.wrapping_add(1);
+        self.used_at = Instant::now();
         let mut frame = self.head(key, version, body.len())?;
         // In one piece, which wakes the other side once.
         frame.put_slice(body);
@@ -110,9 +115,13 @@ impl Wire {
         }
     }
 
-    /// May another request be sent? Not if the session is about to end, or if the other side has closed the connection.
+    /// May another request be sent? Not if the session is about to end, if the other side has closed the connection, or if a firewall
+    /// may have dropped it.
     pub fn is_usable(&mut self) -> bool {
-        self.expires_at.is_none_or(|at| Instant::now() < at) && !self.has_ended()
+        let now = Instant::now();
+        self.expires_at.is_none_or(|at| now < at)
+            && now - self.used_at < IDLE_MAX
+            && !self.has_ended()
     }
 
     fn has_ended(&mut self) -> bool {

@@ -16,7 +16,7 @@
 //! | replicas, a disk or another node | After [`HOLD_TICKS_MAX`] the request goes on without a charge. |
 
 use std::{
-    collections::VecDeque,
+    collections::BTreeMap,
     sync::atomic::Ordering::Relaxed,
     time::{Duration, Instant},
 };
@@ -31,13 +31,14 @@ use protocol::{
 use security::acl::Operation;
 use tracing::warn;
 
-use super::{Close, Connection};
+use super::{Close, Connection, WAITING_MAX};
 use crate::{
     broker::budget::{
         Budget, ELEMENT_SIZE, FREE_DECODED_MAX, FREE_FRAME_MAX, Grant, Held, Pace, Sender, Stage,
         TICK, Turn,
     },
     request::{NodeClient, Role},
+    server::outbox::GrantId,
 };
 
 /// A frame is charged once this many bytes of it have arrived.
@@ -53,6 +54,9 @@ const HOLD_TICKS_MAX: usize = Pace::TRANSFER_TICKS;
 /// The longest wait of a ShareFetch that holds memory.
 const SHARE_FETCH_WAIT_MAX_MS: i32 = 2000;
 
+/// The memory of a multiplexed call's task.
+const CALL_SIZE: usize = 4 << 10;
+
 /// A longer wait for memory is logged.
 const WAIT_QUIET_MAX: Duration = Duration::from_secs(5);
 
@@ -63,8 +67,9 @@ const WAITED: &str = "requests wait for memory: the budget of queued.max.request
 pub(super) struct Holdings {
     /// For the inbox's reserved buffer.
     buffer: Option<Grant>,
-    /// For each charged request whose response is not sent yet, in order. `None` once the grant is released.
-    decoded: VecDeque<Option<Grant>>,
+    /// For the charged requests whose responses are not sent yet.
+    decoded: BTreeMap<GrantId, Grant>,
+    last_id: u32,
     /// The API of the request that is being served. It may refer to the buffer, which is therefore not freed.
     serving: Option<ApiKey>,
     /// The connection has a place in a queue, so a grant may arrive at any time.
@@ -121,11 +126,15 @@ impl Holdings {
         }
     }
 
-    /// Keeps the grant of a decoded request, if it has one, until [`Self::release_response`].
-    pub(super) fn hold(&mut self, grant: Option<Grant>, request: &mut Request) {
-        if grant.is_some() {
-            self.decoded.push_back(grant);
-        }
+    /// Keeps the grant of a decoded request until [`Self::release_response`].
+    pub(super) fn hold(&mut self, grant: Grant) -> GrantId {
+        self.last_id = self.last_id.wrapping_add(1);
+        self.decoded.insert(GrantId(self.last_id), grant);
+        GrantId(self.last_id)
+    }
+
+    /// Shortens the wait of a request, if it would keep memory meanwhile and cannot make way.
+    pub(super) fn limit_wait(&self, request: &mut Request) {
         if let Body::ShareFetch(fetch) = &mut request.body
             && !self.is_empty()
         {
@@ -133,25 +142,24 @@ impl Holdings {
         }
     }
 
-    /// Notes that the oldest charged request has become a response with `size` bytes in memory.
-    pub(super) fn shrink_to_response(&mut self, size: usize) {
-        match self.decoded.front_mut() {
-            Some(Some(grant)) if FREE_DECODED_MAX < size => grant.shrink_to(size),
-            Some(grant) => *grant = None,
-            None => (),
+    /// Notes that a charged request has become a response with `size` bytes in memory.
+    pub(super) fn shrink_to_response(&mut self, id: GrantId, size: usize) {
+        match self.decoded.get_mut(&id) {
+            Some(grant) if FREE_DECODED_MAX < size => grant.shrink_to(size),
+            _ => drop(self.decoded.remove(&id)),
         }
     }
 
     /// Notes that this response is sent.
-    pub(super) fn release_response(&mut self) {
-        self.decoded.pop_front();
+    pub(super) fn release_response(&mut self, id: GrantId) {
+        self.decoded.remove(&id);
         self.contended_ticks = 0;
     }
 
     /// Releases every grant.
     fn release(&mut self, inbox: &mut Inbox) {
         self.free_buffer(inbox);
-        self.decoded.iter_mut().for_each(|grant| *grant = None);
+        self.decoded.clear();
     }
 
     /// Releases the grants of a request that now waits in its group, unless it is large.
@@ -188,9 +196,9 @@ impl Holdings {
     /// A tick while earlier requests may wait for replicas.
     fn tick_between_requests(&mut self, inbox: &mut Inbox) {
         self.free_spare_buffer(inbox);
-        let is_contended = self.decoded.iter().flatten().any(Grant::is_contended);
+        let is_contended = self.decoded.values().any(Grant::is_contended);
         if self.has_held_too_long(is_contended) {
-            self.decoded.iter_mut().for_each(|grant| *grant = None);
+            self.decoded.clear();
         }
     }
 
@@ -216,7 +224,7 @@ impl Holdings {
     }
 
     fn grants(&self) -> impl Iterator<Item = &Grant> {
-        self.buffer.iter().chain(self.decoded.iter().flatten())
+        self.buffer.iter().chain(self.decoded.values())
     }
 }
 
@@ -256,9 +264,12 @@ impl Connection {
         // Only records go from the frame to their place without a copy.
         let is_copied = header.api_key != ApiKey::Produce || request.copies_frame();
         let size = request.elements() * ELEMENT_SIZE + if is_copied { frame_size } else { 0 };
-        if size <= FREE_DECODED_MAX {
-            return Ok(None);
-        }
+        // Only the budget limits the number of a multiplexer's calls.
+        let size = match self.outbox.unordered_count() {
+            ..WAITING_MAX if size <= FREE_DECODED_MAX => return Ok(None),
+            ..WAITING_MAX => size,
+            _ => size + CALL_SIZE,
+        };
         // A request that exceeds the budget is served alone, so it must fit into the process.
         let elements_max = memory::scaled(request::ELEMENTS_MAX);
         if elements_max < request::ELEMENTS_MAX && elements_max < request.elements() {
@@ -373,7 +384,7 @@ mod tests {
             let (budget, mut inbox) = (Budget::new(1), Inbox::default());
             let charge = || budget.charge(Sender::Client, Stage::Decoded, SIZE);
             let mut holdings = Holdings::default();
-            holdings.decoded.push_back(charge().ok());
+            holdings.hold(charge().expect("the first charge is granted"));
             (0..1000).for_each(|_| tick(&mut holdings, &mut inbox));
             let _turn = charge();
             (0..HOLD_TICKS_MAX).for_each(|_| tick(&mut holdings, &mut inbox));

@@ -1,6 +1,7 @@
 //! The responses of a connection: waiting for them, and writing them.
 
 use std::{
+    ops::Range,
     pin::pin,
     time::{Duration, Instant},
 };
@@ -93,30 +94,42 @@ impl Connection {
             Reply::Charged(reply, throttling) => {
                 return Box::pin(self.write_charged(meter, *reply, throttling)).await;
             }
+            Reply::Bytes(bytes) if self.is_multiplexed => {
+                return Box::pin(self.write_finished(meter, &bytes)).await;
+            }
             reply => reply,
         };
-        if meter.holds_memory {
-            self.memory.shrink_to_response(reply.size_in_memory());
-        }
-        self.note_response(meter.api_key);
+        self.prepare_response(&meter, reply.size_in_memory());
         let response_size = reply.size();
         let began = (!matches!(reply, Reply::None)).then(Instant::now);
         if let Some(began) = began {
             self.send(&reply, began).await?;
         }
         drop(reply);
-        if meter.holds_memory {
-            self.memory.release_response();
-        }
         let ended = Instant::now();
-        let sending = began.unwrap_or(ended)..ended;
-        self.activity
-            .count_response(meter.api_key, response_size, ended - meter.read_at);
-        meter.record(self.broker.metrics(), sending, response_size);
+        self.count_response(&meter, began.unwrap_or(ended)..ended, response_size);
         Ok(())
     }
 
-    async fn send(&mut self, reply: &Reply, began: Instant) -> Result<(), Close> {
+    /// Call it before a response is sent.
+    pub(super) fn prepare_response(&mut self, meter: &Meter, size_in_memory: usize) {
+        if let Some(grant) = meter.grant {
+            self.memory.shrink_to_response(grant, size_in_memory);
+        }
+        self.note_response(meter.api_key);
+    }
+
+    /// Call it after a response has been sent and dropped.
+    pub(super) fn count_response(&mut self, meter: &Meter, sending: Range<Instant>, size: usize) {
+        if let Some(grant) = meter.grant {
+            self.memory.release_response(grant);
+        }
+        self.activity
+            .count_response(meter.api_key, size, sending.end - meter.read_at);
+        meter.record(self.broker.metrics(), sending, size);
+    }
+
+    pub(super) async fn send(&mut self, reply: &Reply, began: Instant) -> Result<(), Close> {
         // The idle timeout also applies to a client that does not read its responses.
         let deadline = began + self.idle_max.min(NEVER);
         let (stream, progress) = (&mut self.stream, &Progress::default());

@@ -1,0 +1,89 @@
+//! The multiplexed connection to each broker. All calls that find none wait for one attempt to connect, and share its outcome.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+    time::{Duration, Instant},
+};
+
+use network::{
+    peer::{self, Peer, multiplexer::Multiplexer},
+    stream::Caller,
+};
+use tokio::sync::OnceCell;
+
+use crate::process::lock;
+
+/// How long a broker that does not multiplex is not asked again. It may have been upgraded by then.
+const DECLINED_FOR: Duration = Duration::from_secs(60);
+
+pub(super) struct Multiplexers {
+    caller: Caller,
+    /// The last attempt to connect to each address.
+    attempts: Mutex<HashMap<String, Arc<OnceCell<Outcome>>>>,
+}
+
+enum Outcome {
+    Connected(Arc<Multiplexer>),
+    Declined(Instant),
+    Failed(Arc<peer::Error>),
+}
+
+impl Multiplexers {
+    pub(super) fn new(caller: Caller) -> Self {
+        Self {
+            caller,
+            attempts: Mutex::default(),
+        }
+    }
+
+    /// `None` if the broker at `address` does not multiplex.
+    pub(super) async fn get(
+        &self,
+        address: &str,
+        timeout: Duration,
+    ) -> Result<Option<Arc<Multiplexer>>, Arc<peer::Error>> {
+        let attempt = self.attempt(address);
+        match attempt
+            .get_or_init(|| Box::pin(self.connect(address, timeout)))
+            .await
+        {
+            Outcome::Connected(multiplexer) => Ok(Some(Arc::clone(multiplexer))),
+            Outcome::Declined(_) => Ok(None),
+            Outcome::Failed(err) => Err(Arc::clone(err)),
+        }
+    }
+
+    /// The attempt that is under way or still holds, or else a new one.
+    fn attempt(&self, address: &str) -> Arc<OnceCell<Outcome>> {
+        let holds = |attempt: &OnceCell<Outcome>| attempt.get().is_none_or(Outcome::holds);
+        let mut attempts = lock(&self.attempts);
+        if let Some(attempt) = attempts.get(address).filter(|it| holds(it)) {
+            return Arc::clone(attempt);
+        }
+        // Brokers that have gone leave nothing behind.
+        attempts.retain(|_, attempt| holds(attempt));
+        Arc::clone(attempts.entry(address.to_owned()).or_default())
+    }
+
+    async fn connect(&self, address: &str, timeout: Duration) -> Outcome {
+        match Peer::connect(address, &self.caller, timeout).await {
+            Ok(peer) if Multiplexer::is_accepted_by(&peer) => {
+                Outcome::Connected(Arc::new(Multiplexer::start(peer)))
+            }
+            Ok(_) => Outcome::Declined(Instant::now()),
+            Err(err) => Outcome::Failed(Arc::new(err)),
+        }
+    }
+}
+
+impl Outcome {
+    /// Whether it applies to a call that begins now.
+    fn holds(&self) -> bool {
+        match self {
+            Self::Connected(multiplexer) => !multiplexer.has_ended(),
+            Self::Declined(at) => at.elapsed() < DECLINED_FOR,
+            Self::Failed(_) => false,
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The connection of another broker's multiplexer, which carries the calls of all its transactions and share groups.
+//!
+//! - Each call has a task of its own, so one that waits for replicas or for a disk delays no other.
+//! - The responses that are ready leave in one write.
+//! - When the connection ends, its calls are cancelled. Their callers repeat them.
+
+use std::{sync::Arc, time::Instant};
+
+use bytes::BytesMut;
+use protocol::{request::Request, versions};
+
+use super::{Close, Connection};
+use crate::{
+    broker::budget::Held,
+    request::Context,
+    server::{dispatch::dispatch, outbox::Meter, reply::Reply},
+};
+
+/// No further response joins a write of this size.
+const WRITE_SIZE_MAX: usize = 64 << 10;
+
+impl Connection {
+    pub(super) fn spawn_call(
+        &mut self,
+        ctx: Context,
+        request: Request,
+        meter: Meter,
+    ) -> Result<(), Close> {
+        let api_key = meter.api_key;
+        if !versions::MULTIPLEXED.contains(&api_key) {
+            return Err(Close::Protocol(format!(
+                "a multiplexer has sent {api_key:?}"
+            )));
+        }
+        self.memory.finish(&mut self.inbox);
+        let (broker, activity) = (Arc::clone(&self.broker), Arc::clone(&self.activity));
+        self.outbox.spawn(meter, async move {
+            let usage = ctx.usage.clone();
+            let dispatched = dispatch(&broker, ctx, request, Some(&activity), Held::default());
+            dispatched.charged(usage).reply().await
+        });
+        Ok(())
+    }
+
+    /// Writes a response, together with those of the other calls that have finished.
+    pub(super) async fn write_finished(
+        &mut self,
+        meter: Meter,
+        response: &[u8],
+    ) -> Result<(), Close> {
+        let mut frames = BytesMut::from(response);
+        let mut sizes = vec![(meter, response.len())];
+        while frames.len() < WRITE_SIZE_MAX {
+            match self.outbox.take_finished() {
+                Some((meter, Reply::Bytes(response))) => {
+                    frames.extend_from_slice(&response);
+                    sizes.push((meter, response.len()));
+                }
+                Some((meter, other)) => self.outbox.push(meter, other),
+                None => break,
+            }
+        }
+        for (meter, size) in &sizes {
+            self.prepare_response(meter, *size);
+        }
+        let began = Instant::now();
+        self.send(&Reply::Bytes(frames.freeze()), began).await?;
+        let sending = began..Instant::now();
+        for (meter, size) in &sizes {
+            self.count_response(meter, sending.clone(), *size);
+        }
+        Ok(())
+    }
+}
