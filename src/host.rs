@@ -3,6 +3,7 @@
 //! A host knows no service. A service that needs another one gets it when it is built.
 
 mod contact;
+mod disk_reads;
 pub(crate) mod leader;
 mod link;
 mod producer_ids;
@@ -38,6 +39,7 @@ use tokio::sync::watch;
 pub use self::stopping::Failure;
 pub(crate) use self::{
     contact::Contact,
+    disk_reads::DiskReads,
     link::{BACKOFF, CONTROLLER_TIMEOUT, Link},
 };
 use self::{producer_ids::ProducerIds, router::Router};
@@ -52,6 +54,7 @@ pub struct Host {
     link: Link,
     contact: Arc<Contact>,
     partitions: Arc<Partitions>,
+    disk_reads: DiskReads,
     producer_ids: ProducerIds,
     metrics: Arc<Metrics>,
     log_throttle: LogThrottle,
@@ -80,6 +83,7 @@ impl Host {
             config,
             link,
             contact: Arc::new(Contact::new(session)),
+            disk_reads: DiskReads::new(partitions.directories()),
             partitions: Arc::new(partitions),
             producer_ids: ProducerIds::default(),
             metrics,
@@ -151,6 +155,10 @@ impl Host {
 
     pub(crate) fn partition(&self, topic: &str, index: i32) -> Result<Arc<Partition>, Missing> {
         self.partitions.partition(topic, index)
+    }
+
+    pub(crate) fn disk_reads(&self) -> &DiskReads {
+        &self.disk_reads
     }
 
     /// The bytes in this broker's replicas, by topic. Walks all segments.

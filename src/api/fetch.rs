@@ -37,6 +37,7 @@ mod remote;
 mod throttled;
 
 use std::{
+    collections::BTreeMap,
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
@@ -46,7 +47,6 @@ use kafka_protocol::{
     messages::{FetchRequest, TopicName},
     protocol::StrBytes,
 };
-use network::task;
 use protocol::{
     error::ErrorCode,
     fetch::{FetchResponse, FetchableTopicResponse, NodeEndpoint, PartitionData},
@@ -283,7 +283,7 @@ impl Waiting {
             }
         }
         if !self.is_in_memory() {
-            warm(&mut self.reads).await;
+            self.warm().await;
         }
         self.respond()
     }
@@ -339,7 +339,7 @@ impl Waiting {
     async fn load_and_read(&mut self) -> bool {
         let unread = self.reads.iter().filter(|read| !read.is_listening);
         let unread = unread.filter_map(|read| read.partition.as_ref());
-        producer_state::load(unread, self.limits.now).await;
+        producer_state::load(&self.broker, self.limits.is_node, unread, self.limits.now).await;
         self.read()
     }
 
@@ -365,7 +365,13 @@ impl Waiting {
 
     /// After each wake-up, reads all partitions again.
     async fn wait_without_session(&mut self) {
-        producer_state::load(self.partitions(), self.limits.now).await;
+        producer_state::load(
+            &self.broker,
+            self.limits.is_node,
+            self.partitions(),
+            self.limits.now,
+        )
+        .await;
         let waiter = Arc::new(Waiter::default());
         let listening: Vec<_> = self
             .partitions()
@@ -423,6 +429,34 @@ impl Waiting {
     fn is_in_memory(&mut self) -> bool {
         let inline_max = self.broker.config().sendfile_min_bytes;
         self.reads.iter_mut().all(|it| it.is_in_memory(inline_max))
+    }
+
+    /// Reads and checks the ranges that come from the disk, on a blocking thread.
+    async fn warm(&mut self) {
+        let disk_reads = self.broker.disk_reads();
+        let mut cold: BTreeMap<Option<usize>, Vec<&mut Slice>> = BTreeMap::new();
+        for read in self.reads.iter_mut().filter(|read| read.inline.is_none()) {
+            let partition = read.partition.as_deref().filter(|_| !self.limits.is_node);
+            let disk = partition.and_then(|it| disk_reads.disk_of(it));
+            if let Some(slice) = read
+                .slice_mut()
+                .filter(|it| !(it.is_checked() && it.resident()))
+            {
+                cold.entry(disk).or_default().push(slice);
+            }
+        }
+        for (disk, slices) in cold {
+            let copies = Vec::from_iter(slices.iter().map(|it| Slice::clone(it)));
+            let check = move || Vec::from_iter(copies.into_iter().map(Slice::sound));
+            // The task fails only during shutdown. This thread then waits for the disk itself.
+            let checked = disk_reads.run(disk, check).await.unwrap_or_default();
+            for (slice, checked) in slices.into_iter().zip(checked) {
+                // A failed read fails again when the response is built, and is reported then.
+                if let Ok(checked) = checked {
+                    *slice = checked;
+                }
+            }
+        }
     }
 
     fn respond(mut self) -> Response {
@@ -556,23 +590,6 @@ impl Waiting {
             counts.fetch_failures.fetch_add(failures, Relaxed);
             counts.bytes_out.fetch_add(size as u64, Relaxed);
         });
-    }
-}
-
-/// Reads and checks the ranges that come from the disk, on a blocking thread.
-async fn warm(reads: &mut [PartitionRead]) {
-    let unread = reads.iter_mut().filter(|read| read.inline.is_none());
-    let slices = unread.filter_map(PartitionRead::slice_mut);
-    let cold = Vec::from_iter(slices.filter(|it| !(it.is_checked() && it.resident())));
-    let copies = Vec::from_iter(cold.iter().map(|it| Slice::clone(it)));
-    let checked =
-        task::spawn_blocking(move || Vec::from_iter(copies.into_iter().map(Slice::sound)));
-    // The task fails only during shutdown. This thread then waits for the disk itself.
-    for (slice, checked) in cold.into_iter().zip(checked.await.unwrap_or_default()) {
-        // A failed read fails again when the response is built, and is reported then.
-        if let Ok(checked) = checked {
-            *slice = checked;
-        }
     }
 }
 

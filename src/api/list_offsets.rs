@@ -23,7 +23,7 @@
 //! side, `remote.log.reader.threads` at a time.
 
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     sync::Arc,
 };
 
@@ -33,7 +33,7 @@ use kafka_protocol::messages::{
     list_offsets_request::ListOffsetsPartition,
     list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse},
 };
-use network::{run_queue::yield_if_due, task};
+use network::run_queue::yield_if_due;
 use replication::partition::{Isolation, Partition};
 use security::acl::Operation;
 use storage::log::TimestampOffset;
@@ -100,7 +100,8 @@ pub(crate) async fn handle(
         _ => Isolation::ReadUncommitted,
     };
     let mut seen: HashMap<_, HashSet<i32, RandomState>> = HashMap::new();
-    let (mut local, mut remote) = (Vec::new(), Vec::new());
+    let mut local: BTreeMap<Option<usize>, Vec<Lookup>> = BTreeMap::new();
+    let mut remote = Vec::new();
     let mut topics = Vec::with_capacity(req.topics.len());
     for topic in req
         .topics
@@ -122,13 +123,16 @@ pub(crate) async fn handle(
                 (Ok(()), Some(hosted)) => hosted.get(index).map_err(Error::from),
             };
             if isolation == Isolation::ReadCommitted {
-                producer_state::load(partition.iter(), ctx.now).await;
+                producer_state::load(broker, ctx.node.is_some(), partition.iter(), ctx.now).await;
             }
             let lookup = partition.and_then(|it| Lookup::new(it, place, ctx, wanted, isolation));
             let found = lookup.and_then(|lookup| {
                 match lookup.source(broker, req.timeout_ms) {
                     Source::Memory => return lookup.find_locally(),
-                    Source::Disk => local.push(lookup),
+                    Source::Disk => {
+                        let disk = broker.disk_reads().disk_of(&lookup.partition);
+                        local.entry(disk).or_default().push(lookup);
+                    }
                     Source::Tiers(timeout_ms) => remote.push((lookup, timeout_ms)),
                 }
                 // This stays only if the look-up's task is cancelled.
@@ -147,12 +151,13 @@ pub(crate) async fn handle(
         let response: &mut ListOffsetsPartitionResponse = &mut topics[topic].partitions[partition];
         *response = respond(ctx.version, response.partition_index, found);
     };
-    while !local.is_empty() {
-        let local = local.split_off(local.len().saturating_sub(LOOKUPS_PER_TASK));
-        let found = task::spawn_blocking(move || {
-            Vec::from_iter(local.iter().map(|it| (it.place, it.find_locally())))
-        });
-        found.await.into_iter().flatten().for_each(&mut put);
+    for (disk, mut lookups) in local {
+        while !lookups.is_empty() {
+            let some = lookups.split_off(lookups.len().saturating_sub(LOOKUPS_PER_TASK));
+            let find = move || Vec::from_iter(some.iter().map(|it| (it.place, it.find_locally())));
+            let found = broker.disk_reads().run(disk, find).await;
+            found.into_iter().flatten().for_each(&mut put);
+        }
     }
     if let Some(tiering) = broker.tiering().filter(|_| !remote.is_empty()) {
         find_in_tiers(tiering, ctx, remote, put).await;

@@ -5,24 +5,25 @@
 
 use std::sync::Arc;
 
-use network::task;
 use replication::partition::Partition;
 
-/// Loads the state of the partitions that lack it, on a blocking thread. `now` is in ms.
-pub(crate) async fn load<'a>(partitions: impl Iterator<Item = &'a Arc<Partition>>, now: i64) {
+use crate::host::Host;
+
+/// Loads the state of the partitions that lack it, on a blocking thread. Only a client waits for its turn at the disk. `now` is in ms.
+pub(crate) async fn load<'a>(
+    host: &Host,
+    is_node: bool,
+    partitions: impl Iterator<Item = &'a Arc<Partition>>,
+    now: i64,
+) {
     let unknown: Vec<Arc<Partition>> = partitions
         .filter(|partition| !partition.home().log.knows_producers())
         .cloned()
         .collect();
-    if unknown.is_empty() {
-        return;
+    for partition in unknown {
+        let disk = host.disk_reads().disk_of(&partition).filter(|_| !is_node);
+        // The request repeats a failed load, and reports the error then. During shutdown it loads the state on its own thread.
+        let load = move || drop(partition.log().load_producers(now));
+        let _ = host.disk_reads().run(disk, load).await;
     }
-    let loading = task::spawn_blocking(move || {
-        for partition in unknown {
-            // The request repeats a failed load, and reports the error then.
-            let _ = partition.log().load_producers(now);
-        }
-    });
-    // The task fails only during shutdown. The request then loads the state on its own thread.
-    let _ = loading.await;
 }

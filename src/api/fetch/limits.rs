@@ -24,6 +24,8 @@ pub(super) struct Limits {
     pub(super) follower: Option<Follower>,
     /// The sender is a follower from which consumers may read.
     pub(super) follower_serves: bool,
+    /// The sender is another node, whose reads do not queue behind those of clients.
+    pub(super) is_node: bool,
     /// The sender is a broker that repairs its own log.
     pub(super) is_repair: bool,
     /// The sender is a consumer, which has no use for the batches that compaction has emptied.
@@ -49,6 +51,7 @@ impl Limits {
         let is_repair = req.unknown_tagged_fields.contains_key(&tag::REPAIR)
             && ctx.access.has_cluster(Operation::CLUSTER_ACTION);
         Self {
+            is_node: ctx.node.is_some(),
             is_repair,
             skips_empty_batches: follower.is_none()
                 && !is_repair

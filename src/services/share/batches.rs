@@ -1,19 +1,18 @@
 //! The batches in a range of the log. Acquiring records needs only their headers, so large ranges stay in their file.
 
 use bytes::Bytes;
-use network::task;
 use protocol::{
     batch::{HEADER_SIZE, Header},
     error::ErrorCode,
 };
-use replication::partition;
+use replication::partition::{self, Partition};
 use storage::{
     aborted::Aborted,
     log::{Log, Slice},
 };
 
 use super::partition::Range;
-use crate::request::Error;
+use crate::{host::Host, request::Error};
 
 /// The headers of batches below this size are read in chunks, which saves a system call for each batch.
 const CHUNK: usize = 4096;
@@ -32,9 +31,13 @@ pub(super) struct Batches {
 }
 
 impl Batches {
-    /// Leaves the slice in its file if it has at least `in_file_min` bytes, and is in the page cache.
-    pub(super) async fn read(slice: Slice, in_file_min: usize) -> Result<Self, Error> {
-        if in_file_min <= slice.size()
+    /// Leaves the slice in its file if it has at least `sordini.fetch.sendfile.min.bytes`, and is in the page cache.
+    pub(super) async fn read(
+        host: &Host,
+        partition: &Partition,
+        slice: Slice,
+    ) -> Result<Self, Error> {
+        if host.config().sendfile_min_bytes <= slice.size()
             && slice.is_checked()
             && slice.resident()
             && let Some(batches) = Self::in_file(&slice)
@@ -43,9 +46,11 @@ impl Batches {
         }
         let bytes = match slice.read_now() {
             Ok(Some(bytes)) => Ok(bytes),
-            _ => task::spawn_blocking(move || slice.read())
-                .await
-                .map_err(|_| Error::ShuttingDown)?,
+            _ => {
+                let disk = host.disk_reads().disk_of(partition);
+                let read = host.disk_reads().run(disk, move || slice.read());
+                read.await.map_err(|_| Error::ShuttingDown)?
+            }
         };
         Ok(Self::copied(bytes.map_err(partition::Error::Storage)?))
     }

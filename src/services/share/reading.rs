@@ -151,7 +151,7 @@ impl Share {
         let Some(slice) = read.slice.filter(enough).filter(fits) else {
             return Ok(None);
         };
-        let batches = Batches::read(slice, shares.host.config().sendfile_min_bytes).await;
+        let batches = Batches::read(&shares.host, &self.partition, slice).await;
         let batches = batches.map_err(|err| err.unless_repaired(&self.partition))?;
         Ok(Some((batches, read.aborted.unwrap_or_default())))
     }
