@@ -39,7 +39,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 use tracing::{error, info, warn};
 
 use super::{
-    answer::{FetchError, purpose},
+    answer::{Answer, FetchError, purpose},
     cache::Releaser,
     fetchers::{Command, FetcherId, Handover, Lane, Progress, Shared},
     follower::{Key, Position, Source, Wanted},
@@ -98,6 +98,7 @@ pub(super) async fn run(
         partitions: HashMap::new(),
         moves: HashMap::new(),
         syncing: HashMap::new(),
+        for_backlog: Vec::new(),
         woken_at: 0,
         starts: StartOffsets::default(),
         starved: Starved::default(),
@@ -109,6 +110,7 @@ pub(super) async fn run(
         while let Ok(command) = commands.try_recv() {
             fetcher.obey(command);
         }
+        fetcher.change_lanes();
         fetcher.wake();
         if !fetcher.source.is_fetching() {
             if fetcher.source.is_empty() {
@@ -199,6 +201,8 @@ struct Fetcher {
     moves: HashMap<Key, Backlog>,
     /// Those of them that are not fetched until they are flushed up to this offset.
     syncing: HashMap<Key, i64>,
+    /// The partitions that are not fetched here any more, and go to [`Lane::Backlog`] when no request is under way.
+    for_backlog: Vec<(Key, Arc<Progress>)>,
     /// When waits were last checked (ms). A request ends no other wait.
     woken_at: i64,
     starts: StartOffsets,
@@ -464,7 +468,13 @@ impl Fetcher {
                     progress,
                 };
                 self.starved.remove(key);
-                let outcome = self.step(peer, &received.partition, wanted, data).await;
+                let answer = Answer::read(data, &received.partition, &wanted);
+                if self.is_for_backlog(&received.partition, wanted, &answer) {
+                    self.source.fail(key);
+                    self.for_backlog.push((key, received.progress));
+                    continue;
+                }
+                let outcome = self.step(peer, &received.partition, wanted, answer).await;
                 let reached = match &outcome {
                     Ok(position) => Some(*position),
                     Err(error) => error.is_no_room().then(|| received.partition.position()),
@@ -583,6 +593,27 @@ impl Fetcher {
         };
         if lane != self.lane && self.handover.give(&self.shared, key, progress, lane) {
             self.leave(key);
+        }
+    }
+
+    /// Called between two requests of the session, for the partitions that no response moves to their lane.
+    fn change_lanes(&mut self) {
+        for (key, progress) in std::mem::take(&mut self.for_backlog) {
+            if self
+                .handover
+                .give(&self.shared, key, &progress, Lane::Backlog)
+            {
+                self.leave(key);
+            }
+        }
+        if self.lane == Lane::Backlog {
+            // The next write to an idle replica that has joined the ISR would otherwise wait for the whole backlog.
+            let in_sync = self.partitions.iter().filter(|(_, (it, _))| it.is_in_isr());
+            for (key, (partition, progress)) in
+                Vec::from_iter(in_sync.map(|(key, it)| (*key, it.clone())))
+            {
+                self.change_lane(key, &partition, &progress, 0);
+            }
         }
     }
 

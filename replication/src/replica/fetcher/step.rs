@@ -6,7 +6,6 @@ use bytes::Bytes;
 use kafka_protocol::{
     messages::{
         BrokerId, ListOffsetsRequest, OffsetForLeaderEpochRequest, TopicName,
-        fetch_response::PartitionData,
         list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
         offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
     },
@@ -32,16 +31,34 @@ const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
 impl Fetcher {
+    /// Whether the step for a replica outside of the ISR would call the leader. The replicas in sync must not wait for such round trips.
+    pub(super) fn is_for_backlog(
+        &self,
+        partition: &Partition,
+        asked: Wanted,
+        answer: &Result<Answer, FetchError>,
+    ) -> bool {
+        if self.lane == Lane::Backlog || partition.is_in_isr() {
+            return false;
+        }
+        let Ok(Answer::Records(batches, leader)) = answer else {
+            return matches!(answer, Err(FetchError::OutOfRange));
+        };
+        let (log, now) = (partition.log(), (self.shared.settings.now)());
+        log.config().compact && first_gap(asked.position.offset, batches).is_some()
+            || log.is_new_backlog(batches, leader.high_watermark, now)
+    }
+
     /// Applies the response for one partition to its log, without a flush.
     pub(super) async fn step(
         &self,
         peer: &mut Peer,
         partition: &Arc<Partition>,
         asked: Wanted,
-        data: PartitionData,
+        answer: Result<Answer, FetchError>,
     ) -> Result<Position, FetchError> {
         let now = (self.shared.settings.now)();
-        let answer = match Answer::read(data, partition, &asked) {
+        let answer = match answer {
             Err(FetchError::OutOfRange) => {
                 let start = self.list_offset(peer, partition, asked, EARLIEST).await?;
                 let end = self.list_offset(peer, partition, asked, LATEST).await?;
