@@ -79,7 +79,7 @@ pub struct Broker {
     pub(crate) quotas: Arc<Quotas>,
     /// The memory for requests.
     pub(crate) budget: Arc<Budget>,
-    fetch_sessions: Mutex<FetchSessions>,
+    pub(crate) fetch_sessions: FetchSessions,
     /// The pending ISR proposals of the partitions that this broker leads.
     pub(crate) isr_updates: IsrUpdates,
     /// The bytes that this broker has sent of throttled partitions.
@@ -136,10 +136,6 @@ impl Broker {
 
     pub(crate) fn lock_leader_throttle(&self) -> MutexGuard<'_, Throttle> {
         lock(&self.leader_throttle)
-    }
-
-    pub(crate) fn lock_fetch_sessions(&self) -> MutexGuard<'_, FetchSessions> {
-        lock(&self.fetch_sessions)
     }
 
     pub fn metrics(&self) -> &Metrics {

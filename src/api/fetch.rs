@@ -231,8 +231,9 @@ fn plan(
         forgotten: forgotten.collect(),
     };
     request.positions.extend(positions);
-    let mut sessions = broker.lock_fetch_sessions();
-    sessions.plan(request, ctx.now, random_session_id)
+    broker
+        .fetch_sessions
+        .plan(request, ctx.now, random_session_id)
 }
 
 /// A number from 1 to `i32::MAX`.
@@ -351,7 +352,7 @@ impl Waiting {
             read.is_listening = false;
             return;
         }
-        let mut changed = self.broker.lock_fetch_sessions().changed(&self.plan);
+        let mut changed = self.plan.changed();
         changed.retain(|entry| {
             let known = self
                 .reads
@@ -506,7 +507,7 @@ impl Waiting {
         let session_id = match self.plan.incremental {
             true => self.plan.session_id,
             false => {
-                self.broker.lock_fetch_sessions().end(&self.plan);
+                self.broker.fetch_sessions.end(&self.plan);
                 0
             }
         };
@@ -524,11 +525,9 @@ impl Waiting {
 
     /// Records each partition's status in the session, and drops the partitions that an incremental response leaves out.
     fn update_session(&mut self) {
-        if self.plan.session_id != 0 {
-            let mut sessions = self.broker.lock_fetch_sessions();
-            let (plan, limits) = (&self.plan, &self.limits);
+        if let Some(mut recorder) = self.plan.recorder() {
             self.reads
-                .retain(|read| sessions.record_status(plan, &read.entry, read.status(limits)));
+                .retain(|read| recorder.record_status(&read.entry, read.status(&self.limits)));
         }
     }
 

@@ -12,11 +12,16 @@
 //!
 //! The cost of a fetch depends on the traffic, not on the number of partitions. A partition is read only if it is due: the request names
 //! it, it has changed since its last read, or that read left something to report. The response would omit all others anyway.
+//!
+//! Each session has a lock of its own. A fetch shares the table's lock for one lookup, and a fetch without a session takes no lock.
 
 use std::{
     collections::{HashMap, hash_map::Entry},
     hash::{Hash, Hasher},
-    sync::Arc,
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard,
+        atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use kafka_protocol::messages::TopicName;
@@ -29,6 +34,8 @@ use replication::{
     replica::sender::Follower,
 };
 use uuid::Uuid;
+
+use crate::process::lock;
 
 /// How long a session must be idle before a new one may evict it from a full cache. It is Kafka's
 /// `min.incremental.fetch.session.eviction.ms`, which cannot be configured there either.
@@ -133,6 +140,7 @@ pub(crate) enum Refusal {
 pub(crate) struct Plan {
     /// 0 for a response without a session.
     pub(crate) session_id: i32,
+    session: Option<Arc<Mutex<Session>>>,
     /// The session epoch of the next request.
     next_epoch: i32,
     /// Unchanged partitions are left out.
@@ -163,6 +171,8 @@ struct Session {
     epoch: i32,
     by_id: bool,
     used_at: i64,
+    /// The session has left the table, and its partitions no longer count. A request may still have it.
+    is_removed: bool,
     /// By number. The session chooses the numbers, so their hash need not resist a client.
     partitions: HashMap<u64, CachedPartition, foldhash::fast::FixedState>,
     /// The numbers of `partitions`.
@@ -194,47 +204,58 @@ enum Due {
     Settled,
 }
 
-/// All sessions of a broker.
+/// All sessions of a broker. The table's lock is taken before that of a session.
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
-    /// By id, which the broker chooses.
-    sessions: HashMap<i32, Session, foldhash::fast::FixedState>,
+    table: RwLock<Table>,
     /// `max.incremental.fetch.session.cache.slots`.
     sessions_max: usize,
     /// The limit on the partitions of all sessions together, which bounds the memory that clients control.
     partitions_max: usize,
-    partitions: usize,
-    evictions: u64,
+    partitions: AtomicUsize,
+    evictions: AtomicU64,
+    /// Before this time (ms) no session has been idle for long enough, so a consumer need not search a full table.
+    evictable_at: AtomicI64,
+}
+
+/// By id, which the broker chooses.
+type Table = HashMap<i32, Arc<Mutex<Session>>, foldhash::fast::FixedState>;
+
+/// Records the statuses of a response in its session, which is locked meanwhile.
+pub(crate) struct Recorder<'a> {
+    plan: &'a Plan,
+    session: MutexGuard<'a, Session>,
 }
 
 impl FetchSessions {
     pub(crate) fn new(sessions_max: usize, partitions_max: usize) -> Self {
         Self {
-            sessions: HashMap::default(),
+            table: RwLock::default(),
             sessions_max,
             partitions_max,
-            partitions: 0,
-            evictions: 0,
+            partitions: AtomicUsize::new(0),
+            evictions: AtomicU64::new(0),
+            evictable_at: AtomicI64::new(i64::MIN),
         }
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.sessions.len()
+        self.table().len()
     }
 
     /// Partitions of all sessions together.
     pub(crate) fn partitions(&self) -> usize {
-        self.partitions
+        self.partitions.load(Relaxed)
     }
 
     /// How many sessions have lost their slot to a new one.
     pub(crate) fn evictions(&self) -> u64 {
-        self.evictions
+        self.evictions.load(Relaxed)
     }
 
     /// Decides which partitions a request reads. `random` proposes ids for a new session.
     pub(crate) fn plan(
-        &mut self,
+        &self,
         mut request: Request,
         now: i64,
         random: impl FnMut() -> i32,
@@ -260,31 +281,132 @@ impl FetchSessions {
         }
     }
 
-    /// The partitions that have changed while the request has waited.
-    pub(crate) fn changed(&mut self, plan: &Plan) -> Vec<SessionEntry> {
-        let Some(session) = self.sessions.get_mut(&plan.session_id) else {
-            return Vec::new();
-        };
-        let mut changed = session.changes.take();
-        changed.sort_unstable();
-        changed.dedup();
-        let mut entries = Vec::with_capacity(changed.len());
-        for number in changed {
-            entries.extend(session.make_due(number).map(|cached| cached.entry(number)));
-        }
-        entries
+    /// Removes the session of a plan.
+    pub(crate) fn end(&self, plan: &Plan) {
+        self.remove(plan.session_id);
     }
 
-    /// Records a partition's status, and returns whether the partition belongs in the response.
-    pub(crate) fn record_status(
-        &mut self,
-        plan: &Plan,
-        entry: &SessionEntry,
-        status: PartitionStatus,
-    ) -> bool {
-        let Some(session) = self.sessions.get_mut(&plan.session_id) else {
-            return true;
+    fn open(&self, request: &Request, now: i64, random: impl FnMut() -> i32) -> Option<Plan> {
+        if self.sessions_max <= self.len() {
+            self.evict(request.reader, now)?;
+        }
+        let add = |count: usize| {
+            Some(count + request.positions.len()).filter(|it| *it <= self.partitions_max)
         };
+        self.partitions.fetch_update(Relaxed, Relaxed, add).ok()?;
+        let session = Arc::new(Mutex::new(Session::new(request, now)));
+        let Some(id) = self.insert(&session, random) else {
+            self.partitions.fetch_sub(request.positions.len(), Relaxed);
+            return None;
+        };
+        Some(lock(&session).plan(&session, id, false))
+    }
+
+    /// `None` if another request has taken the last slot.
+    fn insert(&self, session: &Arc<Mutex<Session>>, random: impl FnMut() -> i32) -> Option<i32> {
+        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        if self.sessions_max <= table.len() {
+            return None;
+        }
+        let id = std::iter::repeat_with(random).find(|id| 0 < *id && !table.contains_key(id))?;
+        table.insert(id, Arc::clone(session));
+        Some(id)
+    }
+
+    /// Removes the least recently used of the sessions that must make way for `reader`. `None` if there is none.
+    fn evict(&self, reader: Reader, now: i64) -> Option<()> {
+        if reader.follower.is_none() && now < self.evictable_at.load(Relaxed) {
+            return None;
+        }
+        let uses = Vec::from_iter(self.table().iter().map(|(id, session)| {
+            let session = lock(session);
+            (session.used_at, *id, session.reader)
+        }));
+        let oldest_use = uses.iter().map(|(used_at, ..)| *used_at).min()?;
+        self.evictable_at
+            .store(oldest_use + EVICTABLE_AFTER_MS, Relaxed);
+        // A follower may evict an active consumer. Without a session the follower would name all its partitions in each request.
+        let evictable = uses.iter().filter(|(used_at, _, owner)| {
+            EVICTABLE_AFTER_MS <= now - used_at
+                || reader.follower.is_some() && owner.follower.is_none()
+        });
+        let (_, id, _) = evictable.min_by_key(|(used_at, ..)| *used_at)?;
+        self.remove(*id);
+        self.evictions.fetch_add(1, Relaxed);
+        Some(())
+    }
+
+    fn resume(&self, request: Request, now: i64) -> Result<Plan, Refusal> {
+        let id = request.session_id;
+        let shared = self.table().get(&id).cloned().ok_or(Refusal::NotFound)?;
+        let mut session = lock(&shared);
+        if session.is_removed {
+            return Err(Refusal::NotFound);
+        }
+        if session.epoch != request.epoch {
+            return Err(Refusal::InvalidEpoch);
+        }
+        if session.by_id != request.by_id {
+            return Err(Refusal::TopicIds);
+        }
+        session.used_at = now;
+        session.epoch = session.epoch.checked_add(1).unwrap_or(1);
+        for number in session.changes.take() {
+            session.make_due(number);
+        }
+        if session.reader != request.reader {
+            session.reader = request.reader;
+            session.make_all_due();
+        }
+        let before = session.partitions.len();
+        for (key, position) in request.positions {
+            session.upsert(key, position);
+        }
+        for key in request.forgotten {
+            session.forget(&key);
+        }
+        let after = session.partitions.len();
+        if after != before {
+            // The addition wraps around if the session has shrunk.
+            self.partitions
+                .fetch_add(after.wrapping_sub(before), Relaxed);
+        }
+        if after == 0 || before < after && self.partitions_max < self.partitions() {
+            // The session has no partitions left, or too many. A response with session id 0 makes the client send a full fetch.
+            session.make_all_due();
+            let entries = session.due_entries();
+            drop(session);
+            self.remove(id);
+            let positions = entries.into_iter().map(|entry| (entry.key, entry.position));
+            return Ok(Plan::without_session(positions));
+        }
+        Ok(session.plan(&shared, id, true))
+    }
+
+    fn remove(&self, id: i32) {
+        if id == 0 {
+            return;
+        }
+        let removed = self
+            .table
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&id);
+        if let Some(mut session) = removed.as_deref().map(lock) {
+            session.is_removed = true;
+            self.partitions.fetch_sub(session.partitions.len(), Relaxed);
+        }
+    }
+
+    fn table(&self) -> RwLockReadGuard<'_, Table> {
+        self.table.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Recorder<'_> {
+    /// Records a partition's status, and returns whether the partition belongs in the response.
+    pub(crate) fn record_status(&mut self, entry: &SessionEntry, status: PartitionStatus) -> bool {
+        let (plan, session) = (self.plan, &mut *self.session);
         let Some(cached) = session.partitions.get_mut(&entry.number) else {
             return true;
         };
@@ -320,95 +442,33 @@ impl FetchSessions {
         }
         has_changed || !plan.incremental
     }
-
-    /// Removes the session of a plan.
-    pub(crate) fn end(&mut self, plan: &Plan) {
-        self.remove(plan.session_id);
-    }
-
-    fn open(&mut self, request: &Request, now: i64, random: impl FnMut() -> i32) -> Option<Plan> {
-        if self.sessions_max <= self.sessions.len() {
-            // A follower may evict an active consumer. Without a session the follower would name all its partitions in each request.
-            let is_evictable = |session: &Session| {
-                EVICTABLE_AFTER_MS <= now - session.used_at
-                    || (request.reader.follower.is_some() && session.reader.follower.is_none())
-            };
-            let sessions = self.sessions.iter();
-            let evictable = sessions.filter(|(_, session)| is_evictable(session));
-            let (&oldest, _) = evictable.min_by_key(|(_, session)| session.used_at)?;
-            self.remove(oldest);
-            self.evictions += 1;
-        }
-        if self.partitions_max < self.partitions + request.positions.len() {
-            return None;
-        }
-        let mut ids = std::iter::repeat_with(random);
-        let id = ids.find(|id| 0 < *id && !self.sessions.contains_key(id))?;
-        let mut session = Session {
-            reader: request.reader,
-            epoch: 1,
-            by_id: request.by_id,
-            used_at: now,
-            partitions: HashMap::default(),
-            numbers: HashMap::with_capacity(request.positions.len()),
-            listed: Vec::new(),
-            changes: Arc::default(),
-            next: 0,
-        };
-        for (key, position) in &request.positions {
-            session.upsert(key.clone(), *position);
-        }
-        self.partitions += session.partitions.len();
-        let plan = session.plan(id, false);
-        self.sessions.insert(id, session);
-        Some(plan)
-    }
-
-    fn resume(&mut self, request: Request, now: i64) -> Result<Plan, Refusal> {
-        let id = request.session_id;
-        let session = self.sessions.get_mut(&id).ok_or(Refusal::NotFound)?;
-        if session.epoch != request.epoch {
-            return Err(Refusal::InvalidEpoch);
-        }
-        if session.by_id != request.by_id {
-            return Err(Refusal::TopicIds);
-        }
-        session.used_at = now;
-        session.epoch = session.epoch.checked_add(1).unwrap_or(1);
-        for number in session.changes.take() {
-            session.make_due(number);
-        }
-        if session.reader != request.reader {
-            session.reader = request.reader;
-            session.make_all_due();
-        }
-        let before = session.partitions.len();
-        for (key, position) in request.positions {
-            session.upsert(key, position);
-        }
-        for key in request.forgotten {
-            session.forget(&key);
-        }
-        self.partitions = self.partitions + session.partitions.len() - before;
-        if session.partitions.is_empty() || self.partitions_max < self.partitions {
-            // The session has no partitions left, or too many. A response with session id 0 makes the client send a full fetch.
-            session.make_all_due();
-            let entries = session.due_entries();
-            self.remove(id);
-            let positions = entries.into_iter().map(|entry| (entry.key, entry.position));
-            return Ok(Plan::without_session(positions));
-        }
-        Ok(session.plan(id, true))
-    }
-
-    fn remove(&mut self, id: i32) {
-        if let Some(session) = self.sessions.remove(&id) {
-            self.partitions -= session.partitions.len();
-        }
-    }
 }
 
 impl Plan {
+    /// The partitions that have changed while the request has waited.
+    pub(crate) fn changed(&self) -> Vec<SessionEntry> {
+        let Some(mut session) = self.session.as_deref().map(lock) else {
+            return Vec::new();
+        };
+        let mut changed = session.changes.take();
+        changed.sort_unstable();
+        changed.dedup();
+        let mut entries = Vec::with_capacity(changed.len());
+        for number in changed {
+            entries.extend(session.make_due(number).map(|cached| cached.entry(number)));
+        }
+        entries
+    }
+
+    /// `None` without a session.
+    pub(crate) fn recorder(&self) -> Option<Recorder<'_>> {
+        let session = lock(self.session.as_deref()?);
+        Some(Recorder {
+            plan: self,
+            session,
+        })
+    }
+
     fn without_session(
         positions: impl IntoIterator<Item = (TopicIdPartition, FetchPosition)>,
     ) -> Self {
@@ -424,6 +484,7 @@ impl Plan {
             });
         Self {
             session_id: 0,
+            session: None,
             next_epoch: 0,
             incremental: false,
             changes: None,
@@ -449,6 +510,25 @@ fn deduplicate(positions: Positions) -> Positions {
 }
 
 impl Session {
+    fn new(request: &Request, now: i64) -> Self {
+        let mut session = Self {
+            reader: request.reader,
+            epoch: 1,
+            by_id: request.by_id,
+            used_at: now,
+            is_removed: false,
+            partitions: HashMap::default(),
+            numbers: HashMap::with_capacity(request.positions.len()),
+            listed: Vec::new(),
+            changes: Arc::default(),
+            next: 0,
+        };
+        for (key, position) in &request.positions {
+            session.upsert(key.clone(), *position);
+        }
+        session
+    }
+
     fn upsert(&mut self, mut key: TopicIdPartition, position: FetchPosition) {
         if let Some(number) = self.numbers.get(&key)
             && let Some(cached) = self.partitions.get_mut(number)
@@ -512,9 +592,11 @@ impl Session {
         entries
     }
 
-    fn plan(&mut self, id: i32, incremental: bool) -> Plan {
+    /// `shared` is this session.
+    fn plan(&mut self, shared: &Arc<Mutex<Self>>, id: i32, incremental: bool) -> Plan {
         Plan {
             session_id: id,
+            session: Some(Arc::clone(shared)),
             next_epoch: self.epoch,
             incremental,
             changes: Some(Arc::clone(&self.changes)),
@@ -585,15 +667,12 @@ mod tests {
         plan.entries.iter().map(|entry| entry.key.index).collect()
     }
 
-    fn record_status(
-        sessions: &mut FetchSessions,
-        plan: &Plan,
-        index: i32,
-        status: PartitionStatus,
-    ) -> bool {
+    fn record_status(plan: &Plan, index: i32, status: PartitionStatus) -> bool {
         let mut entries = plan.entries.iter();
         let entry = entries.find(|entry| entry.key.index == index);
-        sessions.record_status(plan, entry.expect("the partition is read"), status)
+        plan.recorder()
+            .expect("a session")
+            .record_status(entry.expect("the partition is read"), status)
     }
 
     fn id(plan: Result<Plan, Refusal>) -> Result<i32, Refusal> {
@@ -612,8 +691,8 @@ mod tests {
     #[test]
     fn a_session_keeps_neither_the_frame_of_a_request_nor_a_long_name() {
         let frame = bytes::Bytes::from(vec![b't'; 1000]);
-        let mut sessions = FetchSessions::new(10, 100);
-        let mut call = |session_id, epoch, length| {
+        let sessions = FetchSessions::new(10, 100);
+        let call = |session_id, epoch, length| {
             let mut request = request(session_id, epoch, &[(0, 5)]);
             request.positions[0].0.topic =
                 TopicName(StrBytes::from_utf8(frame.slice(..length)).unwrap());
@@ -628,24 +707,23 @@ mod tests {
 
     #[test]
     fn an_incremental_response_leaves_out_unchanged_partitions() {
-        let mut sessions = FetchSessions::new(10, 100);
+        let sessions = FetchSessions::new(10, 100);
         let plan = sessions
             .plan(request(0, 0, &[(0, 5), (1, 5)]), 0, || 7)
             .expect("a new session");
         assert_eq!((plan.session_id, plan.incremental), (7, false));
         assert!(
-            record_status(&mut sessions, &plan, 0, IDLE),
+            record_status(&plan, 0, IDLE),
             "a full response names every partition"
         );
-        assert!(record_status(&mut sessions, &plan, 1, IDLE));
+        assert!(record_status(&plan, 1, IDLE));
 
         let plan = sessions
             .plan(request(7, 1, &[]), 0, || 8)
             .expect("the next epoch");
         assert_eq!(indexes(&plan), [0, 1]);
-        assert!(!record_status(&mut sessions, &plan, 0, IDLE));
+        assert!(!record_status(&plan, 0, IDLE));
         assert!(record_status(
-            &mut sessions,
             &plan,
             1,
             PartitionStatus {
@@ -664,12 +742,12 @@ mod tests {
             log_start_offset: -1,
             ..IDLE
         };
-        assert!(record_status(&mut sessions, &plan, 0, failed));
+        assert!(record_status(&plan, 0, failed));
         let plan = sessions
             .plan(request(7, 3, &[]), 0, || 8)
             .expect("the next epoch");
         assert!(
-            record_status(&mut sessions, &plan, 0, failed),
+            record_status(&plan, 0, failed),
             "an error is reported each time"
         );
     }
@@ -680,13 +758,13 @@ mod tests {
             is_settled: true,
             ..IDLE
         };
-        let mut sessions = FetchSessions::new(10, 100);
+        let sessions = FetchSessions::new(10, 100);
         let first = sessions
             .plan(request(0, 0, &[(0, 5), (1, 5), (2, 5)]), 0, || 7)
             .expect("a new session");
-        record_status(&mut sessions, &first, 0, settled);
-        record_status(&mut sessions, &first, 1, settled);
-        let mut plan = |epoch, positions: &[(i32, i64)]| {
+        record_status(&first, 0, settled);
+        record_status(&first, 1, settled);
+        let plan = |epoch, positions: &[(i32, i64)]| {
             let plan = sessions.plan(request(7, epoch, positions), 0, || 8);
             indexes(&plan.expect("the next epoch"))
         };
@@ -694,7 +772,7 @@ mod tests {
         assert_eq!(plan(1, &[]), [2]);
         assert_eq!(plan(2, &[(1, 6)]), [1, 2]);
         // An earlier request does not know the state that a later one has seen.
-        record_status(&mut sessions, &first, 1, settled);
+        record_status(&first, 1, settled);
         let other = Request {
             reader: Reader {
                 isolation: Isolation::ReadCommitted,
@@ -710,7 +788,7 @@ mod tests {
 
     #[test]
     fn a_partition_with_data_goes_to_the_end() {
-        let mut sessions = FetchSessions::new(10, 100);
+        let sessions = FetchSessions::new(10, 100);
         sessions
             .plan(request(0, 0, &[(0, 0), (1, 0), (2, 0)]), 0, || 7)
             .expect("a new session");
@@ -718,7 +796,6 @@ mod tests {
             .plan(request(7, 1, &[]), 0, || 8)
             .expect("the next epoch");
         record_status(
-            &mut sessions,
             &plan,
             0,
             PartitionStatus {
@@ -735,7 +812,7 @@ mod tests {
 
     #[test]
     fn the_last_position_of_a_repeated_partition_counts() {
-        let mut sessions = FetchSessions::new(10, 100);
+        let sessions = FetchSessions::new(10, 100);
         let request = request(0, -1, &[(1, 5), (0, 6), (1, 7)]);
         let plan = sessions.plan(request, 0, || 7).expect("a plan");
         assert_eq!(indexes(&plan), [1, 0]);
@@ -744,7 +821,7 @@ mod tests {
 
     #[test]
     fn epochs_count_up_and_a_wrong_one_changes_nothing() {
-        let mut sessions = FetchSessions::new(10, 100);
+        let sessions = FetchSessions::new(10, 100);
         sessions
             .plan(request(0, 0, &[(0, 0)]), 0, || 7)
             .expect("a new session");
@@ -770,7 +847,7 @@ mod tests {
 
     #[test]
     fn a_full_fetch_ends_the_session_it_names() {
-        let mut sessions = FetchSessions::new(10, 100);
+        let sessions = FetchSessions::new(10, 100);
         sessions
             .plan(request(0, 0, &[(0, 0)]), 0, || 7)
             .expect("a new session");
@@ -791,7 +868,7 @@ mod tests {
 
     #[test]
     fn forgetting_all_partitions_ends_the_session() {
-        let mut sessions = FetchSessions::new(10, 100);
+        let sessions = FetchSessions::new(10, 100);
         sessions
             .plan(request(0, 0, &[(0, 0)]), 0, || 7)
             .expect("a new session");
@@ -805,7 +882,7 @@ mod tests {
 
     #[test]
     fn with_all_slots_taken_only_an_idle_session_is_evicted() {
-        let mut sessions = FetchSessions::new(1, 100);
+        let sessions = FetchSessions::new(1, 100);
         sessions
             .plan(request(0, 0, &[(0, 0)]), 0, || 7)
             .expect("a new session");
@@ -821,7 +898,7 @@ mod tests {
 
     #[test]
     fn a_follower_takes_the_slot_of_a_consumer_and_not_the_other_way_round() {
-        let mut sessions = FetchSessions::new(1, 100);
+        let sessions = FetchSessions::new(1, 100);
         let by_follower = || Request {
             reader: Reader {
                 isolation: Isolation::LogEnd,
@@ -829,7 +906,7 @@ mod tests {
             },
             ..request(0, 0, &[(0, 0)])
         };
-        let mut open = |request, id| {
+        let open = |request, id| {
             let plan = sessions.plan(request, 0, || id).expect("a plan");
             plan.session_id
         };
@@ -840,8 +917,23 @@ mod tests {
     }
 
     #[test]
+    fn a_fetch_waits_for_no_other_session() {
+        let sessions = FetchSessions::new(2, 100);
+        let open = |id, now| sessions.plan(request(0, 0, &[(0, 0)]), now, || id);
+        let busy = open(7, 0).expect("a new session");
+        open(8, 0).expect("another session");
+        assert_eq!(id(open(9, 1)), Ok(0), "the table is full");
+
+        let _responding = busy.recorder();
+        assert_eq!(id(sessions.plan(request(8, 1, &[]), 2, || 9)), Ok(8));
+        assert_eq!(id(open(9, 2)), Ok(0));
+        let _inserting = sessions.table.write();
+        assert_eq!(id(sessions.plan(request(0, -1, &[(0, 0)]), 2, || 9)), Ok(0));
+    }
+
+    #[test]
     fn the_partitions_of_all_sessions_are_bounded() {
-        let mut sessions = FetchSessions::new(10, 2);
+        let sessions = FetchSessions::new(10, 2);
         let plan = sessions
             .plan(request(0, 0, &[(0, 0), (1, 0)]), 0, || 7)
             .expect("fits");

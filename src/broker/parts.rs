@@ -101,10 +101,10 @@ impl Broker {
             connections: Arc::new(parts.connections),
             quotas: Arc::new(Quotas::new(config.quotas)),
             budget: Budget::of(&config),
-            fetch_sessions: Mutex::new(FetchSessions::new(
+            fetch_sessions: FetchSessions::new(
                 config.max_incremental_fetch_session_cache_slots,
                 protocol::memory::scaled(SESSION_PARTITIONS_MAX),
-            )),
+            ),
             isr_updates: IsrUpdates::default(),
             leader_throttle: Mutex::new(config.fetching.throttle()),
             cleaner: Cleaner::default(),

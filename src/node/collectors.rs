@@ -104,7 +104,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     quotas::scrape(broker, to);
     registry::scrape(broker, to);
 
-    let sessions = broker.lock_fetch_sessions();
+    let sessions = &broker.fetch_sessions;
     to.gauge(&list::FETCH_SESSION_COUNT, &[], sessions.len() as f64);
     to.gauge(
         &list::FETCH_SESSION_PARTITION_COUNT,
