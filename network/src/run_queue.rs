@@ -4,7 +4,7 @@
 //! time than waking a thread does. So the tasks of [`spawn`] wait in this queue, and tokio sees a single task, the runner, that
 //! polls them in turn. With one runner a waiting fetch runs once for a Produce, after all of its appends.
 //!
-//! Another runner starts if the queue is saturated, or if no runner has taken a task for a while, for example because an append
+//! Another runner starts if the queue is saturated and its tasks wait, or if no runner has taken a task for a while, for example because an append
 //! waits for the disk. Sockets, timers and threads remain tokio's. At most one runner for each core runs on a worker, and further ones
 //! on blocking threads. A disk that hangs therefore cannot take all workers, if tasks outside of the queue use [`may_block`].
 //!

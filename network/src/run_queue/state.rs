@@ -16,6 +16,13 @@ const CROWDED_DELAY_MAX: Duration = Duration::from_millis(20);
 /// A shorter time without runners does not count as idle: it takes about as long to poll the sockets.
 const IDLE_MIN: Duration = Duration::from_micros(50);
 
+/// A saturated queue starts another runner only when its oldest task has waited this long. A shorter wait ends before that runner would
+/// begin, and it would exit at once.
+const SPLIT_DELAY: Duration = Duration::from_micros(100);
+
+/// The time that a new runner gets to begin, before the next one is started.
+const SPLIT_INTERVAL: Duration = Duration::from_micros(50);
+
 /// So many short turns may overtake each long one. Followers and consumers have long turns, and must keep up with many small producers.
 const OVERTAKES_MAX: usize = 16;
 
@@ -46,6 +53,8 @@ pub(super) struct State<T> {
     pub(super) may_be_blocked: bool,
     /// When the queue was last idle.
     busy_since: Instant,
+    /// Saturation starts no runner before this time.
+    next_split_at: Instant,
     pub(super) longest_delay: Duration,
 }
 
@@ -61,6 +70,7 @@ impl<T> State<T> {
             progress_at: now,
             may_be_blocked: false,
             busy_since: now,
+            next_split_at: now,
             longest_delay: Duration::ZERO,
         }
     }
@@ -107,9 +117,9 @@ impl<T> State<T> {
             self.long_turns.swap_remove(at);
         }
         (self.progress_at, self.may_be_blocked) = (now, false);
-        let is_saturated = DELAY_MAX <= now - self.busy_since;
-        if is_saturated && 1 < self.short.len() + self.long.len() && self.runners < self.cores {
+        if self.runners < self.cores && self.falls_behind(now) {
             self.runners += 1;
+            self.next_split_at = now + SPLIT_INTERVAL;
             return Step::Split;
         }
         let turn = match (self.short.front(), self.next_long(now)) {
@@ -138,6 +148,15 @@ impl<T> State<T> {
         Step::Poll(task, turn)
     }
 
+    /// Whether the runners do not keep up with the ready tasks.
+    fn falls_behind(&self, now: Instant) -> bool {
+        let oldest = self.short.front().into_iter().chain(self.long.front());
+        DELAY_MAX <= now - self.busy_since
+            && self.next_split_at <= now
+            && 1 < self.short.len() + self.long.len()
+            && oldest.map(|(_, ready_at)| now - *ready_at).max() >= Some(SPLIT_DELAY)
+    }
+
     /// When the next task with a long turn became ready, if a core is free for it. With more long turns than cores, the kernel would
     /// make short ones wait for their time slices. A turn that lasts very long may be waiting for a disk, and does not count.
     fn next_long(&self, now: Instant) -> Option<Instant> {
@@ -152,6 +171,12 @@ impl<T> State<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        cmp::Reverse,
+        collections::BinaryHeap,
+        hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    };
+
     use super::{Turn::*, *};
 
     /// A queue for two cores, and the time in microseconds.
@@ -210,9 +235,64 @@ mod tests {
             for task in ['b', 'c', 'd'] {
                 state.push(task, Short, at(990 + pause));
             }
-            assert_eq!(state.step(None, at(1050)), expected, "after {pause} µs");
-            assert!(matches!(state.step(None, at(1060)), Step::Poll(_, Short)));
+            let now = at(1200);
+            assert_eq!(state.step(None, now), expected, "after {pause} µs");
+            assert!(matches!(state.step(None, now), Step::Poll(_, Short)));
         }
+    }
+
+    #[test]
+    fn the_starts_of_runners_do_not_grow_with_the_cores() {
+        // 100,000 turns a second, which keep 1.2 cores busy.
+        let [(few, _), (many, _)] = [2, 96].map(|cores| run(cores, 10, 12));
+        assert!(many <= few * 3 / 2 && many < TURNS / 5, "{few} and {many}");
+    }
+
+    #[test]
+    fn a_load_that_needs_50_cores_gets_them() {
+        let (_, longest_delay) = run(96, 4, 200);
+        assert!(
+            longest_delay < Duration::from_millis(10),
+            "{longest_delay:?}"
+        );
+    }
+
+    const TURNS: usize = 20_000;
+
+    /// Runs tasks that arrive at random, with this mean interval and length. Returns the starts of runners, and the longest delay.
+    fn run(cores: usize, interval_micros: u64, turn_micros: u64) -> (usize, Duration) {
+        const START_MICROS: u64 = 30;
+        let start = Instant::now();
+        let mut state = State::new(cores, start);
+        // Each event is a time, and whether a task arrives then. Otherwise a runner takes a step.
+        let mut events = BinaryHeap::new();
+        let mut arrival = 0;
+        for number in 0..TURNS {
+            let random = BuildHasherDefault::<DefaultHasher>::new().hash_one(number);
+            arrival += random % (2 * interval_micros + 1);
+            events.push(Reverse((arrival, true)));
+        }
+        let mut starts = 0;
+        while let Some(Reverse((micros, is_arrival))) = events.pop() {
+            let now = start + Duration::from_micros(micros);
+            let mut step_after = |delay| events.push(Reverse((micros + delay, false)));
+            let starts_runner = if is_arrival {
+                state.push('a', Short, now)
+            } else {
+                let step = state.step(None, now);
+                match step {
+                    Step::Poll(..) => step_after(turn_micros),
+                    Step::Split => step_after(1),
+                    Step::Exit => (),
+                }
+                step == Step::Split
+            };
+            if starts_runner {
+                starts += 1;
+                step_after(START_MICROS);
+            }
+        }
+        (starts, state.longest_delay)
     }
 
     #[test]
