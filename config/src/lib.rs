@@ -176,6 +176,7 @@ pub struct Config {
     pub max_connections_per_ip_overrides: BTreeMap<String, usize>,
     pub socket_request_max_bytes: usize,
     queued_max_request_bytes: Option<usize>,
+    worker_cpus: Option<usize>,
     pub sockets: Sockets,
 
     pub fetch_max_bytes: usize,
@@ -269,6 +270,11 @@ impl Config {
     /// The warnings to log at startup: unknown keys, and keys that have no effect here.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
+    }
+
+    /// `sordini.worker.cpus`; `None` stands for all CPUs that the process may use.
+    pub fn worker_cpus(&self) -> Option<usize> {
+        self.worker_cpus
     }
 
     /// Dynamic keys of Kafka that do nothing here: limits on how fast replicas move are among them.
@@ -505,6 +511,9 @@ impl Config {
             max_connections_per_ip_overrides: max_connections_per_ip_overrides(read),
             socket_request_max_bytes: read.size("socket.request.max.bytes"),
             queued_max_request_bytes: sockets::queued_max_request_bytes(read),
+            worker_cpus: read
+                .optional_int("sordini.worker.cpus")
+                .and_then(|it| usize::try_from(it).ok()),
             sockets: Sockets::read(read, settings),
 
             fetch_max_bytes: read.size("fetch.max.bytes"),

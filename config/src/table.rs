@@ -414,9 +414,9 @@ pub(super) static BROKER: &[Key] = keys! {
     "node.id": Int = null, AtLeast(0), ReadOnly;
         "The id of this node. No other node may have it.";
     "num.io.threads": Int = "8", AtLeast(1), ClusterWide;
-        "Threads that serve requests in Apache Kafka.";
+        "Threads that serve requests in Apache Kafka. Here sordini.worker.cpus limits them.";
     "num.network.threads": Int = "3", AtLeast(1), ClusterWide;
-        "Threads that read and write sockets in Apache Kafka.";
+        "Threads that read and write sockets in Apache Kafka. Here sordini.worker.cpus limits them.";
     "num.partitions": Int = "1", AtLeast(1), ReadOnly;
         "The number of partitions of topics that are created without one.";
     "num.recovery.threads.per.data.dir": Int = "2", AtLeast(1), ClusterWide;
@@ -889,6 +889,8 @@ pub(super) static SORDINI: &[Key] = keys! {
         "Whether a peer is refused if a CA of its chain has no current list in sordini.ssl.crl.location.";
     "sordini.telemetry.enable": Boolean = "true", Any, ReadOnly;
         "Whether clients may push their metrics. They push none without a subscription.";
+    "sordini.worker.cpus": Int = null, Between(1, 1024), ReadOnly;
+        "On how many CPUs the node serves requests at once, with two worker threads for each. By default it uses all that it may.";
 };
 
 /// Limits that are never in a file: they are set while a reassignment runs, and taken off afterwards.

@@ -51,7 +51,13 @@ pub(crate) fn delays() -> Option<Delays> {
 /// # Errors
 /// If threads cannot be started.
 pub fn start() -> io::Result<Runtime> {
-    let cores = thread::available_parallelism().map_or(1, usize::from);
+    start_for(None)
+}
+
+/// As [`start`], for this number of CPUs. `None` stands for all that the process may use.
+#[doc(hidden)]
+pub fn start_for(cpus: Option<usize>) -> io::Result<Runtime> {
+    let cores = cpus.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
     let queue = RunQueue::new(cores);
     let of_workers = Arc::clone(&queue);
     let runtime = Builder::new_multi_thread()
