@@ -12,6 +12,7 @@
 //! That amount is at most [`memory::decompression_max`].
 
 mod lz4_frame;
+mod zstd_contexts;
 
 use std::{
     fmt,
@@ -179,7 +180,7 @@ pub(crate) fn encode(
                 .take(ZSTD_AT_ONCE_MAX as u64)
                 .read_to_end(&mut first)?
             {
-                ..ZSTD_AT_ONCE_MAX => out.write_all(&zstd::bulk::compress(&first, level)?),
+                ..ZSTD_AT_ONCE_MAX => out.write_all(&zstd_contexts::compress(&first, level)?),
                 _ => zstd::stream::copy_encode(first.chain(bytes), out, level),
             }
         }
