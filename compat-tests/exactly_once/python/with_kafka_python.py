@@ -81,9 +81,12 @@ def consume() -> None:
 
 
 def read_compacted() -> Generator[tuple[int, bytes], None, None]:
-    with contextlib.closing(KafkaConsumer(harness.COMPACTED_TOPIC, **SETTINGS, auto_offset_reset="earliest")) as reader:
-        for record in reader:
-            yield record.offset, record.value
+    with contextlib.closing(KafkaConsumer(**SETTINGS, auto_offset_reset="earliest")) as reader:
+        # kafka-python can miss the metadata of a subscription without a group, and the wake-up of a poll without a timeout.
+        reader.assign([TopicPartition(harness.COMPACTED_TOPIC, 0)])
+        while True:
+            for record in itertools.chain(*reader.poll(1000).values()):
+                yield record.offset, record.value
 
 
 if __name__ == "__main__":
