@@ -3,6 +3,8 @@
 // The client is franz-go, because it puts all partitions of a broker into one Produce request, as the Java client does.
 // librdkafka sends one request for each partition.
 //
+// With -transactional-producers the program runs the load of transactions.go instead.
+//
 // The program prints one line of name=value pairs. It fails if a record is lost or delivered twice.
 package main
 
@@ -83,6 +85,10 @@ func main() {
 	}
 	// The load shares its cores with the broker, so it collects garbage rarely.
 	debug.SetGCPercent(400)
+	if *transactionalProducers > 0 {
+		new(run).transact()
+		return
+	}
 
 	first := recordsIn(*warmUp)
 	r := &run{latencies: make([]atomic.Int32, first+recordsIn(*duration))}

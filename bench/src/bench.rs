@@ -44,6 +44,7 @@ pub(crate) struct Sizes {
     pub(crate) small_records: u64,
     pub(crate) latency_records: u32,
     pub(crate) transactions: u32,
+    pub(crate) transactional_producers: u32,
     pub(crate) connections: usize,
     pub(crate) many_partitions: i32,
     /// The window that holds the copying to a fourth node. It also sets how much data the nodes have.
@@ -63,6 +64,7 @@ impl Sizes {
                 small_records: 1_500_000,
                 latency_records: 2_000,
                 transactions: 200,
+                transactional_producers: 500,
                 connections: 2_000,
                 many_partitions: 10_000,
                 balancing_window: Duration::from_secs(8),
@@ -77,6 +79,7 @@ impl Sizes {
                 small_records: 100_000,
                 latency_records: 300,
                 transactions: 20,
+                transactional_producers: 50,
                 connections: 200,
                 many_partitions: 200,
                 balancing_window: Duration::from_secs(1),

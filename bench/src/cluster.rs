@@ -19,6 +19,7 @@ use crate::{
 };
 
 const IDS: [i32; 3] = [1, 2, 3];
+const LOOPBACK: &str = "127.0.0.1";
 /// Clients, controllers and metrics.
 const PORTS_EACH: u16 = 3;
 const LIMIT: Duration = Duration::from_secs(300);
@@ -26,6 +27,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 
 pub(crate) struct Cluster {
     side: Side,
+    host: &'static str,
     dir: PathBuf,
     properties: String,
     running: BTreeMap<i32, Broker>,
@@ -42,9 +44,20 @@ impl Subject for Cluster {
 impl Cluster {
     /// Fresh nodes with these lines more in their `server.properties`.
     pub(crate) fn start(bench: &Bench, side: Side, properties: &str) -> Result<Cluster> {
-        let voters = IDS.map(|id| format!("{id}@127.0.0.1:{}", port(side, id) + 1));
+        Self::start_at(bench, side, LOOPBACK, properties)
+    }
+
+    /// The same for nodes that advertise this address of the machine.
+    pub(crate) fn start_at(
+        bench: &Bench,
+        side: Side,
+        host: &'static str,
+        properties: &str,
+    ) -> Result<Cluster> {
+        let voters = IDS.map(|id| format!("{id}@{host}:{}", port(side, id) + 1));
         let mut cluster = Cluster {
             side,
+            host,
             dir: bench.dir(side)?,
             properties: format!(
                 "controller.quorum.voters={}
@@ -87,7 +100,18 @@ transaction.state.log.min.isr=2
     }
 
     fn spawn(&self, bench: &Bench, id: i32) -> Result<Broker> {
-        self.spawn_with(bench, id, "")
+        if self.host == LOOPBACK {
+            return self.spawn_with(bench, id, "");
+        }
+        let port = port(self.side, id);
+        let listeners =
+            |host| format!("PLAINTEXT://{host}:{port},CONTROLLER://{host}:{}", port + 1);
+        let own = format!(
+            "listeners={}\nadvertised.listeners={}\n",
+            listeners("0.0.0.0"),
+            listeners(self.host)
+        );
+        self.spawn_with(bench, id, &own)
     }
 
     fn spawn_with(&self, bench: &Bench, id: i32, own: &str) -> Result<Broker> {

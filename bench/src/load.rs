@@ -42,6 +42,15 @@ pub(crate) struct Window {
     pub(crate) cores: f64,
 }
 
+/// What the transactional producers achieved in the measured window.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Transacted {
+    /// Transactions per second.
+    pub(crate) rate: f64,
+    /// Of all nodes together.
+    pub(crate) cores: f64,
+}
+
 impl Generator {
     pub(crate) fn build() -> Result<Generator> {
         let program = bench::target_dir()?.join("sordini-bench-load");
@@ -59,37 +68,65 @@ impl Generator {
         shape: Shape,
         window: Duration,
     ) -> Result<Window> {
-        let nodes = subject.nodes();
-        let pids: Vec<String> = nodes.iter().map(|node| node.pid().to_string()).collect();
-        let mut command = Command::new(&self.0);
+        let mut command = self.command(subject, window);
         let mut topic = format!("load-{}", shape.partitions);
         if shape.synced {
             topic += "-synced";
             command.arg("-topic-config=flush.messages=1");
         }
         let line = kafka::run(command.args([
-            format!("-bootstrap-server={}", subject.address()),
             format!("-topic={topic}"),
             format!("-partitions={}", shape.partitions),
-            format!("-replicas={}", nodes.len()),
             format!("-groups={}", shape.groups),
             format!("-rate={}", shape.rate),
+        ]))?;
+        Ok(Window {
+            p99_ms: field(&line, "p99_ms")?,
+            cores: field(&line, "cores")?,
+        })
+    }
+
+    /// Has each of `producers` commit one transaction after the other. Fails if one is refused, or is missing from the log.
+    pub(crate) fn run_transactions(
+        &self,
+        subject: &impl Subject,
+        producers: u32,
+        window: Duration,
+    ) -> Result<Transacted> {
+        let mut command = self.command(subject, window);
+        let line = kafka::run(command.args([
+            "-topic=transactions",
+            "-partitions=12",
+            &format!("-transactional-producers={producers}"),
+        ]))?;
+        Ok(Transacted {
+            rate: field(&line, "transactions")? / field(&line, "seconds")?,
+            cores: field(&line, "cores")?,
+        })
+    }
+
+    fn command(&self, subject: &impl Subject, window: Duration) -> Command {
+        let nodes = subject.nodes();
+        let pids: Vec<String> = nodes.iter().map(|node| node.pid().to_string()).collect();
+        let mut command = Command::new(&self.0);
+        command.args([
+            format!("-bootstrap-server={}", subject.address()),
+            format!("-replicas={}", nodes.len()),
             format!("-warm-up={}ms", warm_up(window).as_millis()),
             format!("-duration={}ms", window.as_millis()),
             format!("-pids={}", pids.join(",")),
-        ]))?;
-        let field = |name: &str| -> Result<f64> {
-            let mut words = line.split_whitespace();
-            let value = words.find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
-            Ok(value
-                .ok_or_else(|| format!("no {name} in: {line}"))?
-                .parse()?)
-        };
-        Ok(Window {
-            p99_ms: field("p99_ms")?,
-            cores: field("cores")?,
-        })
+        ]);
+        command
     }
+}
+
+/// A value in the program's line of results.
+fn field(line: &str, name: &str) -> Result<f64> {
+    let mut words = line.split_whitespace();
+    let value = words.find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+    Ok(value
+        .ok_or_else(|| format!("no {name} in: {line}"))?
+        .parse()?)
 }
 
 /// How long the load runs before a measured window.

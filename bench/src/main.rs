@@ -21,6 +21,7 @@ mod cluster;
 mod kafka;
 mod load;
 mod machine;
+mod network;
 mod probe;
 mod process;
 mod quiet;
@@ -91,11 +92,15 @@ fn run(options: &Options) -> Result<()> {
     let all = options.tables.is_empty();
     let write = options.write || (all && options.sizes == Size::Full && options.only.is_none());
     let bench = Bench::open(options)?;
+    let chosen = |table| all || options.tables.contains(&table);
+    if chosen(Table::Network) {
+        network::enter()
+            .map_err(|err| format!("the table `network` needs a network namespace: {err}"))?;
+    }
     let mut report = Report::new(write.then(report::page));
     report.publish("machine", &machine::describe(&bench))?;
 
     // The brokers of one step are gone before those of the next start, because they use the same ports.
-    let chosen = |table| all || options.tables.contains(&table);
     measure(&bench, rows::ONE_NODE, chosen, shared::nodes, &mut report)?;
     measure(
         &bench,

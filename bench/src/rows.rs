@@ -7,6 +7,7 @@ mod bystander;
 mod compaction;
 mod failover;
 mod latency;
+mod network;
 mod partitions;
 mod production;
 mod start;
@@ -33,6 +34,7 @@ pub(crate) enum Table {
     Compaction,
     Latency,
     Transactions,
+    Network,
     Start,
     Partitions,
     Failover,
@@ -64,6 +66,7 @@ pub(crate) const THREE_NODES: &[Part<BySide<Cluster>>] = &[
 
 /// These tables start and stop brokers themselves.
 pub(crate) const OWN_BROKERS: &[Part<()>] = &[
+    (Table::Network, |bench, ()| network::measure(bench)),
     (Table::Compaction, |bench, ()| compaction::measure(bench)),
     (Table::Start, |bench, ()| start::measure(bench)),
     (Table::Partitions, |bench, ()| partitions::measure(bench)),
@@ -93,6 +96,7 @@ impl Table {
             Table::Compaction => "Compaction",
             Table::Latency => "End to end latency",
             Table::Transactions => "Transactions",
+            Table::Network => "Three nodes on a network",
             Table::Start => "Start time and memory",
             Table::Partitions => "Many partitions on one node",
             Table::Failover => "Failover",

@@ -75,7 +75,7 @@ fn measure(
     Ok(measured(bench, all))
 }
 
-fn rows<T>(name: &str, runs: &BySide<Vec<T>>, window: fn(&T) -> Window) -> [Row; 2] {
+pub(super) fn rows<T>(name: &str, runs: &BySide<Vec<T>>, window: fn(&T) -> Window) -> [Row; 2] {
     [
         runs.row(format!("{name}: CPU"), "% of a core", |run| {
             window(run).cores * 100.0
@@ -84,7 +84,7 @@ fn rows<T>(name: &str, runs: &BySide<Vec<T>>, window: fn(&T) -> Window) -> [Row;
     ]
 }
 
-fn measured(bench: &Bench, rows: Vec<Row>) -> Measured {
+pub(super) fn measured(bench: &Bench, rows: Vec<Row>) -> Measured {
     let mut note = format!("A run measures {} s.", bench.sizes.window.as_secs());
     if bench.sides.contains(&Side::Kafka) {
         let seconds = bench.sizes.kafka_warm_up.as_secs();
