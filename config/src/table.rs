@@ -674,11 +674,11 @@ pub(super) static BROKER: &[Key] = keys! {
     "socket.listen.backlog.size": Int = "50", AtLeast(1), ReadOnly;
         "Connections that may wait to be accepted.";
     "socket.receive.buffer.bytes": Int = "102400", Any, ReadOnly;
-        "The socket's receive buffer; -1 leaves it to the system.";
+        "The receive buffer of a socket, except on a controller listener; -1 leaves it to the system.";
     "socket.request.max.bytes": Int = "104857600", AtLeast(1), ReadOnly;
         "The largest request; a larger one closes its connection.";
     "socket.send.buffer.bytes": Int = "102400", Any, ReadOnly;
-        "The socket's send buffer; -1 leaves it to the system.";
+        "The send buffer of a client's socket; -1 leaves it to the system.";
     "ssl.allow.dn.changes": Boolean = "false", Any, ReadOnly;
         "Whether a new certificate may have another distinguished name.";
     "ssl.allow.san.changes": Boolean = "false", Any, ReadOnly;
