@@ -82,7 +82,7 @@ def consume() -> None:
 
 def read_compacted() -> Generator[tuple[int, bytes], None, None]:
     with contextlib.closing(KafkaConsumer(**SETTINGS, auto_offset_reset="earliest")) as reader:
-        # kafka-python can miss the metadata of a subscription without a group, and the wake-up of a poll without a timeout.
+        # kafka-python can miss the metadata of a subscription without a group, and then waits five minutes for the next.
         reader.assign([TopicPartition(harness.COMPACTED_TOPIC, 0)])
         while True:
             for record in itertools.chain(*reader.poll(1000).values()):

@@ -13,6 +13,9 @@ from harness import Application, Record, Sender, fatal, log, report, stopping, t
 from pipeline import Pipeline
 
 ABORT_TIMEOUT_S = 1
+# An abort can purge a batch that waits for its retry. librdkafka keeps its epoch, so the sequence numbers then have a gap, or repeat
+# those of a batch that was written. Once the broker has refused that, `produce` fails with _STATE.
+AFTER_A_PURGE = (KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError.UNKNOWN_PRODUCER_ID, KafkaError._STATE)
 SETTINGS: dict[str, Any] = {"bootstrap.servers": harness.BOOTSTRAP}
 if harness.IS_TRACED:
     SETTINGS["debug"] = "broker,topic,msg,eos,protocol,cgrp"
@@ -61,9 +64,7 @@ class Writer:
             try:
                 report(self.transact(self.transaction, self.send_many))
             except KafkaException as error:
-                # An abort can purge a batch that waits for its retry. librdkafka keeps its epoch, so the sequence numbers have a gap.
-                # Once the broker has refused that, `produce` fails with _STATE.
-                if error.args[0].code() not in (KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER, KafkaError._STATE):
+                if error.args[0].code() not in AFTER_A_PURGE:
                     raise
                 log.warning("must abort transaction %d: %s", self.transaction, error)
                 self.abort()
