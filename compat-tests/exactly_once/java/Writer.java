@@ -76,9 +76,6 @@ final class Writer implements Runnable {
         for (int at = 0; at < count; at++) {
             send(topicOf(at));
         }
-        if (transaction % 8 == 3) {
-            producer.flush();
-        }
         return count;
     }
 
@@ -106,12 +103,13 @@ final class Writer implements Runnable {
     private String transact(IntSupplier send) {
         producer.beginTransaction();
         int count = send.getAsInt();
+        // The sender thread checks for unsent batches before it takes the next request. If it stalls in between, EndTxn overtakes them.
+        // A commit then fails, and the records of an abort become part of the next transaction.
+        producer.flush();
         if (transaction % 4 == 3) {
             producer.abortTransaction();
             return ended(0);
         }
-        // The sender thread checks for unsent batches before it takes the next request. If it stalls in between, EndTxn overtakes them.
-        producer.flush();
         producer.commitTransaction();
         return ended(count);
     }
