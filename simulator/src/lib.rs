@@ -112,6 +112,16 @@ pub fn set_link(from: Ipv4Addr, to: Ipv4Addr, link: Link) {
     kernel::with(|it| it.tcp.links.insert((from, to), link));
 }
 
+/// Makes the packets from one host to another pass a firewall, which silently drops a connection that has been idle for `idle_max`.
+pub fn set_firewall(from: Ipv4Addr, to: Ipv4Addr, idle_max: Duration) {
+    kernel::with(|it| it.tcp.firewalls.insert((from, to), idle_max));
+}
+
+/// How many connections one host has begun to another.
+pub fn connects(from: Ipv4Addr, to: Ipv4Addr) -> usize {
+    kernel::with(|it| it.tcp.connects.get(&(from, to)).copied().unwrap_or(0))
+}
+
 /// A hash of which thread has run when.
 pub fn digest() -> u64 {
     kernel::with(|it| it.scheduler.digest)

@@ -49,6 +49,10 @@ impl Default for Link {
 pub(crate) struct Tcp {
     pub(crate) sockets: Vec<Socket>,
     pub(crate) links: BTreeMap<(Ipv4Addr, Ipv4Addr), Link>,
+    /// For each pair of hosts, how long a firewall between them remembers an idle connection.
+    pub(crate) firewalls: BTreeMap<(Ipv4Addr, Ipv4Addr), Duration>,
+    /// How many connections each host has begun to each other one.
+    pub(crate) connects: BTreeMap<(Ipv4Addr, Ipv4Addr), usize>,
     pub(crate) powered_off: BTreeSet<Ipv4Addr>,
     /// Sockets that may have become ready.
     pub(crate) changed: Vec<SocketId>,
@@ -70,6 +74,10 @@ pub(crate) struct Socket {
     sending: VecDeque<(Duration, Packet)>,
     /// Written here, and not read by the peer.
     unread_bytes: usize,
+    /// When either side last sent a packet.
+    active_at: Duration,
+    /// A firewall drops all packets of this connection.
+    is_forgotten: bool,
     has_timer: bool,
     retransmissions: u32,
     is_read_closed: bool,
@@ -151,6 +159,8 @@ impl Tcp {
             received: VecDeque::new(),
             sending: VecDeque::new(),
             unread_bytes: 0,
+            active_at: now(),
+            is_forgotten: false,
             has_timer: false,
             retransmissions: 0,
             is_read_closed: false,
@@ -202,6 +212,7 @@ impl Tcp {
             };
             self.bind(id, SocketAddrV4::new(from, 0))?;
         }
+        *self.connects.entry(self.hosts(id)).or_default() += 1;
         self.send(id, Packet::Syn, scheduler);
         Err(Errno::EAGAIN)
     }
@@ -377,6 +388,13 @@ impl Tcp {
     }
 
     fn send(&mut self, id: SocketId, packet: Packet, scheduler: &mut Scheduler) {
+        let idle_for = now() - self.sockets[id].active_at;
+        let idle_max = self.firewalls.get(&self.hosts(id));
+        let is_forgotten = idle_max.is_some_and(|max| *max < idle_for);
+        for side in self.sockets[id].peer.into_iter().chain([id]) {
+            self.sockets[side].active_at = now();
+            self.sockets[side].is_forgotten |= is_forgotten;
+        }
         let due = match self.link(id) {
             Link::Delay(delay) => now() + delay - scheduler.time_up_to(delay / 2),
             Link::Cut => now() + RETRANSMISSION,
@@ -389,10 +407,15 @@ impl Tcp {
     }
 
     fn link(&self, id: SocketId) -> Link {
-        let (from, to) = (self.sockets[id].host, self.sockets[id].remote_host());
-        match self.powered_off.contains(&to) {
-            true => Link::Cut,
-            false => self.links.get(&(from, to)).copied().unwrap_or_default(),
+        let (from, to) = self.hosts(id);
+        if self.powered_off.contains(&to) || self.sockets[id].is_forgotten {
+            return Link::Cut;
         }
+        self.links.get(&(from, to)).copied().unwrap_or_default()
+    }
+
+    /// The socket's own host, and its peer's.
+    fn hosts(&self, id: SocketId) -> (Ipv4Addr, Ipv4Addr) {
+        (self.sockets[id].host, self.sockets[id].remote_host())
     }
 }
