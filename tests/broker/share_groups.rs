@@ -13,17 +13,17 @@ use kafka_protocol::{
     messages::{
         AlterClientQuotasRequest, AlterShareGroupOffsetsRequest, DeleteGroupsRequest,
         DeleteRecordsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
-        EndTxnRequest, FindCoordinatorRequest, IncrementalAlterConfigsRequest,
-        InitProducerIdRequest, ListGroupsRequest, ReadShareGroupStateRequest,
-        ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupDescribeRequest,
-        ShareGroupHeartbeatRequest, TransactionalId, WriteShareGroupStateRequest,
-        alter_client_quotas_request, alter_share_group_offsets_request, delete_records_request,
+        EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest, ListGroupsRequest,
+        ReadShareGroupStateRequest, ShareAcknowledgeRequest, ShareFetchRequest,
+        ShareGroupDescribeRequest, ShareGroupHeartbeatRequest, TransactionalId,
+        WriteShareGroupStateRequest, alter_client_quotas_request,
+        alter_share_group_offsets_request, delete_records_request,
         delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic,
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
-        incremental_alter_configs_request as alter_configs, read_share_group_state_request,
-        share_acknowledge_request as acknowledge, write_share_group_state_request,
+        read_share_group_state_request, share_acknowledge_request as acknowledge,
+        write_share_group_state_request,
     },
-    protocol::{Encodable, StrBytes},
+    protocol::Encodable,
 };
 use protocol::{
     ApiKey,
@@ -270,18 +270,7 @@ fn configure(
     name: &'static str,
     configs: &[(&'static str, &'static str)],
 ) {
-    let configs = configs.iter().map(|(key, value)| {
-        alter_configs::AlterableConfig::default()
-            .with_name(StrBytes::from_static_str(key))
-            .with_value(Some(StrBytes::from_static_str(value)))
-    });
-    let resource = alter_configs::AlterConfigsResource::default()
-        .with_resource_type(kind)
-        .with_resource_name(StrBytes::from_static_str(name))
-        .with_configs(configs.collect());
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    let answer = broker.client().call(1, &request);
-    assert_eq!(answer.responses[0].error_code, 0, "{answer:?}");
+    broker.client().configure(kind, name, configs);
 }
 
 /// The value of a dead letter, and its headers without what all of their names begin with.

@@ -36,7 +36,7 @@ use kafka_protocol::{
         fetch_response::PartitionData,
         produce_request::{PartitionProduceData, TopicProduceData},
     },
-    protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes},
+    protocol::{Decodable, Encodable, HeaderVersion, Request},
 };
 use protocol::{
     ApiKey,
@@ -208,6 +208,7 @@ impl Drop for TestBroker {
 /// One connection, one request at a time.
 pub(crate) struct Client {
     socket: TcpStream,
+    pub(crate) id: &'static str,
     correlation_id: i32,
 }
 
@@ -238,6 +239,7 @@ impl Client {
         socket.set_nodelay(true)?;
         Ok(Client {
             socket,
+            id: "test",
             correlation_id: 0,
         })
     }
@@ -266,7 +268,7 @@ impl Client {
             .with_request_api_key(key as i16)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation_id)
-            .with_client_id(Some("test".into()));
+            .with_client_id(Some(self.id.into()));
         let mut frame = BytesMut::new();
         header.encode(&mut frame, 2).expect("a header encodes");
         frame.extend_from_slice(body);
@@ -302,7 +304,7 @@ impl Client {
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
             .with_correlation_id(self.correlation_id)
-            .with_client_id(Some(StrBytes::from_static_str("test")));
+            .with_client_id(Some(self.id.into()));
         let mut body = BytesMut::new();
         header
             .encode(&mut body, R::header_version(version))
@@ -441,6 +443,46 @@ impl Client {
         CreateTopicsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(10_000)
+    }
+
+    /// Begins to move the first `count` partitions of a topic to these brokers.
+    pub(crate) fn reassign(&mut self, topic: &str, count: i32, replicas: &[i32]) {
+        use kafka_protocol::messages::{
+            AlterPartitionReassignmentsRequest,
+            alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        };
+        let partitions = (0..count).map(|index| {
+            ReassignablePartition::default()
+                .with_partition_index(index)
+                .with_replicas(Some(replicas.iter().copied().map(BrokerId).collect()))
+        });
+        let topic = ReassignableTopic::default()
+            .with_name(topic_name(topic))
+            .with_partitions(partitions.collect());
+        let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+        let response = self.call(0, &request);
+        let results = &response.responses[0].partitions;
+        assert!(results.iter().all(|it| it.error_code == 0), "{response:?}");
+    }
+
+    /// Sets configs of a resource. `kind` is its type's number in the protocol.
+    pub(crate) fn configure(&mut self, kind: i8, name: &str, configs: &[(&str, &str)]) {
+        use kafka_protocol::messages::{
+            IncrementalAlterConfigsRequest,
+            incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
+        };
+        let configs = configs.iter().map(|(key, value)| {
+            AlterableConfig::default()
+                .with_name((*key).to_owned().into())
+                .with_value(Some((*value).to_owned().into()))
+        });
+        let resource = AlterConfigsResource::default()
+            .with_resource_type(kind)
+            .with_resource_name(name.to_owned().into())
+            .with_configs(configs.collect());
+        let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
+        let response = self.call(1, &request);
+        assert_eq!(response.responses[0].error_code, 0, "{response:?}");
     }
 
     /// Deletes the records of partition 0 before `offset`, or all of them if that is -1.

@@ -299,7 +299,7 @@ impl Nodes {
         }
     }
 
-    fn pid_of(&self, id: i32) -> Pid {
+    pub(crate) fn pid_of(&self, id: i32) -> Pid {
         Pid::from_raw(i32::try_from(self.nodes[&id].0.id()).expect("a process id"))
     }
 

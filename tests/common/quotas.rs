@@ -9,6 +9,15 @@ use super::Client;
 
 /// Sets a limit for the entity; the name `*` is the default.
 pub(crate) fn limit(client: &mut Client, entity: &[(&str, &str)], key: &'static str, value: f64) {
+    let answer = client.call(1, &limit_request(entity, key, value));
+    assert_eq!(answer.entries[0].error_code, 0, "{answer:?}");
+}
+
+pub(crate) fn limit_request(
+    entity: &[(&str, &str)],
+    key: &'static str,
+    value: f64,
+) -> AlterClientQuotasRequest {
     let parts = entity.iter().map(|(kind, name)| {
         let name = (*name != "*").then(|| (*name).to_owned().into());
         EntityData::default()
@@ -19,7 +28,5 @@ pub(crate) fn limit(client: &mut Client, entity: &[(&str, &str)], key: &'static 
     let entry = EntryData::default()
         .with_entity(parts.collect())
         .with_ops(vec![op]);
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    let answer = client.call(1, &request);
-    assert_eq!(answer.entries[0].error_code, 0, "{answer:?}");
+    AlterClientQuotasRequest::default().with_entries(vec![entry])
 }

@@ -115,7 +115,7 @@ impl Wanted {
     }
 
     /// Who it is, if this broker knows.
-    fn ask(self, broker: &mut Client) -> Option<i32> {
+    pub(crate) fn ask(self, broker: &mut Client) -> Option<i32> {
         let (key_type, key) = match self {
             Self::Leader(topic, index) => {
                 let index = usize::try_from(index).ok()?;
@@ -284,8 +284,19 @@ impl Transactions {
         self.end();
     }
 
+    /// Runs a transaction without an offset.
+    pub(crate) fn write_record_and_end(&mut self) {
+        self.write_record();
+        self.end();
+    }
+
     /// Writes a record and an offset.
     pub(crate) fn write(&mut self) {
+        self.write_record();
+        self.write_offset();
+    }
+
+    pub(crate) fn write_record(&mut self) {
         let transactional_id = TransactionalId(self.transactional_id.into());
         let value = self.next.to_string();
         let mut batch = Builder::new()
@@ -293,13 +304,16 @@ impl Transactions {
             .transactional();
         batch.push(now(), Some(value.as_bytes()), Some(value.as_bytes()), &[]);
         let batch = batch.build().expect("a record").bytes().clone();
-        let request = produce_request(self.topic, 0, batch)
-            .with_transactional_id(Some(transactional_id.clone()));
+        let request =
+            produce_request(self.topic, 0, batch).with_transactional_id(Some(transactional_id));
         // This version adds the partition to the transaction (KIP-890).
         self.leader.call(12, &request, |answer| {
             answer.responses[0].partition_responses[0].error_code
         });
+    }
 
+    fn write_offset(&mut self) {
+        let transactional_id = TransactionalId(self.transactional_id.into());
         let partition =
             TxnOffsetCommitRequestPartition::default().with_committed_offset(self.next.into());
         let read = TxnOffsetCommitRequestTopic::default()

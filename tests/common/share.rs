@@ -18,6 +18,7 @@ use super::{Client, TestBroker, nodes::PATIENCE, topic_name};
 /// What members say of records.
 pub(crate) const ACCEPT: i8 = 1;
 pub(crate) const RELEASE: i8 = 2;
+pub(crate) const REJECT: i8 = 3;
 pub(crate) const RENEW: i8 = 4;
 
 /// A member of the group `g`, on a connection of its own.
@@ -42,17 +43,22 @@ impl Member {
         Self::open_on(broker.client(), id)
     }
 
-    pub(crate) fn open_on(mut client: Client, id: &'static str) -> Member {
+    /// A member that has joined at its coordinator, and fetches from another broker.
+    pub(crate) fn resume_on(mut client: Client, id: &'static str) -> Member {
         let request = MetadataRequest::default().with_topics(None);
         let metadata = client.call(12, &request);
         let mut topics = metadata.topics.iter();
         let topic = topics.find(|it| it.name == Some(topic_name("t")));
-        let mut member = Member {
+        Member {
             client,
             id: StrBytes::from_static_str(id),
             topic_id: topic.expect("the topic").topic_id,
             epoch: 0,
-        };
+        }
+    }
+
+    pub(crate) fn open_on(client: Client, id: &'static str) -> Member {
+        let mut member = Self::resume_on(client, id);
         let deadline = Instant::now() + PATIENCE;
         // The first question has the coordinators' topic made.
         let find = FindCoordinatorRequest::default().with_coordinator_keys(vec!["g".into()]);

@@ -41,6 +41,8 @@ pub(crate) struct State {
     /// The process freezes in place of the call at which this count ends, so that a fault can strike between any two steps. Writes to
     /// open files do not count, because they would hide the rare calls.
     pub(crate) calls_until_freeze: Option<u32>,
+    /// The files of this folder are never in the page cache, and a read of records from them takes this long.
+    pub(crate) slow_folder: Option<(&'static str, Duration)>,
     /// The next look into the page cache misses these files.
     evicted: BTreeSet<Inode>,
     mounts: u32,
@@ -73,6 +75,7 @@ impl Disks {
                 free_bytes: SIZE_BYTES,
                 sync_time_max: Duration::from_millis(1),
                 calls_until_freeze: None,
+                slow_folder: None,
                 evicted: BTreeSet::new(),
                 mounts: 0,
             })),

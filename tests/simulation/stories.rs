@@ -1,16 +1,19 @@
 //! Single stories about timeouts, leases, quotas, outages and repairs. A busy machine does not change their simulated time.
 
+mod calls;
 mod cluster;
 mod disks;
 mod handovers;
 mod leases;
 mod metadata;
 mod outages;
+mod own_work;
 mod quotas;
 mod repairs;
 mod share_state;
 mod silence;
 mod stalls;
+mod starvation;
 
 use std::{
     io::{self, Write},

@@ -5,16 +5,20 @@ use std::{
     os::fd::BorrowedFd,
     path::{Path, PathBuf},
     sync::MutexGuard,
+    time::Duration,
 };
 
 use nix::errno::Errno;
-use simulator::random;
+use simulator::{pause, random};
 use storage::disk::{Disk, Entry, File, Lock, Mode, Space};
 
 use super::{
     Call, Disks, SIZE_BYTES, State, Volume,
     content::{Change, Data, Inode},
 };
+
+/// A read of at most this size looks for an offset, and takes no time in a slow folder.
+const LOOKUP_SIZE_MAX: usize = 16 << 10;
 
 #[derive(Debug)]
 struct OpenFile {
@@ -186,10 +190,14 @@ impl OpenFile {
     fn enter(&self, call: Call) -> io::Result<MutexGuard<'_, State>> {
         self.volume.enter(call, &self.path)
     }
-}
 
-impl File for OpenFile {
-    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+    /// `None` unless the file is in the volume's slow folder.
+    fn read_time(&self) -> Option<Duration> {
+        let (folder, time) = self.volume.state().slow_folder?;
+        self.path.parent()?.ends_with(folder).then_some(time)
+    }
+
+    fn read_cached(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let (state, position) = (self.enter(Call::Read)?, index(position));
         let data = state.content.data(self.inode);
         let size = buffer.len().min(data.size.saturating_sub(position));
@@ -198,6 +206,15 @@ impl File for OpenFile {
         bytes.copy_from_slice(&written[..bytes.len()]);
         hole.fill(0);
         Ok(size)
+    }
+}
+
+impl File for OpenFile {
+    fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
+        if let Some(time) = self.read_time().filter(|_| LOOKUP_SIZE_MAX < buffer.len()) {
+            pause(time);
+        }
+        self.read_cached(buffer, position)
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
@@ -239,12 +256,14 @@ impl File for OpenFile {
     }
 
     fn resident(&self, _position: u64, _size: usize) -> bool {
-        !self.volume.state().evicted.remove(&self.inode) && random::chance(90)
+        self.read_time().is_none()
+            && !self.volume.state().evicted.remove(&self.inode)
+            && random::chance(90)
     }
 
     fn send(&self, socket: BorrowedFd<'_>, position: u64, size: usize) -> io::Result<usize> {
         let mut bytes = vec![0; size];
-        let size = self.read_at(&mut bytes, position)?;
+        let size = self.read_cached(&mut bytes, position)?;
         Ok(nix::unistd::write(socket, &bytes[..size])?)
     }
 }

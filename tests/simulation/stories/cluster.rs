@@ -10,7 +10,7 @@ use crate::{
         Client,
         http::Http,
         nodes::{brokers, have_voters_caught_up, quorum},
-        roaming::Bootstrap,
+        roaming::{Bootstrap, Wanted},
         wait::{until, until_equal, until_ok},
     },
     node::{Node, Roles, address, host},
@@ -65,6 +65,10 @@ impl Cluster {
             .iter()
             .map(|id| (*id, address(*id)))
             .collect()
+    }
+
+    pub(super) fn coordinator(&self, group: &'static str) -> Option<i32> {
+        Wanted::Group(group).ask(&mut connect(self.roles.brokers[0]))
     }
 
     /// The ids of three controllers. The active one is last.

@@ -354,7 +354,7 @@ fn count_through(roles: Roles, victims: &[usize]) {
     }
 }
 
-fn volume(cluster: &Cluster, id: i32) -> Volume {
+pub(super) fn volume(cluster: &Cluster, id: i32) -> Volume {
     cluster.nodes[&id].disks.0[0].clone()
 }
 
@@ -368,7 +368,7 @@ fn records(volume: &Volume, folder: &str) -> Vec<u8> {
 }
 
 /// Returns when all replicas are in sync again.
-fn restart(cluster: &mut Cluster, id: i32, meanwhile: impl FnOnce(&Cluster)) {
+pub(super) fn restart(cluster: &mut Cluster, id: i32, meanwhile: impl FnOnce(&Cluster)) {
     cluster.nodes[&id].terminate();
     until(|| cluster.nodes[&id].process().is_none());
     meanwhile(cluster);
@@ -376,7 +376,7 @@ fn restart(cluster: &mut Cluster, id: i32, meanwhile: impl FnOnce(&Cluster)) {
     until(|| are_in_sync(&mut connect(id)));
 }
 
-fn write(cluster: &Cluster, topic: &'static str, key: &str, value: Option<&str>) {
+pub(super) fn write(cluster: &Cluster, topic: &'static str, key: &str, value: Option<&str>) {
     let mut batch = Builder::new();
     batch.push(
         clock::now(),
@@ -391,7 +391,7 @@ fn write(cluster: &Cluster, topic: &'static str, key: &str, value: Option<&str>)
 }
 
 /// The committed values by their offsets. It skips an offset that gets CORRUPT_MESSAGE.
-fn read(cluster: &Cluster, topic: &'static str) -> BTreeMap<i64, String> {
+pub(super) fn read(cluster: &Cluster, topic: &'static str) -> BTreeMap<i64, String> {
     let (mut link, mut values, mut offset) = (
         Link::new(&cluster.bootstrap(), Wanted::Leader(topic, 0)),
         BTreeMap::new(),
