@@ -51,6 +51,18 @@ impl Auditor {
         }
     }
 
+    /// The default would stall any work of a node that was charged to it. The clients' own limit hardly slows them down.
+    pub(crate) fn set_quotas(&mut self, world: &mut World) {
+        for key in ["producer_byte_rate", "consumer_byte_rate"] {
+            for (client_id, rate) in [(clients::CLIENT_ID, 10e6), ("*", 10.0)] {
+                self.expect(world, now() + RECOVERY_MAX, async |client| {
+                    let set = client.set_quota(client_id, key, rate).await;
+                    set.ok_or(format!("{key} is not set"))
+                });
+            }
+        }
+    }
+
     pub(crate) fn create_topics(&mut self, world: &mut World) {
         for (name, partitions) in TOPICS {
             let configs: &[_] = match name {

@@ -37,6 +37,8 @@ pub(crate) const HOSTS: Range<i32> = 11..17;
 /// The groups that commit offsets: without transactions, and in those of version 1 and 2. The latter are transactional ids too.
 pub(crate) const GROUPS: [&str; 3] = ["consumer", "version-1", "version-2"];
 
+pub(crate) const CLIENT_ID: &str = "client";
+
 /// `retry.backoff.ms`.
 const BACKOFF: Duration = Duration::from_millis(100);
 
@@ -209,7 +211,7 @@ impl Client {
 }
 
 async fn connect(broker: i32, timeout: Duration) -> Option<Peer> {
-    let (address, caller) = (address(broker).to_string(), Caller::plain("client"));
+    let (address, caller) = (address(broker).to_string(), Caller::plain(CLIENT_ID));
     Peer::connect(&address, &caller, timeout.min(Duration::from_secs(10)))
         .await
         .ok()

@@ -57,6 +57,8 @@ pub(crate) struct Setup {
     /// Most seeds have fewer than the default, because idle partitions take most of a restart's CPU time.
     internal_partitions: usize,
     sync_time_max: Duration,
+    /// Default quotas, which the work of the nodes would exceed if it were charged.
+    pub(crate) has_quotas: bool,
     pub(crate) node_delay: Duration,
     pub(crate) client_delay: Duration,
     pub(crate) scheduling: Scheduling,
@@ -72,6 +74,7 @@ impl Setup {
             is_synced: chance(50),
             internal_partitions: if chance(5) { 50 } else { 2 },
             sync_time_max: millis(1..32),
+            has_quotas: chance(30),
             node_delay: millis(1..64) / 8,
             client_delay: millis(1..64),
             scheduling: Scheduling {

@@ -58,6 +58,9 @@ pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
     let mut world = World::start(Setup::draw());
     let mut auditor = Auditor::new(&world);
     auditor.create_topics(&mut world);
+    if world.setup.has_quotas {
+        auditor.set_quotas(&mut world);
+    }
     clients::start(&world.setup, &world.judge, &Pace(world.rush.subscribe()));
     auditor.audit(&mut world);
     // A run with few kinds of faults repeats them, and reaches states that a mix of all would not.

@@ -69,6 +69,17 @@ impl Client {
         succeeded(self.call_any(1, &request).await?.responses[0].error_code)
     }
 
+    /// Sets a quota for a client id, or the default for `*`.
+    pub(crate) async fn set_quota(
+        &mut self,
+        client_id: &str,
+        key: &'static str,
+        value: f64,
+    ) -> Option<()> {
+        let request = common::quotas::limit_request(&[("client-id", client_id)], key, value);
+        succeeded(self.call_any(1, &request).await?.entries[0].error_code)
+    }
+
     /// Without replicas, it cancels a reassignment.
     pub(crate) async fn reassign(
         &mut self,
