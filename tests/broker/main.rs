@@ -32,6 +32,7 @@ mod idempotence;
 #[cfg(feature = "tiered")]
 mod internal_topics;
 mod kraft;
+mod large_machines;
 mod licences;
 mod listeners;
 mod lost_logs;
@@ -40,6 +41,7 @@ mod migrate;
 mod nearest;
 mod odd_requests;
 mod produce_fetch;
+mod production;
 mod public_paths;
 mod quorum;
 mod quotas;

@@ -8,8 +8,11 @@ use bytes::Bytes;
 use kafka_protocol::{
     messages::{
         ApiVersionsRequest, BrokerId, FetchRequest, FindCoordinatorRequest, GroupId,
-        JoinGroupRequest, ProduceRequest, RequestHeader, fetch_request::FetchPartition,
-        join_group_request::JoinGroupRequestProtocol, produce_request::PartitionProduceData,
+        JoinGroupRequest, ProduceRequest, RequestHeader, WriteTxnMarkersRequest,
+        fetch_request::FetchPartition,
+        join_group_request::JoinGroupRequestProtocol,
+        produce_request::PartitionProduceData,
+        write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic},
     },
     protocol::{Encodable, Request},
 };
@@ -19,7 +22,7 @@ use crate::common::{
     Client, TestBroker, batch, fetch_request,
     nodes::PATIENCE,
     peers::{heartbeat, register},
-    produce_request,
+    produce_request, topic_name,
     wait::{until, until_within},
 };
 
@@ -50,6 +53,42 @@ fn a_size_prefix_and_a_trickle_hold_nothing() {
     assert_eq!(broker.metric(USED), 0.0);
     assert_eq!(error_of(&mut producer, &records(10_000_000)), 0);
     assert_eq!(broker.metric(DEPLETED), 0.0);
+}
+
+#[test]
+fn the_waiting_calls_of_a_multiplexer_are_charged_beyond_the_first_few() {
+    const CALLS: i64 = 200;
+    let _turn = TURN.lock();
+    let (broker, ..) = with_follower();
+    let mut multiplexer = broker.client();
+    multiplexer.id = "sordini-broker-2-multiplexer";
+    multiplexer.call(
+        3,
+        &ApiVersionsRequest::default()
+            .with_client_software_name("sordini".into())
+            .with_client_software_version("1".into()),
+    );
+    for id in 0..CALLS {
+        let topic = WritableTxnMarkerTopic::default()
+            .with_name(topic_name("t"))
+            .with_partition_indexes(vec![0]);
+        let marker = WritableTxnMarker::default()
+            .with_producer_id(id.into())
+            .with_topics(vec![topic]);
+        multiplexer.send(
+            1,
+            &WriteTxnMarkersRequest::default().with_markers(vec![marker]),
+        );
+    }
+    // The follower does not fetch, so each marker waits.
+    until(|| broker.metric(WAITING) == 1.0);
+    let end_offset = || broker.metric("kafka_log_log_logendoffset{topic=\"t\"");
+    until(|| 65.0 <= end_offset());
+    assert_eq!(
+        end_offset(),
+        65.0,
+        "64 are free, and the budget admits one more"
+    );
 }
 
 #[test]
