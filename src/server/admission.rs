@@ -1,10 +1,10 @@
 //! The admission of a new connection, within `max.connections`, `max.connections.per.ip` and `connection_creation_rate`.
 //!
-//! These limits are for clients. Where other nodes connect too, a connection beyond them is admitted provisionally. It stays if its first
-//! request is a node's, and is refused then otherwise.
+//! These limits are for clients. A connection beyond them is admitted provisionally if it comes from the address of a node. It stays if its
+//! first request is a node's, and is refused then otherwise.
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -26,9 +26,6 @@ const LOG: &str = "sordini::server::listener";
 
 /// How long a provisional connection may take until its first request.
 const PROVISIONAL_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How long a client keeps its provisional connection before that is closed. A client that is closed at once comes back at once.
-const REFUSAL_DELAY: Duration = Duration::from_secs(1);
 
 const TOO_MANY: &str = "refusing a connection: max.connections, max.connections.per.ip or the limit of open files is reached";
 
@@ -79,17 +76,28 @@ pub(super) fn admit(
             delay => (Limit::Rate, Some((permit, delay))),
         },
     };
-    if has_nodes && let Some(permit) = broker.connections.acquire_provisional(peer.ip(), listener) {
+    if has_nodes
+        && is_of_a_node(broker, peer.ip())
+        && let Some(permit) = broker.connections.acquire_provisional(peer.ip(), listener)
+    {
         return Some((socket, Admission::new(permit, Some(exceeded))));
     }
     record_refusal(broker, listener, peer, exceeded);
     if let Some((permit, delay)) = held {
+        // A client that is closed at once comes back at once.
         task::spawn(async move {
             tokio::time::sleep(delay).await;
             drop((socket, permit));
         });
     }
     None
+}
+
+/// Whether a node has connected from this address, or a broker advertises it.
+fn is_of_a_node(broker: &Broker, ip: IpAddr) -> bool {
+    let image = broker.image();
+    let mut endpoints = image.brokers.values().flat_map(|it| &it.endpoints);
+    broker.connections.has_seen_node_at(ip) || endpoints.any(|it| it.host.parse() == Ok(ip))
 }
 
 /// Whether nodes have this listener to themselves. It is not held to the limits of the whole broker then (KIP-402, KIP-612).
@@ -124,18 +132,12 @@ impl Admission {
         self.permit.exempt();
     }
 
-    /// Returns whether a client may keep this connection. A refusal takes a moment.
-    pub(super) async fn accept_client(
-        &self,
-        broker: &Broker,
-        listener: &str,
-        peer: SocketAddr,
-    ) -> bool {
+    /// Returns whether a client may keep this connection.
+    pub(super) fn accept_client(&self, broker: &Broker, listener: &str, peer: SocketAddr) -> bool {
         let Some(exceeded) = self.exceeded else {
             return true;
         };
         record_refusal(broker, listener, peer, exceeded);
-        tokio::time::sleep(REFUSAL_DELAY).await;
         false
     }
 }

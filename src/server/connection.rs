@@ -517,7 +517,7 @@ impl Connection {
         }
         let ctx = self.request_context(api_key, request.header.version, size);
         if !self.is_admitted {
-            Box::pin(self.admit(ctx.node)).await?;
+            self.admit(ctx.node)?;
         }
         let usage = ctx.usage.clone();
         self.activity.count_request(size, ctx.now);

@@ -1,10 +1,10 @@
 //! The open connections of all listeners, counted for `max.connections` and `max.connections.per.ip`.
 //!
 //! The limits are for clients, but a connection shows that it is a node's only with its first request. Until then it counts as a client's.
-//! A few connections beyond the limits are admitted provisionally, so that clients cannot lock a node out.
+//! A few connections beyond the limits are admitted provisionally from the addresses of nodes, so that clients do not lock a node out.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, HashMap, HashSet},
     hash::Hash,
     io,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
@@ -18,9 +18,11 @@ use tokio::{sync::Notify, task::AbortHandle};
 use super::blocked::Socket;
 use crate::{process::lock, services::activity::connection::Activity};
 
-/// The most provisional connections, and the most from one address. They bound the handshakes that refused clients cause.
-const PROVISIONAL_MAX: usize = 64;
-const PROVISIONAL_FROM_ONE_IP_MAX: usize = 8;
+/// The most provisional connections from one address.
+const PROVISIONAL_MAX: usize = 8;
+
+/// The most addresses of nodes that are remembered.
+const NODE_ADDRESSES_MAX: usize = 1024;
 
 /// The limits of `max.connections.per.ip.overrides`, by address.
 #[derive(Debug, Default)]
@@ -65,6 +67,8 @@ pub(crate) struct Connections {
 struct Permits {
     clients: Counts,
     provisional: Counts,
+    /// The addresses from which nodes have connected.
+    node_addresses: HashSet<IpAddr>,
     /// The listener and the task of each connection, by permit id. `None` until the task is registered.
     tasks: HashMap<u64, Option<(Arc<str>, AbortHandle)>>,
     /// The connections that the console lists, by the ids of their permits.
@@ -141,6 +145,10 @@ impl Connections {
         }
     }
 
+    pub(crate) fn has_seen_node_at(&self, ip: IpAddr) -> bool {
+        lock(&self.permits).node_addresses.contains(&ip)
+    }
+
     /// `None` if a limit is reached.
     pub(crate) fn acquire(
         self: &Arc<Self>,
@@ -158,9 +166,9 @@ impl Connections {
         listener: &Arc<str>,
     ) -> Option<ConnectionPermit> {
         let limits = Limits {
-            all: PROVISIONAL_MAX,
-            from_one_ip: PROVISIONAL_FROM_ONE_IP_MAX,
-            of_listener: PROVISIONAL_MAX,
+            all: usize::MAX,
+            from_one_ip: PROVISIONAL_MAX,
+            of_listener: usize::MAX,
         };
         self.acquire_as(Standing::Provisional, ip, listener, limits)
     }
@@ -270,9 +278,14 @@ impl ConnectionPermit {
     /// Stops counting the connection against the limits, because it is a node's.
     pub(crate) fn exempt(&mut self) {
         let standing = std::mem::replace(&mut self.standing, Standing::Node);
-        if let Some(counts) = lock(&self.connections.permits).counts(standing) {
+        let mut permits = lock(&self.connections.permits);
+        if let Some(counts) = permits.counts(standing) {
             counts.remove(self.ip, &self.listener);
         }
+        if NODE_ADDRESSES_MAX <= permits.node_addresses.len() {
+            permits.node_addresses.clear();
+        }
+        permits.node_addresses.insert(self.ip);
     }
 
     /// Lets [`Connections::close_blocked`] close the socket, until the permit is dropped.

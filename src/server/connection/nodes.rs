@@ -43,7 +43,7 @@ impl Connection {
     }
 
     /// Decides by the first request whether the connection is a node's or a client's.
-    pub(super) async fn admit(&mut self, node: Option<NodeClient>) -> Result<(), Close> {
+    pub(super) fn admit(&mut self, node: Option<NodeClient>) -> Result<(), Close> {
         self.is_admitted = true;
         let broker = &self.broker;
         if node.is_some() {
@@ -53,7 +53,6 @@ impl Connection {
         if !self
             .admission
             .accept_client(broker, &self.listener, self.peer)
-            .await
         {
             return Err(Close::Refused);
         }

@@ -201,6 +201,18 @@ fn a_client_gains_nothing_by_the_client_id_of_a_broker() {
     });
 }
 
+#[test]
+fn an_address_with_a_limit_of_0_stays_out_of_a_cluster_without_an_authorizer() {
+    simulate(|| {
+        let blocked = |_| vec!["max.connections.per.ip.overrides=10.0.0.11:0".to_owned()];
+        let _cluster = Cluster::start_with(THREE, 1, blocked);
+        let stranger = Process::spawn(host(STRANGER), || {
+            assert!(served_client(BROKER_ID).is_none());
+        });
+        until(|| stranger.has_exited());
+    });
+}
+
 /// Writes far more than a quota of 1,000 bytes a second allows in a minute.
 fn write_large(cluster: &Cluster) {
     for key in 0..100 {
