@@ -439,11 +439,15 @@ impl Waiting {
         for read in self.reads.iter_mut().filter(|read| read.inline.is_none()) {
             let partition = read.partition.as_deref().filter(|_| !self.limits.is_node);
             let disk = partition.and_then(|it| disk_reads.disk_of(it));
-            if let Some(slice) = read
-                .slice_mut()
-                .filter(|it| !(it.is_checked() && it.resident()))
-            {
-                cold.entry(disk).or_default().push(slice);
+            let Some(slice) = read.slice_mut() else {
+                continue;
+            };
+            // A range that is only unchecked needs no turn at the disk.
+            let is_resident = slice.resident();
+            if !(is_resident && slice.is_checked()) {
+                cold.entry(disk.filter(|_| !is_resident))
+                    .or_default()
+                    .push(slice);
             }
         }
         for (disk, slices) in cold {

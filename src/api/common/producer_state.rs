@@ -3,7 +3,7 @@
 //! The first use after a start reads the log from its last producer snapshot on. The disk may be cold, so the read must not run on a thread
 //! that serves connections.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use replication::partition::Partition;
 
@@ -16,14 +16,19 @@ pub(crate) async fn load<'a>(
     partitions: impl Iterator<Item = &'a Arc<Partition>>,
     now: i64,
 ) {
-    let unknown: Vec<Arc<Partition>> = partitions
-        .filter(|partition| !partition.home().log.knows_producers())
-        .cloned()
-        .collect();
-    for partition in unknown {
-        let disk = host.disk_reads().disk_of(&partition).filter(|_| !is_node);
-        // The request repeats a failed load, and reports the error then. During shutdown it loads the state on its own thread.
-        let load = move || drop(partition.log().load_producers(now));
-        let _ = host.disk_reads().run(disk, load).await;
+    let mut unknown: BTreeMap<Option<usize>, Vec<Arc<Partition>>> = BTreeMap::new();
+    for partition in partitions.filter(|it| !it.home().log.knows_producers()) {
+        let disk = host.disk_reads().disk_of(partition).filter(|_| !is_node);
+        unknown.entry(disk).or_default().push(Arc::clone(partition));
+    }
+    for (disk, partitions) in unknown {
+        let loading = host.disk_reads().run(disk, move || {
+            for partition in partitions {
+                // The request repeats a failed load, and reports the error then.
+                let _ = partition.log().load_producers(now);
+            }
+        });
+        // The task fails only during shutdown. The request then loads the state on its own thread.
+        let _ = loading.await;
     }
 }
