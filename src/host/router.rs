@@ -148,6 +148,9 @@ impl Router {
                 was_sent = true;
                 return Ok(multiplexer.call(version, request, R::TIMEOUT).await?);
             }
+            // Both pools, so that the heartbeats also clear the one that has no further call.
+            self.brokers.expire();
+            self.controllers.expire();
             let mut peer = pool.take(&address, R::TIMEOUT).await?;
             let response = match version_for::<R>(&peer) {
                 Ok(version) => {

@@ -1,12 +1,12 @@
 //! The connections of one listener that carry one call at a time.
 //!
 //! A connection is kept for as long as it is used now and then, so a steady load opens none. Calls take the connection that was used last,
-//! and the surplus of a burst expires.
+//! and the surplus of a burst expires soon, because Apache Kafka counts it against its limits.
 
 use std::{
     collections::{HashMap, VecDeque},
     sync::Mutex,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use network::{
@@ -16,10 +16,14 @@ use network::{
 
 use crate::process::lock;
 
+/// The idle connections to one address beyond this number are closed after [`SURPLUS_TIMEOUT`].
+const USUAL_COUNT: usize = 4;
+const SURPLUS_TIMEOUT: Duration = Duration::from_secs(2);
+
 pub(super) struct Pool {
     caller: Caller,
-    /// By address, with the longest idle one first.
-    idle: Mutex<HashMap<String, VecDeque<Peer>>>,
+    /// By address, each with the end of its last call. The longest idle one is first.
+    idle: Mutex<HashMap<String, VecDeque<(Peer, Instant)>>>,
 }
 
 impl Pool {
@@ -42,19 +46,25 @@ impl Pool {
     pub(super) fn keep(&self, peer: Peer) {
         let mut idle = lock(&self.idle);
         let peers = idle.entry(peer.address().to_owned()).or_default();
-        peers.push_back(peer);
+        peers.push_back((peer, Instant::now()));
     }
 
-    fn take_idle(&self, address: &str) -> Option<Peer> {
-        let mut idle = lock(&self.idle);
-        // Nodes that have gone leave nothing behind.
-        idle.retain(|_, peers| {
-            while peers.front_mut().is_some_and(Peer::has_ended) {
+    /// Closes the connections that have ended or are surplus. Nodes that have gone leave nothing behind.
+    pub(super) fn expire(&self) {
+        lock(&self.idle).retain(|_, peers| {
+            while let (count, Some((peer, idle_since))) = (peers.len(), peers.front_mut())
+                && (peer.has_ended()
+                    || USUAL_COUNT < count && SURPLUS_TIMEOUT <= idle_since.elapsed())
+            {
                 peers.pop_front();
             }
             !peers.is_empty()
         });
+    }
+
+    fn take_idle(&self, address: &str) -> Option<Peer> {
+        let mut idle = lock(&self.idle);
         let peers = idle.get_mut(address)?;
-        std::iter::from_fn(|| peers.pop_back()).find_map(Peer::if_open)
+        std::iter::from_fn(|| peers.pop_back()).find_map(|(peer, _)| peer.if_open())
     }
 }
