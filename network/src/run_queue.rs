@@ -134,7 +134,9 @@ impl RunQueue {
     }
 
     fn push(self: &Arc<Self>, task: Runnable, turn: Turn) {
-        if self.state().push(task, turn, Instant::now()) {
+        // All connections share the lock, so the clock is read before it.
+        let now = Instant::now();
+        if self.state().push(task, turn, now) {
             self.start_runner();
         }
     }
@@ -155,10 +157,8 @@ impl RunQueue {
     async fn run(self: Arc<Self>) {
         let mut long_turn = None;
         loop {
-            let (step, now) = {
-                let (mut state, now) = (self.state(), Instant::now());
-                (state.step(long_turn.take(), now), now)
-            };
+            let now = Instant::now();
+            let step = self.state().step(long_turn.take(), now);
             match step {
                 Step::Poll(task, turn) => {
                     turn::BEGAN.set(Some(now));
