@@ -80,18 +80,11 @@ impl Site {
         let open = site.nodes.addresses(1)[0];
         for user in ["broker", "admin"] {
             let account = "SCRAM-SHA-512=[password=secret]";
-            run(&format!(
+            try_run(&format!(
                 "configs -b {open} --alter --user {user} --add-config {account}"
-            ));
+            ))
+            .unwrap();
         }
-        let everything = "--operation all --cluster --topic * --group * --transactional-id *";
-        run(&format!(
-            "acls -b {open} --add --allow-principal User:ANONYMOUS {everything}"
-        ));
-        run(&format!(
-            "acls -b {open} --add --allow-principal User:broker --operation ClusterAction --cluster"
-        ));
-
         let client = &mut site.nodes.client(1);
         for key in ["producer_byte_rate", "consumer_byte_rate"] {
             limit(client, &[("user", "*")], key, BYTE_RATE);
@@ -100,6 +93,14 @@ impl Site {
             }
         }
         limit(client, &[("ip", "*")], "connection_creation_rate", 1000.0);
+
+        // The brokers' ACL comes first, because the first one of the cluster closes it to all others.
+        let of_brokers = "User:broker --operation ClusterAction --cluster";
+        let of_clients =
+            "User:ANONYMOUS --operation all --cluster --topic * --group * --transactional-id *";
+        for acls in [of_brokers, of_clients] {
+            until_ok(|| site.try_tool(&format!("acls --add --allow-principal {acls}")));
+        }
         site
     }
 
@@ -327,11 +328,6 @@ impl Site {
 fn jaas(user: &str) -> String {
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
     format!(r#"{module} required username="{user}" password="secret";"#)
-}
-
-#[track_caller]
-fn run(command: &str) {
-    try_run(command).unwrap();
 }
 
 /// Returns the standard output of `sordini` with these words, or else its errors.
