@@ -140,11 +140,15 @@ fn a_large_dead_letter_under_a_producer_quota_delays_no_transaction() {
 #[test]
 fn a_broker_with_only_cluster_action_deletes_a_replica_that_was_moved_away() {
     simulate(|| {
-        let cluster = start_with_acls(&[]);
-        connect(1).create_topic_replicated("t", &[1], &[]);
+        let mut cluster = start_with_acls(&[]);
+        connect(1).create_topic_replicated("t", &[2, 1], &[]);
         write(&cluster, "t", "k", Some("v"));
-        connect(1).reassign("t", 1, &[2]);
-        until_equal(|| leader(&mut connect(1), "t"), Some(2));
+        // A broker that has missed the move compares its log with the leader's before it deletes it.
+        restart(&mut cluster, 1, |cluster| {
+            connect(2).reassign("t", 1, &[2, 3]);
+            until(|| !volume(cluster, 3).files("t-0", "log").is_empty());
+            pause(Duration::from_secs(5));
+        });
         let folders = || volume(&cluster, 1).segments(|it| it.starts_with("t-0"));
         // The files of a deleted log stay for a minute.
         pause(Duration::from_secs(30));
