@@ -1,7 +1,7 @@
 //! The contexts of zstd's compressor, of which each thread keeps one between batches.
 //!
-//! A context has about a megabyte of tables. The C library's allocator returns that much to the kernel, so a new context for each batch
-//! would cost more than a hundred page faults.
+//! A context has about a megabyte of tables. The C library's allocator may return that much to the kernel, and a new context for each batch
+//! then costs more than a hundred page faults.
 
 use std::{cell::Cell, io};
 
