@@ -7,19 +7,15 @@
 //!   (id, n)     incremental: the session's partitions, changed as the request says; n counts up from 1
 //! ```
 //!
-//! An incremental response leaves out unchanged partitions. A partition that had data goes to the end of the session's order, so that
-//! a busy partition cannot starve the others when `max_bytes` is small.
-//!
-//! The cost of a fetch depends on the traffic, not on the number of partitions. A partition is read only if it is due: the request names
-//! it, it has changed since its last read, or that read left something to report. The response would omit all others anyway.
-//!
 //! Each session has a lock of its own. A fetch shares the table's lock for one lookup, and a fetch without a session takes no lock.
+
+mod session;
 
 use std::{
     collections::{HashMap, hash_map::Entry},
     hash::{Hash, Hasher},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard,
+        Arc, Mutex, PoisonError, RwLock, RwLockReadGuard,
         atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -35,6 +31,8 @@ use replication::{
 };
 use uuid::Uuid;
 
+pub(crate) use self::session::Recorder;
+use self::session::Session;
 use crate::process::lock;
 
 /// How long a session must be idle before a new one may evict it from a full cache. It is Kafka's
@@ -165,45 +163,6 @@ pub(crate) struct SessionEntry {
     pub(crate) interest: Option<Arc<Interest>>,
 }
 
-#[derive(Debug)]
-struct Session {
-    reader: Reader,
-    epoch: i32,
-    by_id: bool,
-    used_at: i64,
-    /// The session has left the table, and its partitions no longer count. A request may still have it.
-    is_removed: bool,
-    /// By number. The session chooses the numbers, so their hash need not resist a client.
-    partitions: HashMap<u64, CachedPartition, foldhash::fast::FixedState>,
-    /// The numbers of `partitions`.
-    numbers: HashMap<TopicIdPartition, u64>,
-    /// The numbers of the partitions that are [`Due::Yes`] or [`Due::Settled`], unordered. It may include forgotten ones.
-    listed: Vec<u64>,
-    changes: Arc<Changes>,
-    /// Greater than every `number` and `order` in use.
-    next: u64,
-}
-
-#[derive(Debug)]
-struct CachedPartition {
-    key: TopicIdPartition,
-    order: u64,
-    position: FetchPosition,
-    high_watermark: i64,
-    log_start_offset: i64,
-    interest: Option<Arc<Interest>>,
-    due: Due,
-}
-
-/// Whether the next request reads a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Due {
-    No,
-    Yes,
-    /// The partition is not due, but its number is still in [`Session::listed`].
-    Settled,
-}
-
 /// All sessions of a broker. The table's lock is taken before that of a session.
 #[derive(Debug)]
 pub(crate) struct FetchSessions {
@@ -220,12 +179,6 @@ pub(crate) struct FetchSessions {
 
 /// By id, which the broker chooses.
 type Table = HashMap<i32, Arc<Mutex<Session>>, foldhash::fast::FixedState>;
-
-/// Records the statuses of a response in its session, which is locked meanwhile.
-pub(crate) struct Recorder<'a> {
-    plan: &'a Plan,
-    session: MutexGuard<'a, Session>,
-}
 
 impl FetchSessions {
     pub(crate) fn new(sessions_max: usize, partitions_max: usize) -> Self {
@@ -340,32 +293,9 @@ impl FetchSessions {
         let id = request.session_id;
         let shared = self.table().get(&id).cloned().ok_or(Refusal::NotFound)?;
         let mut session = lock(&shared);
-        if session.is_removed {
-            return Err(Refusal::NotFound);
-        }
-        if session.epoch != request.epoch {
-            return Err(Refusal::InvalidEpoch);
-        }
-        if session.by_id != request.by_id {
-            return Err(Refusal::TopicIds);
-        }
-        session.used_at = now;
-        session.epoch = session.epoch.checked_add(1).unwrap_or(1);
-        for number in session.changes.take() {
-            session.make_due(number);
-        }
-        if session.reader != request.reader {
-            session.reader = request.reader;
-            session.make_all_due();
-        }
-        let before = session.partitions.len();
-        for (key, position) in request.positions {
-            session.upsert(key, position);
-        }
-        for key in request.forgotten {
-            session.forget(&key);
-        }
-        let after = session.partitions.len();
+        let before = session.len();
+        session.update(request, now)?;
+        let after = session.len();
         if after != before {
             // The addition wraps around if the session has shrunk.
             self.partitions
@@ -394,7 +324,7 @@ impl FetchSessions {
             .remove(&id);
         if let Some(mut session) = removed.as_deref().map(lock) {
             session.is_removed = true;
-            self.partitions.fetch_sub(session.partitions.len(), Relaxed);
+            self.partitions.fetch_sub(session.len(), Relaxed);
         }
     }
 
@@ -403,61 +333,11 @@ impl FetchSessions {
     }
 }
 
-impl Recorder<'_> {
-    /// Records a partition's status, and returns whether the partition belongs in the response.
-    pub(crate) fn record_status(&mut self, entry: &SessionEntry, status: PartitionStatus) -> bool {
-        let (plan, session) = (self.plan, &mut *self.session);
-        let Some(cached) = session.partitions.get_mut(&entry.number) else {
-            return true;
-        };
-        // A follower ignores the start offset beside a diverging epoch, and in a response that it drops. It needs that offset to join the ISR.
-        let lacks_start = session.reader.follower.is_some()
-            && (0..status.log_start_offset).contains(&cached.position.start_offset);
-        let has_changed = status.has_records
-            || lacks_start
-            || status.is_urgent
-            || cached.high_watermark != status.high_watermark
-            || cached.log_start_offset != status.log_start_offset;
-        // After an error, -1 makes the next response include the partition.
-        cached.high_watermark = if status.is_error {
-            -1
-        } else {
-            status.high_watermark
-        };
-        cached.log_start_offset = status.log_start_offset;
-        if cached.interest.as_ref().map(Arc::as_ptr) != entry.interest.as_ref().map(Arc::as_ptr) {
-            cached.interest.clone_from(&entry.interest);
-        }
-        if status.has_records && plan.incremental {
-            cached.order = session.next;
-            session.next += 1;
-            cached.make_due(entry.number, &mut session.listed);
-        } else if status.is_settled
-            && !lacks_start
-            && session.epoch == plan.next_epoch
-            && cached.due == Due::Yes
-        {
-            // The epoch is compared because a later request may have made the partition due again.
-            cached.due = Due::Settled;
-        }
-        has_changed || !plan.incremental
-    }
-}
-
 impl Plan {
     /// The partitions that have changed while the request has waited.
     pub(crate) fn changed(&self) -> Vec<SessionEntry> {
-        let Some(mut session) = self.session.as_deref().map(lock) else {
-            return Vec::new();
-        };
-        let mut changed = session.changes.take();
-        changed.sort_unstable();
-        changed.dedup();
-        let mut entries = Vec::with_capacity(changed.len());
-        for number in changed {
-            entries.extend(session.make_due(number).map(|cached| cached.entry(number)));
-        }
-        entries
+        let session = self.session.as_deref().map(lock);
+        session.map_or_else(Vec::new, |mut it| it.changed_entries())
     }
 
     /// `None` without a session.
@@ -507,121 +387,6 @@ fn deduplicate(positions: Positions) -> Positions {
         }
     }
     last
-}
-
-impl Session {
-    fn new(request: &Request, now: i64) -> Self {
-        let mut session = Self {
-            reader: request.reader,
-            epoch: 1,
-            by_id: request.by_id,
-            used_at: now,
-            is_removed: false,
-            partitions: HashMap::default(),
-            numbers: HashMap::with_capacity(request.positions.len()),
-            listed: Vec::new(),
-            changes: Arc::default(),
-            next: 0,
-        };
-        for (key, position) in &request.positions {
-            session.upsert(key.clone(), *position);
-        }
-        session
-    }
-
-    fn upsert(&mut self, mut key: TopicIdPartition, position: FetchPosition) {
-        if let Some(number) = self.numbers.get(&key)
-            && let Some(cached) = self.partitions.get_mut(number)
-        {
-            cached.position = position;
-            return cached.make_due(*number, &mut self.listed);
-        }
-        // The name is a slice of the request's frame, and would keep all of it in memory.
-        key.topic = TopicName(key.topic.to_string().into());
-        let number = self.next;
-        self.next += 1;
-        self.listed.push(number);
-        self.numbers.insert(key.clone(), number);
-        let cached = CachedPartition {
-            key,
-            order: number,
-            position,
-            high_watermark: -1,
-            log_start_offset: -1,
-            interest: None,
-            due: Due::Yes,
-        };
-        self.partitions.insert(number, cached);
-    }
-
-    fn forget(&mut self, key: &TopicIdPartition) {
-        if let Some(number) = self.numbers.remove(key) {
-            self.partitions.remove(&number);
-        }
-    }
-
-    /// Makes the next request read a partition. `None` if the session no longer has it.
-    fn make_due(&mut self, number: u64) -> Option<&CachedPartition> {
-        let cached = self.partitions.get_mut(&number)?;
-        cached.make_due(number, &mut self.listed);
-        Some(cached)
-    }
-
-    fn make_all_due(&mut self) {
-        for (number, cached) in &mut self.partitions {
-            cached.make_due(*number, &mut self.listed);
-        }
-    }
-
-    /// The partitions that are due, in response order. They stay due until a response has settled them.
-    fn due_entries(&mut self) -> Vec<SessionEntry> {
-        let mut entries = Vec::with_capacity(self.listed.len());
-        self.listed
-            .retain(|number| match self.partitions.get_mut(number) {
-                Some(cached) if cached.due == Due::Yes => {
-                    entries.push(cached.entry(*number));
-                    true
-                }
-                Some(cached) => {
-                    cached.due = Due::No;
-                    false
-                }
-                None => false,
-            });
-        entries.sort_unstable_by_key(|entry| entry.order);
-        entries
-    }
-
-    /// `shared` is this session.
-    fn plan(&mut self, shared: &Arc<Mutex<Self>>, id: i32, incremental: bool) -> Plan {
-        Plan {
-            session_id: id,
-            session: Some(Arc::clone(shared)),
-            next_epoch: self.epoch,
-            incremental,
-            changes: Some(Arc::clone(&self.changes)),
-            entries: self.due_entries(),
-        }
-    }
-}
-
-impl CachedPartition {
-    fn make_due(&mut self, number: u64, listed: &mut Vec<u64>) {
-        if std::mem::replace(&mut self.due, Due::Yes) == Due::No {
-            listed.push(number);
-        }
-    }
-
-    fn entry(&self, number: u64) -> SessionEntry {
-        SessionEntry {
-            order: self.order,
-            number,
-            key: self.key.clone(),
-            position: self.position,
-            sent_high_watermark: Some(self.high_watermark),
-            interest: self.interest.clone(),
-        }
-    }
 }
 
 #[cfg(test)]
