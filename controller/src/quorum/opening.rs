@@ -117,6 +117,15 @@ pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
     })
 }
 
+/// The cluster that the Raft log in `log_dir` belongs to, if there is one of this node. No other process may use the directory.
+#[doc(hidden)]
+pub fn cluster_of_journal(disk: Arc<dyn Disk>, log_dir: &Path, node_id: NodeId) -> Option<String> {
+    let (journal, _) = RaftLog::open(disk, &log_dir.join(LOG_NAME)).ok()??;
+    let owner = journal.owner();
+    let cluster_id = owner.strip_prefix(&log::owner(node_id, ""));
+    cluster_id.map(str::to_owned)
+}
+
 /// What a node needs to take part in the quorum.
 #[derive(Clone)]
 pub(crate) struct Setup {
@@ -353,8 +362,19 @@ fn resume_or_inherit(
 ) -> Result<StartMode, Error> {
     let journal = &opened.0;
     check_owner(journal, log, &setup.owner())?;
-    if !is_foreign(log, journal)? {
-        return Ok(StartMode::Journal(opened));
+    match compare(log, journal)? {
+        Writer::Journal => return Ok(StartMode::Journal(opened)),
+        // Each record in the log of the only voter is committed, so the log can stand in for the journal.
+        Writer::LaterJournal if journal.membership().voter_ids().eq([setup.node_id]) => {
+            warn!(
+                target: LOG,
+                dir = %log.dir().display(),
+                "raft.journal is older than the metadata log, as in a copy of a running node: making a new one from the log"
+            );
+            return inherit(setup, log);
+        }
+        Writer::LaterJournal => return Err(outdated_journal(log)),
+        Writer::Kafka => (),
     }
     // Apache Kafka's records start where sordini's last epoch ends in the log.
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
@@ -395,33 +415,52 @@ pub(super) fn check_owner(journal: &RaftLog, log: &MetadataLog, owner: &str) -> 
     )))
 }
 
+/// Where the last records of the metadata log come from.
+enum Writer {
+    Journal,
+    /// The Raft log has been replaced by an earlier copy of itself.
+    LaterJournal,
+    Kafka,
+}
+
 /// Whether Apache Kafka has written to the metadata log since the last write to the Raft log.
-///
+pub(super) fn is_foreign(log: &MetadataLog, journal: &RaftLog) -> Result<bool, Error> {
+    match compare(log, journal)? {
+        Writer::Journal => Ok(false),
+        Writer::LaterJournal => Err(outdated_journal(log)),
+        Writer::Kafka => Ok(true),
+    }
+}
+
 /// sordini persists a vote before any record of its term, and an entry before its records, so its metadata log is never ahead of the Raft
 /// log. A shorter metadata log proves nothing: its tail is not synced, and a power failure can lose it.
-pub(super) fn is_foreign(log: &MetadataLog, journal: &RaftLog) -> Result<bool, Error> {
+fn compare(log: &MetadataLog, journal: &RaftLog) -> Result<Writer, Error> {
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
     if u64::try_from(log.latest_epoch()).is_ok_and(|epoch| term < epoch) {
-        return Ok(true);
+        return Ok(Writer::Kafka);
     }
-    let end = journal.position()?.end_offset;
-    if log.end_offset() <= end {
-        return Ok(false);
+    if log.end_offset() <= journal.position()?.end_offset {
+        return Ok(Writer::Journal);
     }
     let state = QuorumState::read(log.disk(), log.dir())?;
     if journal.last().is_none() && state.is_some() {
         // The node crashed while it was discarding Apache Kafka's log.
-        return log.clear().map(|()| false);
+        return log.clear().map(|()| Writer::Journal);
     }
-    if state.is_some_and(|it| term <= it.epoch) {
+    Ok(match state.is_some_and(|it| term <= it.epoch) {
         // Apache Kafka ran here as the follower of a sordini leader.
-        return Ok(true);
-    }
-    Err(Error::Corrupt(format!(
-        "the metadata log ends at {}, and the controller's journal at {end}, in the same term {term}: one of them was not written by \
-         this node",
-        log.end_offset()
-    )))
+        true => Writer::Kafka,
+        false => Writer::LaterJournal,
+    })
+}
+
+fn outdated_journal(log: &MetadataLog) -> Error {
+    Error::Corrupt(format!(
+        "raft.journal in {} is older than the metadata log beside it, as in a copy that was made file by file while the node ran. It may \
+         lack votes, so one of several controllers cannot start on it. If the other controllers have a leader, move the folder out of the \
+         log directory and start this node. Otherwise see \"Damaged metadata\" in docs/storage.md. Nothing has been changed",
+        log.dir().display()
+    ))
 }
 
 /// Decides how the node enters the quorum with a log that Apache Kafka has written.
