@@ -49,6 +49,16 @@ groups:
           description: Start any replica that is away. The broker's log names the files and the offsets.
           runbook: docs/alerts.md#segmentsaredamaged
 
+      - alert: ReplicasCannotBeCopied
+        expr: sordini_scrub_blocked_copies{} > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Compacted replicas in {{ $labels.logDirectory }} on {{ $labels.instance }} cannot rejoin their ISR: {{ $labels.reason }}."
+          description: They must copy their records anew. With no_room, free the space of one segment. With leader, the broker's log says what the leader cannot serve.
+          runbook: docs/alerts.md#replicascannotbecopied
+
       - alert: DiskHasDamagedFiles
         expr: increase(sordini_scrub_found_total{}[1h]) > 0
         labels:

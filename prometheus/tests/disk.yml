@@ -101,6 +101,20 @@ tests:
           - labels: '{alertname="SegmentsAreDamaged", severity="critical", job="a", logDirectory="/d", instance="n2"}'
             value: 1
 
+  - name: a copy that stays blocked fires with its reason
+    interval: 1m
+    input_series:
+      - series: sordini_scrub_blocked_copies{job="a", logDirectory="/d", instance="n1", reason="no_room"}
+        values: '0 1x6'
+      - series: sordini_scrub_blocked_copies{job="a", logDirectory="/d", instance="n1", reason="leader"}
+        values: '0 1 0x5'
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - labels: '{alertname="ReplicasCannotBeCopied", severity="warning", job="a", logDirectory="/d", instance="n1", reason="no_room"}'
+            value: 1
+
   - name: a hung directory fires at once
     interval: 1m
     input_series:

@@ -52,7 +52,8 @@ tags! {
     DAMAGED_LOGS = 20_012 in BrokerHeartbeat;
     /// In a follower's request: empty. In the response: how far tombstones may be missing from the first partition.
     PURGES = 20_013 in OffsetForLeaderEpoch;
-    /// Empty in the request of a broker that repairs its log. It needs CLUSTER_ACTION in place of READ, and waits for no other repair.
+    /// In the request of a broker that repairs its log. It needs CLUSTER_ACTION in place of READ, and waits for no other repair. Empty, or
+    /// the big-endian offset at which the wanted batches end. Only a request with that offset obeys the replication throttle.
     REPAIR = 20_014 in Fetch;
     /// Empty in the request of a leader, which lists the partitions that it has drained. The response lists those that it must hand over,
     /// and has the controller's metadata offset.

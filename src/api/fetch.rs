@@ -578,7 +578,7 @@ impl Waiting {
             requests += 1;
             failures += u64::from(data.error_code != 0);
             size += data.records.size();
-            if self.limits.follower.is_some() {
+            if throttled::applies(&self.limits) {
                 throttled::sent(&self.broker, partition, data.records.size());
             }
         }

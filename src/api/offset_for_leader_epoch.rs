@@ -7,7 +7,7 @@
 //!   epoch, or the log's end. An epoch we have not had yet has neither (-1, -1).
 //! - `current_leader_epoch` fences clients whose metadata is older or newer than ours.
 //! - A follower can request the partition's producer state or its purges with it, which the log's batches do not always tell. A repair
-//!   requests the producer state from followers too.
+//!   requests both from followers too.
 //!
 //! Versions: v3 who is asking, v4 flexible.
 
@@ -21,7 +21,7 @@ use kafka_protocol::messages::{
 };
 use network::task;
 use protocol::extensions::tag;
-use replication::partition::LeaderPurge;
+use replication::partition::{Error as PartitionError, LeaderPurge};
 use security::acl::Operation;
 use storage::log::Log;
 
@@ -40,18 +40,20 @@ pub(crate) async fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let is_broker = ctx.access.has_cluster(Operation::CLUSTER_ACTION);
     // The epochs are checked afterwards, so a partition without an error has not changed its leader meanwhile.
-    let mut fields = BTreeMap::new();
+    let (mut fields, mut has_failed) = (BTreeMap::new(), false);
     let wanted = |tag| {
         first_log(broker, &req)
             .filter(|_| is_broker && req.unknown_tagged_fields.contains_key(&tag))
     };
     if let Some(log) = wanted(tag::PURGES) {
-        let purge = LeaderPurge {
+        let purges = task::spawn_blocking(move || log.purges().ok()).await;
+        let purge = purges.ok().flatten().map(|purges| LeaderPurge {
             leader: broker.node_id(),
             broker_epoch: broker.epoch(),
-            purges: log.purges(),
-        };
-        fields.insert(tag::PURGES, purge.encode());
+            purges,
+        });
+        has_failed = purge.is_none();
+        fields.extend(purge.map(|it| (tag::PURGES, it.encode())));
     }
     if let Some(log) = wanted(tag::PRODUCER_STATE) {
         fields.extend(
@@ -70,7 +72,11 @@ pub(crate) async fn handle(
             .iter()
             .map(|asked| {
                 let allowed = allowed.map_err(Error::from);
-                let end = allowed.and_then(|()| end_of_epoch(broker, &topic.topic, asked));
+                let end = match allowed {
+                    // A response without the purges would let the follower go on.
+                    Ok(()) if has_failed => Err(PartitionError::ShuttingDown.into()),
+                    allowed => allowed.and_then(|()| end_of_epoch(broker, &topic.topic, asked)),
+                };
                 result(asked, end)
             })
             .collect();

@@ -1,6 +1,7 @@
 //! The broker as a client of one partition. It calls its own replica if that leads, and otherwise sends requests to the leader.
 
 use std::{
+    ops::Range,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -11,6 +12,7 @@ use kafka_protocol::messages::{
     BrokerId, FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest, ProduceRequest,
     TopicName,
     fetch_request::{FetchPartition, FetchTopic},
+    fetch_response::PartitionData,
     list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic},
     offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
     produce_request::{PartitionProduceData, TopicProduceData},
@@ -19,9 +21,12 @@ use network::{clock, task};
 use protocol::{batch::Batch, error::ErrorCode, extensions::tag};
 use replication::{
     admission,
-    partition::{Error as PartitionError, Isolation, Partition, Source},
+    partition::{Error as PartitionError, Isolation, LeaderPurge, Partition, Source},
 };
-use storage::producers::{Origin, Producers};
+use storage::{
+    log::Purges,
+    producers::{Origin, Producers},
+};
 use tokio::time::timeout;
 use uuid::Uuid;
 
@@ -33,6 +38,9 @@ use crate::request::Error;
 
 /// How long a follower may take to name its epoch. One that stays silent soon leaves the ISR.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often a repair repeats a Fetch that the other broker's replication throttle holds back. Each waits for two seconds.
+const THROTTLED_FETCHES_MAX: usize = 30;
 
 /// The replica id of a consumer.
 const CONSUMER: i32 = -1;
@@ -123,8 +131,8 @@ impl Leader<'_> {
         }
         let request =
             FetchRequest::default().with_unknown_tagged_field(tag::EMPTY_BATCHES, Bytes::new());
-        self.fetch_at(Route::Leader(self), request, offset, max_bytes)
-            .await
+        let data = self.fetch_at(Route::Leader(self), request, offset, max_bytes);
+        batches(data.await?.records)
     }
 
     /// As [`Self::fetch`], from another broker. REPLICA_NOT_AVAILABLE unless it is in the ISR.
@@ -135,28 +143,32 @@ impl Leader<'_> {
         max_bytes: i32,
     ) -> Result<Vec<Batch>, ErrorCode> {
         let image = self.host.image();
-        match image
-            .partition(&self.topic, self.index)
-            .is_some_and(|it| it.isr.contains(&follower))
-        {
-            true => self.fetch_to_repair(follower, offset, max_bytes).await,
-            false => Err(ErrorCode::ReplicaNotAvailable),
+        let partition = image.partition(&self.topic, self.index);
+        if !partition.is_some_and(|it| it.isr.contains(&follower)) {
+            return Err(ErrorCode::ReplicaNotAvailable);
         }
+        let request = repair_request(Bytes::new());
+        let data = self.fetch_at(Route::Broker(follower), request, offset, max_bytes);
+        batches(data.await?.records)
     }
 
-    /// As [`Self::fetch`], from any other replica. It waits a moment, because a follower learns the high watermark late.
+    /// As [`Self::fetch`], from any other replica and within its replication throttle.
     pub(crate) async fn fetch_to_repair(
         &self,
         broker: i32,
-        offset: i64,
+        offsets: Range<i64>,
         max_bytes: i32,
     ) -> Result<Vec<Batch>, ErrorCode> {
-        let request = FetchRequest::default()
-            .with_min_bytes(1)
-            .with_max_wait_ms(2000)
-            .with_unknown_tagged_field(tag::REPAIR, Bytes::new());
-        self.fetch_at(Route::Broker(broker), request, offset, max_bytes)
-            .await
+        for _ in 0..THROTTLED_FETCHES_MAX {
+            let request = repair_request(offsets.end.to_be_bytes().to_vec().into());
+            let data = self.fetch_at(Route::Broker(broker), request, offsets.start, max_bytes);
+            let data = data.await?;
+            let batches = batches(data.records)?;
+            if !batches.is_empty() || data.high_watermark <= offsets.start {
+                return Ok(batches);
+            }
+        }
+        Err(ErrorCode::RequestTimedOut)
     }
 
     async fn fetch_at(
@@ -165,7 +177,7 @@ impl Leader<'_> {
         request: FetchRequest,
         offset: i64,
         max_bytes: i32,
-    ) -> Result<Vec<Batch>, ErrorCode> {
+    ) -> Result<PartitionData, ErrorCode> {
         let partition = FetchPartition::default()
             .with_partition(self.index)
             .with_current_leader_epoch(self.leader_epoch)
@@ -177,7 +189,7 @@ impl Leader<'_> {
         let request = request.with_topics(vec![topic]);
         let response = self.host.router().call(route, &request).await?;
         let results = response.responses.into_iter().flat_map(|it| it.partitions);
-        batches(only(results, |it| it.error_code)?.records)
+        only(results, |it| it.error_code)
     }
 
     /// The log start offset.
@@ -247,18 +259,25 @@ impl Leader<'_> {
         Ok((found.leader_epoch == epoch).then_some(found.end_offset))
     }
 
-    /// The producer state of any other replica, if that sends it. A follower does so beside its NOT_LEADER_OR_FOLLOWER.
+    /// The producer state of any other replica, if that sends it.
     pub(crate) async fn producer_state(&self, broker: i32) -> Result<Option<Producers>, ErrorCode> {
+        let snapshot = self.request_field(broker, tag::PRODUCER_STATE).await?;
+        Ok(snapshot.and_then(|it| Producers::decode(&it).ok()))
+    }
+
+    /// The purges of any other replica, if that tells them.
+    pub(crate) async fn purges(&self, broker: i32) -> Result<Option<Purges>, ErrorCode> {
+        let field = self.request_field(broker, tag::PURGES).await?;
+        Ok(field.and_then(|it| Some(LeaderPurge::decode(&it)?.purges)))
+    }
+
+    /// A tagged field of OffsetForLeaderEpoch. A follower sends it beside its NOT_LEADER_OR_FOLLOWER.
+    async fn request_field(&self, broker: i32, tag: i32) -> Result<Option<Bytes>, ErrorCode> {
         let request = self
             .epoch_request(self.leader_epoch)
-            .with_unknown_tagged_field(tag::PRODUCER_STATE, Bytes::new());
-        let response = self
-            .host
-            .router()
-            .call(Route::Broker(broker), &request)
-            .await?;
-        let snapshot = response.unknown_tagged_fields.get(&tag::PRODUCER_STATE);
-        Ok(snapshot.and_then(|it| Producers::decode(it).ok()))
+            .with_unknown_tagged_field(tag, Bytes::new());
+        let call = self.host.router().call(Route::Broker(broker), &request);
+        Ok(call.await?.unknown_tagged_fields.remove(&tag))
     }
 
     fn epoch_request(&self, epoch: i32) -> OffsetForLeaderEpochRequest {
@@ -345,6 +364,14 @@ pub(crate) async fn read(
     });
     let records = read.await.unwrap_or(Err(PartitionError::ShuttingDown));
     batches(records.map_err(code_of)?)
+}
+
+/// It waits a moment, because a follower learns the high watermark late.
+fn repair_request(field: Bytes) -> FetchRequest {
+    FetchRequest::default()
+        .with_min_bytes(1)
+        .with_max_wait_ms(2000)
+        .with_unknown_tagged_field(tag::REPAIR, field)
 }
 
 fn batches(records: Option<Bytes>) -> Result<Vec<Batch>, ErrorCode> {

@@ -473,6 +473,8 @@ metrics! {
         "The damaged files that were repaired.";
     SCRUB_DAMAGED = "sordini_scrub_damaged_segments", Gauge, Count;
         "The segments that are known to be damaged, and are not repaired yet.";
+    SCRUB_BLOCKED_COPIES = "sordini_scrub_blocked_copies", Gauge, Count;
+        "The replicas that must copy their records anew before they join the ISR, and cannot.";
     SCRUB_LAST_PASS = "sordini_scrub_last_pass_timestamp_seconds", Gauge, Seconds;
         "When the scrub last finished a pass over a log directory; 0 if it never has.";
 

@@ -139,6 +139,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let keys = jwks::Readers::default();
     keys.follow(config.issuers());
     keys.have_read().await;
+    formatting::restore_meta(&disk, &config, now)?;
     let known_id = known_cluster_id(&*disk, &config)?;
     let addresses: BTreeMap<String, SocketAddr> = listeners
         .iter()

@@ -1,14 +1,18 @@
 //! Finds damaged files in the log directories, and repairs them. `docs/repair.md` has the rules.
 //!
-//! Each directory has three tasks, so that a slow check delays no repair, and a disk that hangs delays no other disk.
+//! Each directory has four tasks, so that a slow check delays no repair, and a disk that hangs delays no other disk.
 //!
 //! ```text
 //! passes     check all logs, slowly
 //! requests   check one topic at full speed, for an operator
 //! repairs    check what readers suspect, and repair what any check has found
-//! replicas   the other copies that a repair reads
+//! copies     copy the records of followers that have missed tombstones
+//! replicas   the other replicas, as a repair or a copy reads them
+//! backoff    the pause after either has failed
 //! ```
 
+mod backoff;
+mod copies;
 mod passes;
 mod repairs;
 mod replicas;
@@ -17,7 +21,6 @@ mod requests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
-    time::Instant,
 };
 
 use client::scrub::{Progress, Status};
@@ -34,7 +37,7 @@ use tokio::sync::Notify;
 use tracing::{error, warn};
 use uuid::Uuid;
 
-use self::repairs::Repair;
+use self::{copies::FailedCopy, repairs::Repair};
 use super::tiering::Tiering;
 use crate::{host::Host, process::lock};
 
@@ -54,6 +57,7 @@ struct Scrubber {
     tiering: Option<Tiering>,
     directory: Arc<Directory>,
     repair_wanted: Arc<Notify>,
+    copy_wanted: Arc<Notify>,
     check_requested: Notify,
     state: Mutex<State>,
     /// Held while the note is written.
@@ -67,8 +71,10 @@ struct State {
     found: u64,
     repaired: u64,
     repairs: BTreeMap<SegmentId, Repair>,
-    /// When these logs may be copied anew again. The pause is as long as the failed attempt.
-    failed_copies: BTreeMap<SegmentId, Instant>,
+    /// The log that is being copied.
+    copying: Option<SegmentId>,
+    failed_copies: BTreeMap<SegmentId, FailedCopy>,
+    has_waiting_copies: bool,
     /// The last requested check of each topic.
     requests: BTreeMap<Uuid, Progress>,
 }
@@ -91,6 +97,7 @@ impl Scrub {
             tiering: tiering.cloned(),
             directory: Arc::clone(directory),
             repair_wanted: Arc::default(),
+            copy_wanted: Arc::default(),
             check_requested: Notify::new(),
             state: Mutex::default(),
             saving: Mutex::default(),
@@ -109,7 +116,12 @@ impl Scrub {
     pub(crate) async fn run(&self) {
         let tasks = self.0.iter().map(async |it| {
             it.blocking(Scrubber::resume).await;
-            tokio::join!(it.run_passes(), it.run_requests(), it.run_repairs());
+            tokio::join!(
+                it.run_passes(),
+                it.run_requests(),
+                it.run_repairs(),
+                it.run_copies()
+            );
         });
         futures_util::future::join_all(tasks).await;
     }
@@ -145,8 +157,9 @@ impl Scrub {
 
 impl Scrubber {
     fn resume(&self) {
-        let wanted = Arc::clone(&self.repair_wanted);
-        self.directory.when_suspected(move || wanted.notify_one());
+        let wanted = [&self.repair_wanted, &self.copy_wanted].map(Arc::clone);
+        self.directory
+            .when_suspected(move || wanted.iter().for_each(|it| it.notify_one()));
         let note = self
             .directory
             .scrub_note()
@@ -188,7 +201,11 @@ impl Scrubber {
             let mut state = self.state();
             (state.found, state.repaired) = (state.found + 1, state.repaired + 1);
         }
-        self.schedule_repair(partition, &findings);
+        match &findings.damaged_file {
+            Some(path) => self.schedule_repair(partition, &findings, path),
+            // An operator may have restored the file.
+            None => self.note_repaired(partition, base_offset),
+        }
         Ok(Some(findings))
     }
 

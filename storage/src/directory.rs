@@ -39,6 +39,7 @@ mod group_commit;
 mod names;
 mod positions;
 mod registration;
+mod removal;
 mod scrub;
 #[doc(hidden)]
 pub mod space;
@@ -63,7 +64,7 @@ use uuid::Uuid;
 #[doc(hidden)]
 pub use self::deleted::Returning;
 #[doc(hidden)]
-pub use self::unopened::{has_journal, node_id};
+pub use self::unopened::{has_blank_meta, has_journal, node_id};
 pub use self::{
     calls::Progress,
     flusher::Flushed,
@@ -74,6 +75,7 @@ pub use self::{
 use self::{
     flusher::Request,
     names::found,
+    removal::{is_refusal, remove_folder},
     volume::{Known, NO_NOTE},
 };
 pub(crate) use self::{
@@ -373,14 +375,14 @@ impl Directory {
         let Some(bytes) = self.volume.done("read", &path, read)? else {
             return Ok(None);
         };
-        if bytes.is_empty() {
+        if properties::is_blank(&bytes) {
             // The power went before `sync` had it on the disk.
             return Ok(None);
         }
         let id = properties::topic_id(&bytes).ok_or(Error::Corrupt {
             path,
             position: 0,
-            reason: "not a partition.metadata file",
+            reason: "it names no topic id. If the folder belongs to the present topic of this name, remove the file and restart the node",
         })?;
         Ok(Some(id))
     }
@@ -509,22 +511,19 @@ impl Directory {
     /// Removes a log's directory with all its files, for good.
     ///
     /// If it was renamed, call [`Self::sync_names`] first. A power cut could otherwise bring the old name back, with only some files.
+    /// Files that this user may not remove are an error, and no failure of the directory.
     pub fn remove(&self, name: &str) -> Result<(), Error> {
         let dir = self.volume.root.join(name);
-        let disk = &*self.volume.disk;
         self.volume.release(name)?;
         self.abandon(name);
-        let mut entries = match disk.list(&dir) {
-            Err(err) if err.kind() == io::ErrorKind::NotFound => return Ok(()),
-            listed => self.volume.done("list", &dir, listed)?,
-        };
-        // What a crash leaves of the log is then not taken for all of it.
-        entries.sort_by_key(|entry| entry.name != PARTITION_METADATA);
-        for entry in entries {
-            let path = dir.join(entry.name);
-            self.volume.done("remove", &path, disk.remove_file(&path))?;
+        match remove_folder(&*self.volume.disk, &dir) {
+            Err(source) if is_refusal(&source) => Err(Error::Io {
+                op: "remove all files of",
+                path: dir,
+                source,
+            }),
+            removed => self.volume.done("remove", &dir, removed),
         }
-        self.volume.done("remove", &dir, disk.remove_dir(&dir))
     }
 
     /// Takes logs out of the checkpoints, on the disk too. [`Self::remembers`] is false for them then, also after a crash.

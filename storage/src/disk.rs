@@ -243,7 +243,9 @@ impl Disk for RealDisk {
         for entry in fs::read_dir(dir)? {
             let entry = entry?;
             if let Ok(name) = entry.file_name().into_string() {
-                let is_dir = entry.file_type()?.is_dir();
+                let kind = entry.file_type()?;
+                // Operators move a log to another disk and leave a link, which Apache Kafka follows.
+                let is_dir = kind.is_dir() || kind.is_symlink() && entry.path().is_dir();
                 entries.push(Entry { name, is_dir });
             }
         }

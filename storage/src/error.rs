@@ -9,6 +9,9 @@ use std::{
 pub(crate) const WRONG_EPOCH: &str = "the batch's leader epoch is not that of the log's checkpoint";
 pub(crate) const WRONG_ABORTED: &str = "an aborted transaction fails its checksum";
 
+/// The reason of an [`Error::Corrupt`] that the scrub may yet explain by a compaction.
+pub(crate) const HOLE: &str = "the records between here and the next segment are missing";
+
 /// Why a log operation failed.
 ///
 /// There is one variant for each thing a caller can *do* about it, not one for each place that can
@@ -149,12 +152,12 @@ impl Error {
 
 #[doc(hidden)]
 impl Error {
-    /// Whether this is damage that a log can repair without another replica.
+    /// Whether this damage may end without another replica.
     pub fn is_derivable(&self) -> bool {
         matches!(
             self,
             Self::Corrupt {
-                reason: WRONG_EPOCH | WRONG_ABORTED,
+                reason: WRONG_EPOCH | WRONG_ABORTED | HOLE,
                 ..
             }
         )

@@ -15,6 +15,7 @@ mod backlog;
 mod cache;
 mod compact;
 mod flush;
+mod holes;
 mod invariants;
 mod journaling;
 mod lookup;
@@ -40,7 +41,6 @@ use std::{
     },
 };
 
-use self::journaling::Journaling;
 pub use self::{
     append::Appended,
     purges::{Purges, first_gap},
@@ -50,6 +50,7 @@ pub use self::{
     tiered::{LocalSegment, LogState, SegmentFiles},
     trim::Postponed,
 };
+use self::{journaling::Journaling, purges::MarksFile};
 use crate::{
     config::Config,
     directory::{Volume, space::Class},
@@ -98,6 +99,9 @@ pub struct Log {
     /// No compacted segment replaces another any more.
     is_compaction_ended: AtomicBool,
     keeps_tombstones: AtomicBool,
+    marks: MarksFile,
+    /// The log has ended below its recovery point when it was opened, and the scrub has not counted that yet.
+    has_lost_end: AtomicBool,
     repair_count: AtomicU64,
     /// Copies of what recovery has cut off: when they were made (ms), and their names.
     copies: Mutex<Vec<(i64, String)>>,
@@ -157,7 +161,6 @@ struct View {
     segments: BTreeMap<i64, Arc<Segment>>,
     epochs: Epochs,
     tail: Tail,
-    purges: Purges,
 }
 
 impl View {
@@ -270,6 +273,7 @@ impl Log {
             rewritten,
             copies,
             is_damaged,
+            has_marks,
         } = recovery::open(&place, &config, start, now)?;
         let changed = start.shutdown != Shutdown::Clean
             || active.size == 0
@@ -299,7 +303,10 @@ impl Log {
             truncations: 0,
             is_listed: false,
         };
+        let may_be_compacted = config.compact || has_marks;
         let mut log = Log {
+            marks: MarksFile::new(has_marks, if may_be_compacted { end_offset } else { 0 }),
+            has_lost_end: AtomicBool::new(false),
             place,
             own: Weak::new(),
             class,
@@ -314,7 +321,6 @@ impl Log {
                 segments,
                 epochs,
                 tail: Tail::default(),
-                purges: Purges::below(end_offset),
             }),
             transactions: Mutex::new(Transactions {
                 known: begins,
@@ -339,6 +345,7 @@ impl Log {
         {
             view.assert_matches(writer);
         }
+        log.note_lost_end(start.recovery_point)?;
         if start.shutdown != Shutdown::Clean {
             log.note_unflushed(flushed_offset);
         }

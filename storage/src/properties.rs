@@ -59,6 +59,11 @@ pub(crate) fn meta(identity: &Identity, directory_id: Uuid, now: i64) -> String 
     )
 }
 
+/// Whether a file is empty or has only zeros, as one whose content never reached the disk.
+pub(crate) fn is_blank(content: &[u8]) -> bool {
+    content.iter().all(|it| *it == 0)
+}
+
 /// The cluster in a `meta.properties`.
 pub(crate) fn cluster_id(content: &[u8]) -> Option<String> {
     property(content, "cluster.id").filter(|id| !id.is_empty())
@@ -99,6 +104,17 @@ pub(crate) fn check_meta(
             found: found.unwrap_or_default(),
         }),
     };
+    if ["cluster.id", "version", "broker.id"]
+        .iter()
+        .all(|key| property(content, key).is_none())
+    {
+        return Err(Error::Corrupt {
+            path: path.to_owned(),
+            position: 0,
+            reason: "it is empty or names no cluster. Restore it from a backup. If you have none and the directory is this node's, \
+                     remove the file, and start the node with CLUSTER_ID set to the cluster.id of any other meta.properties of the cluster",
+        });
+    }
     // Before there were versions it was not said.
     let version = property(content, "version").unwrap_or_else(|| "0".to_owned());
     if version != META_VERSION {

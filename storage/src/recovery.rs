@@ -89,9 +89,11 @@ pub(crate) struct Opened {
     pub(crate) copies: Vec<(i64, String)>,
     /// Records are damaged that stay in the log.
     pub(crate) is_damaged: bool,
+    pub(crate) has_marks: bool,
 }
 
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
+pub(crate) const MARKS: &str = "sordini-compaction-checkpoint";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 
 pub(crate) fn open(
@@ -119,7 +121,11 @@ pub(crate) fn open(
         let next = names.logs.range(base_offset..).nth(1);
         let may_be_compacted = config.compact && next.is_some_and(|it| *it <= start.recovery_point);
         mend_aborted(segment, may_be_compacted, &mut names.snapshots)?;
+        if next.is_some() && segment.size() == 0 {
+            place.suspect(*base_offset);
+        }
     }
+    restore_aborted(place, &segments, &mut names, config, now)?;
 
     let mut log = Scan {
         place,
@@ -209,6 +215,7 @@ pub(crate) fn open(
             log_start_offset = start.log_start_offset,
             "the log ends before its start offset; all of it is deleted"
         );
+        remove_epochs(place)?;
         for segment in std::mem::take(&mut segments).into_values() {
             tracing::warn!(
                 path = %segment.log.path(place).display(),
@@ -268,6 +275,7 @@ pub(crate) fn open(
         rewritten,
         copies: copies.into_iter().filter_map(copies::dated).collect(),
         is_damaged,
+        has_marks: names.has_marks,
     })
 }
 
@@ -291,6 +299,42 @@ fn mend_aborted(
         segment.keep_aborted(&index.entries)?;
     }
     Ok(())
+}
+
+/// Completes the indexes of aborted transactions where the offset index is missing, as Apache Kafka does: `rm *index` removes both.
+///
+/// It comes before the scan, which makes the offset indexes again. Loading the producers covers all that follows the newest snapshot.
+fn restore_aborted(
+    place: &Place,
+    segments: &BTreeMap<i64, Arc<Segment>>,
+    names: &mut Names,
+    config: &Config,
+    now: i64,
+) -> Result<(), Error> {
+    let newest = names.snapshots.last().copied().unwrap_or(0);
+    let lacks_index = |base_offset| !names.has(base_offset, Kind::OffsetIndex);
+    // A file of checksums would have shown the loss.
+    let mut doubtful = segments.range(..newest).filter(|(base_offset, it)| {
+        0 < it.size() && lacks_index(**base_offset) && !names.has(**base_offset, Kind::TxnChecksums)
+    });
+    let Some((&first, _)) = doubtful.next() else {
+        return Ok(());
+    };
+    let last = doubtful.next_back().map_or(first, |(it, _)| *it);
+    let end = names.logs.range(last..).nth(1).copied().unwrap_or(newest);
+    for (_, segment) in segments.iter().filter(|(it, _)| lacks_index(**it)) {
+        segment.offsets.note_missing();
+    }
+    let mut later = names.snapshots.split_off(&(first + 1));
+    load_producers(place, segments, &mut names.snapshots, end, config, now)?;
+    names.snapshots.append(&mut later);
+    Ok(())
+}
+
+/// Must precede the removal of all segments, which would otherwise look lost. After a crash in between, the batches tell the epochs.
+pub(crate) fn remove_epochs(place: &Place) -> Result<(), Error> {
+    place.remove(EPOCHS)?;
+    place.sync_dir()
 }
 
 /// `None` if the file is damaged: it was being replaced when the power went.

@@ -78,6 +78,8 @@ pub(crate) struct Segment {
     has_empty_batch: AtomicBool,
     /// The position and the size of the last huge batch that has failed its CRC. Its length is likely wrong, and clients retry it.
     pub(crate) huge_damaged: Mutex<(u64, usize)>,
+    /// The last check has found damage.
+    pub(crate) is_damaged: AtomicBool,
     /// Producer state was loaded from its batches.
     pub(crate) was_replayed: AtomicBool,
     /// The largest timestamp and the last offset of the batch that has it; unknown until asked.
@@ -112,6 +114,7 @@ impl Segment {
             unchecked,
             has_empty_batch: AtomicBool::new(false),
             huge_damaged: Mutex::default(),
+            is_damaged: AtomicBool::new(false),
             was_replayed: AtomicBool::new(false),
             newest: Mutex::new(None),
         }
@@ -262,18 +265,20 @@ impl Segment {
         const TRIES: usize = 8;
         let mut relative = offset - self.base_offset;
         for attempt in 0..TRIES {
-            let Some(entry) = self
-                .offsets
-                .last_where(&self.place, |it| i64::from(it.relative_offset) <= relative)?
-            else {
+            // A file that was cut has entries beyond its end.
+            let is_before = |it: &OffsetEntry| {
+                i64::from(it.relative_offset) <= relative
+                    && u64::try_from(it.position).unwrap_or(0) < end
+            };
+            let Some(entry) = self.offsets.last_where(&self.place, is_before)? else {
                 break;
             };
             let position = u64::try_from(entry.position).unwrap_or(0);
             relative = i64::from(entry.relative_offset) - 1;
             let mut walk = Walk::new(self, position, end, LOOKUP_CHUNK)?;
-            // Apache Kafka 3 gives an entry the last offset of several batches.
+            // Apache Kafka 3 gives an entry the offset of the last record in several batches, which compaction may have shortened.
             let agrees = |it: &Header| {
-                it.last_offset() - self.base_offset == relative + 1
+                (it.base_offset..it.next_offset()).contains(&(self.base_offset + relative + 1))
                     || 0 < attempt && it.last_offset() < offset
             };
             if let Some(header) = walk

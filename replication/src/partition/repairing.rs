@@ -1,7 +1,7 @@
 //! What a partition knows of the repairs of its log, which another task makes.
 //!
-//! A follower that is sent a gap may have missed a tombstone or a marker in it. It goes on only if its leader has
-//! [purged](storage::log::Purges) nothing there, or if it has copied all its records since the leader's last purge.
+//! A follower that is sent a gap may have missed a tombstone or a marker in it. If its leader has [purged](storage::log::Purges) one
+//! there, the follower requests a copy of its records, and fetches nothing until that has ended.
 
 use std::{path::PathBuf, sync::Mutex};
 
@@ -20,11 +20,13 @@ struct State {
     failed: Vec<PathBuf>,
     /// When another replica has last read this one for its repair (ms).
     read_at: i64,
+    /// Set while a copy is requested.
     missed: Option<LeaderPurge>,
+    /// The purge after which the log was last copied. The log itself remembers only the purges that its leader has compacted.
     copied_after: Option<LeaderPurge>,
 }
 
-/// The last purge in the log of one process of a leader.
+/// The purges in the log of one process of a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderPurge {
     pub leader: i32,
@@ -40,18 +42,37 @@ impl LeaderPurge {
         field.put_i64(self.broker_epoch);
         field.put_i64(self.purges.end_offset);
         field.put_u64(self.purges.serial);
+        field.put_i32(self.purges.end_epoch);
+        field.put_i64(self.purges.cleaned_end);
+        field.put_i32(self.purges.latest_epoch);
         field.into()
     }
 
-    pub(crate) fn decode(mut field: &[u8]) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn decode(mut field: &[u8]) -> Option<Self> {
         Some(Self {
             leader: field.try_get_i32().ok()?,
             broker_epoch: field.try_get_i64().ok()?,
             purges: Purges {
                 end_offset: field.try_get_i64().ok()?,
                 serial: field.try_get_u64().ok()?,
+                // 0.4.0 sends none of the following fields.
+                end_epoch: field.try_get_i32().unwrap_or(i32::MAX),
+                cleaned_end: field.try_get_i64().unwrap_or(0),
+                latest_epoch: field.try_get_i32().unwrap_or(0),
             },
         })
+    }
+
+    /// Two of these are equal if the same process has led all the time, and has purged nothing.
+    fn identity(self) -> (i32, i64, i32, u64) {
+        let purges = self.purges;
+        (
+            self.leader,
+            self.broker_epoch,
+            purges.latest_epoch,
+            purges.serial,
+        )
     }
 }
 
@@ -86,26 +107,31 @@ impl Partition {
         now.abs_diff(lock(&self.repairs.0).read_at) < PAUSE_MAX_MS
     }
 
-    /// Whether the log may keep records that the leader has deleted, if it goes on over a gap at this offset.
-    pub(crate) fn would_miss(&self, purge: LeaderPurge, gap: i64) -> bool {
-        gap < purge.purges.end_offset && lock(&self.repairs.0).copied_after != Some(purge)
-    }
-
     pub(crate) fn request_copy(&self, purge: LeaderPurge) {
         lock(&self.repairs.0).missed = Some(purge);
         self.home().directory.wake_repairs();
     }
 
-    /// The purge because of which the log must be [copied anew](storage::log::Log::copy_anew).
-    pub fn take_missed_purge(&self) -> Option<LeaderPurge> {
+    /// The purge because of which the log waits to be [copied](storage::log::Log::copy_in_place). A new leader ends the wait.
+    pub fn missed_purge(&self) -> Option<LeaderPurge> {
+        let leader = self.leadership().leader;
         let mut state = lock(&self.repairs.0);
-        state
-            .missed
-            .take()
-            .filter(|it| state.copied_after != Some(*it))
+        state.missed.take_if(|it| it.leader != leader);
+        state.missed
+    }
+
+    pub(crate) fn is_copied_after(&self, purge: LeaderPurge) -> bool {
+        let copied_after = lock(&self.repairs.0).copied_after;
+        copied_after.is_some_and(|it| it.identity() == purge.identity())
     }
 
     pub fn note_copied_after(&self, purge: LeaderPurge) {
         lock(&self.repairs.0).copied_after = Some(purge);
+        self.end_copy();
+    }
+
+    /// Lets the follower fetch again. It requests another copy if it still needs one.
+    pub fn end_copy(&self) {
+        lock(&self.repairs.0).missed = None;
     }
 }

@@ -379,6 +379,7 @@ impl Partitions {
         let mut todo = Vec::new();
         let mut counts: Vec<usize> = self.counts();
         let mut config_of = self.configs(image);
+        let has_remote_storage = std::cell::LazyCell::new(|| self.has_remote_storage());
         for topic in changed {
             let known = index.by_id.get(&topic.id);
             let config = config_of(&topic.name);
@@ -419,6 +420,7 @@ impl Partitions {
                         && info.leader_epoch == 0
                         && info.isr.contains(&self.node_id),
                     ended_transactions: image.ended_transactions(topic.id, partition),
+                    has_remote_storage: *has_remote_storage,
                     name,
                     found,
                     directory,

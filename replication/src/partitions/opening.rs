@@ -27,6 +27,8 @@ pub(super) struct Opening {
     /// This broker has seen the partition's creation, so it has no earlier records.
     pub(super) is_new: bool,
     pub(super) ended_transactions: Vec<EndedTransaction>,
+    /// This broker can serve tiered topics.
+    pub(super) has_remote_storage: bool,
 }
 
 /// What has become of it.
@@ -128,6 +130,12 @@ impl Opening {
         let log = directory.open_log(&name, self.config.log.clone(), now)?;
         if known.is_none() {
             set_topic_id(directory, &name, self.name.topic_id)?;
+        }
+        match self.leadership.replicas.len() {
+            // The metadata may be an old copy, which does not know that the oldest records are in remote storage.
+            _ if self.has_remote_storage => (),
+            1 => log.report_lost_start(),
+            _ => log.restore_lost_start(now)?,
         }
         for (other, _) in own {
             doomed.extend(self.supersede(other, &log, now));

@@ -275,6 +275,8 @@ impl Partitions {
         let Some(left) = left? else {
             return Err(Stay::CalledOff);
         };
+        // A repair or a copy that has waited for the move is now the work of the other directory.
+        to.wake_repairs();
         // The high watermark belongs in another directory's checkpoint now.
         let directories = self.directories.iter().zip(&self.checkpointed);
         for (_, checkpointed) in directories.filter(|(it, _)| !it.is_hung()) {

@@ -24,6 +24,11 @@ impl Partitions {
             && overrides.is_some_and(|it| (self.config_of)(it).log.tiering.is_none())
     }
 
+    pub(super) fn has_remote_storage(&self) -> bool {
+        let tiered = [(ENABLE.to_owned(), "true".to_owned())].into();
+        (self.config_of)(&tiered).log.tiering.is_some()
+    }
+
     /// Takes this broker's replicas of a tiered topic offline. Blocks.
     pub(super) fn hold_tiered(&self, state: &mut Applied, index: &mut Index, topic: &Arc<Topic>) {
         let known = index.by_id.get(&topic.id);

@@ -316,6 +316,10 @@ fn compare(log: &Log, copy: &mut LogCopy, now: i64) -> Result<Option<&'static st
     let has_lost = log.end_offset() != copy.end_offset
         || copy.local_start_offset < log.local_start_offset()
         || log.size() < copy.size_bytes;
+    if has_lost || copy.flaw.is_some() {
+        // Only a partial undelete takes this copy.
+        log.accept_lost_segments()?;
+    }
     let copy = match has_lost || copy.flaw.is_some() {
         true => copy
             .remains

@@ -10,7 +10,7 @@
 mod step;
 
 use std::{
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     future::Future,
     pin::Pin,
     sync::{
@@ -78,6 +78,9 @@ const FULL_DISK_DELAY_MS: i64 = 3000;
 /// How often a moved replica that waits for its flush is checked.
 const SYNC_CHECK_MS: i64 = 5;
 
+/// How often a replica that waits for a copy of its records is checked.
+const COPY_CHECK_MS: i64 = 100;
+
 /// Runs until `commands` ends. Counts the responses of its session in `fetches`.
 pub(super) async fn run(
     shared: Arc<Shared>,
@@ -98,6 +101,7 @@ pub(super) async fn run(
         partitions: HashMap::new(),
         moves: HashMap::new(),
         syncing: HashMap::new(),
+        copying: BTreeSet::new(),
         for_backlog: Vec::new(),
         woken_at: 0,
         starts: StartOffsets::default(),
@@ -201,6 +205,8 @@ struct Fetcher {
     moves: HashMap<Key, Backlog>,
     /// Those of them that are not fetched until they are flushed up to this offset.
     syncing: HashMap<Key, i64>,
+    /// The partitions that are not fetched until their records have been copied anew.
+    copying: BTreeSet<Key>,
     /// The partitions that are not fetched here any more, and go to [`Lane::Backlog`] when no request is under way.
     for_backlog: Vec<(Key, Arc<Progress>)>,
     /// When waits were last checked (ms). A request ends no other wait.
@@ -253,6 +259,7 @@ impl Fetcher {
                 if !partition.is_in_isr() && !has_room(&partition, 0) {
                     self.source.throttle(key, now + FULL_DISK_DELAY_MS);
                 }
+                self.wait_for_copy(key, &partition);
                 self.partitions.insert(key, (partition, progress));
             }
             Command::Leave(key) => self.leave(key),
@@ -264,6 +271,7 @@ impl Fetcher {
         self.starved.remove(key);
         self.moves.remove(&key);
         self.syncing.remove(&key);
+        self.copying.remove(&key);
         self.partitions.remove(&key);
     }
 
@@ -289,7 +297,22 @@ impl Fetcher {
             }
             waits
         });
+        // The session's responses call this too, so only waits that are over cost a look.
+        if self.source.next_due().is_some_and(|due| due <= now) {
+            for key in std::mem::take(&mut self.copying) {
+                if let Some((partition, _)) = self.partitions.get(&key).cloned() {
+                    self.wait_for_copy(key, &partition);
+                }
+            }
+        }
         self.source.wake(now);
+    }
+
+    fn wait_for_copy(&mut self, key: Key, partition: &Partition) {
+        if partition.missed_purge().is_some() {
+            self.copying.insert(key);
+            self.source.throttle(key, self.shared.now() + COPY_CHECK_MS);
+        }
     }
 
     /// The next request begins a new session, on a new connection.
@@ -537,6 +560,9 @@ impl Fetcher {
                 // A replica that has everything may be in sync. It must not slow producers down.
                 if let Some(until) = received.throttled_until.max(due).filter(|_| 0 < lag) {
                     self.source.throttle(key, until);
+                }
+                if 0 < size && position.offset == received.from_offset {
+                    self.wait_for_copy(key, partition);
                 }
                 if received.is_of_session {
                     self.change_lane(key, partition, progress, lag);

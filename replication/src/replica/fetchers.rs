@@ -219,7 +219,8 @@ pub(super) struct FetcherId {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
-    /// A partition begins a leader epoch here or in [`Self::Synced`], unless the balancer is moving it to this broker.
+    /// A partition begins a leader epoch here or in [`Self::Synced`], unless the balancer is moving it to this broker, or it is a
+    /// compacted one outside the ISR.
     Current,
     /// For partitions with `flush.messages`. Their fetcher waits for the disk after each response.
     Synced,
@@ -336,6 +337,8 @@ impl Fetchers {
             share: self.share_of(key),
             lane: match self.shared.move_rate(partition) {
                 Some(_) => Lane::Backlog,
+                // A gap would send it there, and cost the first response.
+                None if !partition.is_in_isr() && partition.log().config().compact => Lane::Backlog,
                 None => Lane::in_sync(partition),
             },
         });
@@ -435,6 +438,22 @@ impl Fetchers {
             fetches: fetches.load(Ordering::Relaxed),
         });
         activity.collect()
+    }
+
+    /// Counts bytes that a repair has fetched for the partition. Returns how long it must wait for the replication throttle, and for the
+    /// balancer's limit.
+    #[doc(hidden)]
+    pub fn count_repair(&self, partition: &Partition, bytes: usize) -> Duration {
+        let (shared, now) = (&self.shared, self.shared.now());
+        let move_due = shared.move_rate(partition).and_then(|rate| {
+            let mut budget = lock(&shared.moves);
+            budget.spend(bytes as u64, rate, now);
+            budget.due(now)
+        });
+        let due = shared.received(partition.name(), bytes).max(move_due);
+        shared
+            .instant(due.unwrap_or(0))
+            .saturating_duration_since(Instant::now())
     }
 
     /// The total size of all fetched record batches.

@@ -28,6 +28,8 @@ pub(super) struct Limits {
     pub(super) is_node: bool,
     /// The sender is a broker that repairs its own log.
     pub(super) is_repair: bool,
+    /// Where the batches end that such a broker copies.
+    pub(super) repair_end: Option<i64>,
     /// The sender is a consumer, which has no use for the batches that compaction has emptied.
     pub(super) skips_empty_batches: bool,
     pub(super) source: Source,
@@ -48,11 +50,13 @@ impl Limits {
         let quota = ctx.usage.as_ref().filter(|_| follower.is_none());
         let quota_max = quota.and_then(|usage| usage.fetch_max());
         let max_bytes = max_bytes.min(quota_max.unwrap_or(max_bytes));
-        let is_repair = req.unknown_tagged_fields.contains_key(&tag::REPAIR)
-            && ctx.access.has_cluster(Operation::CLUSTER_ACTION);
+        let repair = req.unknown_tagged_fields.get(&tag::REPAIR);
+        let repair = repair.filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
+        let is_repair = repair.is_some();
         Self {
             is_node: ctx.node.is_some(),
             is_repair,
+            repair_end: repair.and_then(|it| Some(i64::from_be_bytes(*it.first_chunk()?))),
             skips_empty_batches: follower.is_none()
                 && !is_repair
                 && !req.unknown_tagged_fields.contains_key(&tag::EMPTY_BATCHES),

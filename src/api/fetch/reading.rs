@@ -115,9 +115,7 @@ impl PartitionRead {
             [] => None,
             _ => partition.follower_to_read(&limits.brokers_in_rack, position.offset, limits.now),
         };
-        let is_held_back = limits
-            .follower
-            .is_some_and(|it| throttled::holds_back(broker, partition, &it));
+        let is_held_back = throttled::holds_back(broker, partition, limits);
         let room = match self.preferred.is_some() || is_held_back {
             true => (0, false),
             false => (max_bytes, min_one),
@@ -325,6 +323,10 @@ fn read_local(
         return Ok((read, Some(EpochEndOffset { epoch, end_offset })));
     }
     let mut read = partition.read(position.offset, max_bytes, min_one, reader, now)?;
+    if let Some(end) = limits.repair_end {
+        let wanted = read.slice.take().map(|it| it.before(end)).transpose();
+        read.slice = wanted.map_err(PartitionError::Storage)?;
+    }
     for _ in 0..EMPTY_RUNS_MAX {
         let Some(slice) = read.slice.as_ref().filter(|_| limits.skips_empty_batches) else {
             break;

@@ -5,19 +5,30 @@
 
 use cluster::ResourceKind;
 use network::clock;
-use replication::{partition::Partition, replica::sender::Follower};
+use replication::partition::Partition;
 
+use super::Limits;
 use crate::broker::Broker;
 
-/// Must the follower wait for the partition's records?
-pub(super) fn holds_back(broker: &Broker, partition: &Partition, follower: &Follower) -> bool {
+/// Must the sender wait for the partition's records?
+pub(super) fn holds_back(broker: &Broker, partition: &Partition, limits: &Limits) -> bool {
+    if !applies(limits) {
+        return false;
+    }
     let Some(limit) = broker.config().fetching.leader_throttled_rate else {
         return false;
     };
-    !follower.is_in_sync(partition) && is_throttled(broker, partition) && record(broker, 0, limit)
+    !limits.follower.is_some_and(|it| it.is_in_sync(partition))
+        && is_throttled(broker, partition)
+        && record(broker, 0, limit)
 }
 
-/// Counts records that are sent to a follower.
+/// Whether the sender is a follower, or a broker that copies records for a repair.
+pub(super) fn applies(limits: &Limits) -> bool {
+    limits.follower.is_some() || limits.repair_end.is_some()
+}
+
+/// Counts records that are sent to another replica.
 pub(super) fn sent(broker: &Broker, partition: &Partition, size: usize) {
     if let Some(limit) = broker.config().fetching.leader_throttled_rate
         && 0 < size

@@ -22,4 +22,8 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
             (status.last_pass_ms.unwrap_or(0) / 1000) as f64,
         );
     }
+    for (directory, reason, count) in broker.services.scrub.blocked_copies() {
+        let labels = [("logDirectory", &*directory), ("reason", reason)];
+        to.gauge(&list::SCRUB_BLOCKED_COPIES, &labels, count as f64);
+    }
 }

@@ -1,9 +1,17 @@
-//! The formatting of an initial controller at its first start (`sordini.initial.controllers`), so that a container needs no format step.
+//! The cases in which a start writes `meta.properties` with ids that it has not drawn in opening the directory.
+//!
+//! An initial controller (`sordini.initial.controllers`) is formatted at its first start, so that a container needs no format step.
+
+use std::sync::Arc;
 
 use config::Config;
-use controller::quorum::formatted::format_initial_controllers;
-use storage::{directory, disk::Disk, properties::Identity};
-use tracing::info;
+use controller::quorum::{formatted::format_initial_controllers, opening::cluster_of_journal};
+use storage::{
+    directory,
+    disk::Disk,
+    properties::{Identity, new_directory_id},
+};
+use tracing::{info, warn};
 
 use super::{LOG, StartError, metadata_dir::has_metadata};
 
@@ -32,5 +40,31 @@ pub(super) fn format_initial_controller(
     };
     directory::format(disk, home, &identity, own.directory, now)?;
     info!(target: LOG, dir = %home.display(), "formatted the metadata directory of an initial controller");
+    Ok(())
+}
+
+/// Replaces an empty `meta.properties` of the metadata directory, if the controller's journal proves whose directory it is.
+pub(super) fn restore_meta(
+    disk: &Arc<dyn Disk>,
+    config: &Config,
+    now: i64,
+) -> Result<(), StartError> {
+    let (home, node_id) = (&config.metadata_log_dir, config.node_id);
+    if directory::has_blank_meta(&**disk, home)
+        && !directory::is_in_use(&**disk, home)
+        && let Some(cluster_id) = cluster_of_journal(Arc::clone(disk), home, node_id)
+    {
+        warn!(
+            target: LOG,
+            dir = %home.display(),
+            cluster_id,
+            "meta.properties is empty: writing it again with the cluster id of the controller's journal, and with a new directory id"
+        );
+        let identity = Identity {
+            cluster_id,
+            node_id,
+        };
+        directory::format(&**disk, home, &identity, new_directory_id(), now)?;
+    }
     Ok(())
 }

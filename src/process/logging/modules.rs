@@ -120,6 +120,7 @@ pub(super) const MODULES: &[&str] = &[
     "storage::directory::positions",
     "storage::directory::volume",
     "storage::journal",
+    "storage::log::holes",
     "storage::log::trim",
     "storage::recovery",
     "storage::recovery::copies",

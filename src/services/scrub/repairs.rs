@@ -2,6 +2,7 @@
 
 use std::{
     collections::btree_map::Entry,
+    path::Path,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -16,13 +17,9 @@ use storage::{
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
-use super::{NAMED_MAX, Scrubber, SegmentId, id_of};
+use super::{NAMED_MAX, Scrubber, SegmentId, backoff, id_of, replicas::Remote};
 
 const LOG: &str = "sordini::scrub";
-
-/// The pause before the next attempt is as long as the repair has taken so far, within these bounds.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
 
 /// Readers wait for so long for a replica that is away. Then they get CORRUPT_MESSAGE.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,7 +45,7 @@ impl Scrubber {
             let is_due = async {
                 tokio::join!(
                     timeout(wait, self.repair_wanted.notified()),
-                    sleep(BACKOFF_MIN)
+                    sleep(backoff::MIN)
                 )
             };
             if self.host.until_stop(is_due).await.is_none() {
@@ -57,10 +54,12 @@ impl Scrubber {
         }
     }
 
-    pub(super) fn schedule_repair(&self, partition: &Partition, findings: &Arc<Findings>) {
-        let Some(path) = &findings.damaged_file else {
-            return;
-        };
+    pub(super) fn schedule_repair(
+        &self,
+        partition: &Partition,
+        findings: &Arc<Findings>,
+        path: &Path,
+    ) {
         let offsets = findings
             .damaged_offsets()
             .filter(|it| !it.is_empty())
@@ -102,9 +101,6 @@ impl Scrubber {
     }
 
     fn repair_all(&self) {
-        self.state()
-            .failed_copies
-            .retain(|_, due_at| Instant::now() < *due_at);
         for partition in self
             .partitions()
             .into_iter()
@@ -122,7 +118,8 @@ impl Scrubber {
                     findings.release_cache_if_intact();
                 }
             }
-            self.copy_if_outdated(&partition);
+            // The log has named the offsets.
+            self.state().found += u64::from(partition.log().take_lost_end());
         }
         let due = |(id, it): (&SegmentId, &Repair)| {
             (it.due_at <= Instant::now()).then(|| (*id, Arc::clone(&it.findings)))
@@ -132,47 +129,49 @@ impl Scrubber {
             match self.partition(id) {
                 None => self.end_repair(id),
                 Some(_) if self.flow() == Flow::Stop => (),
+                // The copy holds the log for long, and replaces the segment too.
+                Some(partition) if self.state().copying == Some(id_of(&partition, 0)) => (),
                 Some(partition) => {
                     self.repair(&partition, &findings);
-                    let of_log = id_of(&partition, 0)..id_of(&partition, i64::MAX);
-                    let state = self.state();
-                    let failed = state.repairs.range(of_log).filter(|(_, it)| it.has_failed);
-                    partition.set_failed_repairs(
-                        failed
-                            .map(|(_, it)| it.damaged.path.clone().into())
-                            .collect(),
-                    );
+                    self.publish_failures(&partition);
                 }
             }
         }
     }
 
+    /// Tells the partition's readers for which files they need not wait.
+    fn publish_failures(&self, partition: &Partition) {
+        let of_log = id_of(partition, 0)..id_of(partition, i64::MAX);
+        let state = self.state();
+        let failed = state.repairs.range(of_log).filter(|(_, it)| it.has_failed);
+        let files = failed.map(|(_, it)| it.damaged.path.clone().into());
+        partition.set_failed_repairs(files.collect());
+    }
+
     fn repair(&self, partition: &Arc<Partition>, findings: &Findings) {
-        let (id, name, replicas) = (
+        let (id, name, remotes) = (
             id_of(partition, findings.base_offset()),
             partition.name(),
             self.replicas(partition),
         );
-        let replicas = Vec::from_iter(replicas.iter().map(|it| it as &dyn Replica));
-        let mut outcome = partition
+        let replicas = Vec::from_iter(remotes.iter().map(|it| it as &dyn Replica));
+        let outcome = partition
             .log()
             .repair(findings, &replicas, clock::now(), &mut |_| self.flow());
         if let Err(Unrepaired::Stale) = outcome {
             match self.check(partition, id.2, &mut |_| Flow::Continue) {
                 _ if self.flow() == Flow::Stop => return,
                 Ok(None) => return self.end_repair(id),
-                Ok(Some(findings)) if findings.damaged_file.is_none() => outcome = Ok(()),
                 Ok(Some(_)) | Err(_) => (),
             }
         }
         let Err(reason) = outcome else {
-            info!(target: LOG, partition = %name, base_offset = id.2, "a damaged segment is repaired");
-            self.state().repaired += 1;
-            return self.end_repair(id);
+            return self.note_repaired(partition, id.2);
         };
         if let Some(repair) = self.state().repairs.get_mut(&id) {
             let age = repair.found_at.elapsed();
-            repair.due_at = Instant::now() + age.clamp(BACKOFF_MIN, BACKOFF_MAX);
+            let fetched_bytes = remotes.iter().map(Remote::fetched_bytes).sum();
+            repair.due_at = Instant::now() + backoff::pause(age, fetched_bytes);
             repair.damaged.reason = Some(reason.to_string());
             if !repair.has_failed && (matches!(reason, Unrepaired::NoCopy) || TIMEOUT < age) {
                 repair.has_failed = true;
@@ -181,51 +180,25 @@ impl Scrubber {
         }
     }
 
-    fn end_repair(&self, id: SegmentId) {
-        self.state().repairs.remove(&id);
+    /// Ends the repair of a segment that is intact, if it has one.
+    pub(super) fn note_repaired(&self, partition: &Partition, base_offset: i64) {
+        let mut state = self.state();
+        if state
+            .repairs
+            .remove(&id_of(partition, base_offset))
+            .is_none()
+        {
+            return;
+        }
+        state.repaired += 1;
+        drop(state);
+        info!(target: LOG, partition = %partition.name(), base_offset, "a damaged segment is repaired");
+        self.publish_failures(partition);
         self.save();
     }
 
-    /// The follower's next fetch signals again if this fails.
-    fn copy_if_outdated(&self, partition: &Arc<Partition>) {
-        let (id, began) = (id_of(partition, 0), Instant::now());
-        // A move to another directory keeps the segments until it ends.
-        let is_moving = || {
-            self.host
-                .partitions()
-                .relocations()
-                .iter()
-                .any(|it| Arc::ptr_eq(it.partition(), partition))
-        };
-        let Some(purge) = partition
-            .take_missed_purge()
-            .filter(|_| !is_moving() && !self.state().failed_copies.contains_key(&id))
-        else {
-            return;
-        };
-        let (name, log, leader) = (
-            partition.name(),
-            partition.log(),
-            self.replica(partition, Some(purge.leader)),
-        );
-        let outcome = log.copy_anew(&leader, clock::now(), &mut |_| self.flow());
-        if outcome.is_err() {
-            self.state()
-                .failed_copies
-                .insert(id, Instant::now() + began.elapsed());
-        }
-        match outcome {
-            Ok(end) if Arc::ptr_eq(&log, &partition.log()) && end == log.end_offset() => {
-                partition.note_copied_after(purge);
-                info!(target: LOG, partition = %name, "the replica may have missed tombstones, so it has copied its records anew");
-            }
-            Err(err)
-                if self.flow() == Flow::Continue
-                    && self.host.is_new_fault(&format!("{name}: {err}")) =>
-            {
-                warn!(target: LOG, partition = %name, %err, "the replica may have missed tombstones, and cannot copy its records anew yet");
-            }
-            Ok(_) | Err(_) => (),
-        }
+    fn end_repair(&self, id: SegmentId) {
+        self.state().repairs.remove(&id);
+        self.save();
     }
 }

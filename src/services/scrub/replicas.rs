@@ -1,11 +1,18 @@
 //! The other copies of a partition's records, for a repair on a blocking thread.
 
-use std::sync::{Arc, mpsc};
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+        mpsc,
+    },
+};
 
 use protocol::{batch::Batch, error::ErrorCode};
 use replication::partition::Partition;
 use storage::{
-    log::{Replica, Unrepaired},
+    log::{Purges, Replica, Unrepaired},
     producers::Producers,
 };
 
@@ -24,6 +31,7 @@ pub(super) struct Remote {
     partition: Arc<Partition>,
     /// `None` stands for remote storage.
     broker: Option<i32>,
+    fetched_bytes: Arc<AtomicU64>,
 }
 
 impl Scrubber {
@@ -47,20 +55,39 @@ impl Scrubber {
             tiering: self.tiering.clone(),
             partition: Arc::clone(partition),
             broker,
+            fetched_bytes: Arc::default(),
         }
     }
 }
 
 impl Remote {
-    /// CORRUPT_MESSAGE if it lacks the records too.
-    async fn read(&self, offset: i64) -> Result<Vec<Batch>, ErrorCode> {
-        let Some(broker) = self.broker else {
-            let tiering = self.tiering.as_ref().ok_or(ErrorCode::CorruptMessage)?;
-            return tiering.read_copy(&self.partition, offset).await;
+    pub(super) fn fetched_bytes(&self) -> u64 {
+        self.fetched_bytes.load(Ordering::Relaxed)
+    }
+
+    /// CORRUPT_MESSAGE if it lacks the records too. It waits for the replication throttles.
+    async fn read(&self, offsets: Range<i64>) -> Result<Vec<Batch>, ErrorCode> {
+        let batches = match self.broker {
+            Some(broker) => {
+                let client = self.client(broker)?;
+                client
+                    .fetch_to_repair(broker, offsets, FETCH_MAX_BYTES)
+                    .await?
+            }
+            None => {
+                let tiering = self.tiering.as_ref().ok_or(ErrorCode::CorruptMessage)?;
+                tiering.read_copy(&self.partition, offsets.start).await?
+            }
         };
-        self.client(broker)?
-            .fetch_to_repair(broker, offset, FETCH_MAX_BYTES)
-            .await
+        let size: usize = batches.iter().map(|it| it.bytes().len()).sum();
+        self.fetched_bytes.fetch_add(size as u64, Ordering::Relaxed);
+        let fetchers = self.host.partitions().fetchers();
+        let wait = fetchers.count_repair(&self.partition, size);
+        if !wait.is_zero() {
+            let waited = self.host.until_stop(tokio::time::sleep(wait)).await;
+            waited.ok_or(ErrorCode::BrokerNotAvailable)?;
+        }
+        Ok(batches)
     }
 
     fn client(&self, broker: i32) -> Result<Leader<'_>, ErrorCode> {
@@ -89,8 +116,19 @@ impl Remote {
 
 impl Replica for Remote {
     fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired> {
+        self.fetch_range(offset..offset + 1)
+    }
+
+    fn fetch_range(&self, offsets: Range<i64>) -> Result<Vec<Batch>, Unrepaired> {
         let remote = self.clone();
-        self.block_on(async move { remote.read(offset).await })
+        self.block_on(async move { remote.read(offsets).await })
+    }
+
+    fn purges(&self) -> Result<Option<Purges>, Unrepaired> {
+        let (Some(broker), remote) = (self.broker, self.clone()) else {
+            return Ok(None);
+        };
+        self.block_on(async move { remote.client(broker)?.purges(broker).await })
     }
 
     fn producer_state(&self) -> Result<Option<Producers>, Unrepaired> {

@@ -2,6 +2,9 @@
 
 use uuid::Uuid;
 
+const NAME_MAX: usize = 255;
+const UNIQUE_DIGITS: usize = 32;
+
 /// A directory in the log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Found {
@@ -39,7 +42,7 @@ impl State {
             State::Deleted | State::Future | State::Stray => {
                 let unique = Uuid::new_v4().simple();
                 // Kafka keeps to what a file name may have.
-                let kept = 255 - 1 - 32 - suffix.len();
+                let kept = NAME_MAX - 1 - UNIQUE_DIGITS - suffix.len();
                 let name = name.get(..kept).unwrap_or(name);
                 format!("{name}.{unique}{suffix}")
             }
@@ -60,11 +63,8 @@ pub(super) fn found(name: String) -> Option<Found> {
     if let Some(state) = suffixed(&name) {
         return Some(Found { name, state });
     }
-    let (topic, partition) = name.rsplit_once('-')?;
-    let live = !topic.is_empty() && partition.parse::<u32>().is_ok();
-    live.then_some(())?;
     let state = State::Live;
-    Some(Found { name, state })
+    is_partition(&name).then_some(Found { name, state })
 }
 
 /// Whether a log's name has no suffix.
@@ -72,8 +72,19 @@ pub(super) fn is_live(name: &str) -> bool {
     suffixed(name).is_none()
 }
 
+/// Only the full name counts, because an operator's folder may end in the same word.
 fn suffixed(name: &str) -> Option<State> {
+    let (live, rest) = name.rsplit_once('.')?;
+    let (unique, suffix) = rest.split_at_checked(UNIQUE_DIGITS)?;
+    // A name of the greatest length may have lost its partition.
+    let is_log = unique.bytes().all(|it| it.is_ascii_hexdigit())
+        && (is_partition(live) || name.len() == NAME_MAX);
     [State::Deleted, State::Future, State::Stray]
         .into_iter()
-        .find(|state| name.ends_with(state.suffix()))
+        .find(|state| is_log && suffix == state.suffix())
+}
+
+fn is_partition(name: &str) -> bool {
+    name.rsplit_once('-')
+        .is_some_and(|(topic, partition)| !topic.is_empty() && partition.parse::<u32>().is_ok())
 }

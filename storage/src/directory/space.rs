@@ -270,6 +270,11 @@ impl FileSystem {
         self.low_mark.load(Relaxed) <= left && !self.is_full() || self.admit_if_low(purpose, size)
     }
 
+    /// Adds the bytes of a removed file, for a caller that needs them before the next measurement.
+    pub(crate) fn note_removed(&self, size: u64) {
+        self.free.fetch_add(signed(size), Relaxed);
+    }
+
     /// Subtracts bytes that were written.
     fn spend(&self, size: u64) {
         let free = self.free.fetch_sub(signed(size), Relaxed) - signed(size);

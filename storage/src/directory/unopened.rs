@@ -74,6 +74,11 @@ pub fn format(
     Ok(())
 }
 
+/// Whether the log directory at `path` has a `meta.properties` whose content never reached the disk.
+pub fn has_blank_meta(disk: &dyn Disk, path: &Path) -> bool {
+    read_meta(disk, path).is_ok_and(|it| it.is_some_and(|it| properties::is_blank(&it)))
+}
+
 /// The cluster that the log directory at `path` belongs to, if it is there and belongs to one.
 pub fn cluster_id(disk: &dyn Disk, path: &Path) -> Result<Option<String>, Error> {
     Ok(read_meta(disk, path)?.and_then(|it| properties::cluster_id(&it)))

@@ -8,7 +8,7 @@ use std::{
 
 use protocol::batch::{Batch, HEADER_SIZE, Header};
 
-use super::{Log, Recent, Tail, Writer, first_gap, invariants};
+use super::{Log, Recent, Tail, Writer, invariants};
 use crate::{
     aborted::Aborted,
     config::Config,
@@ -151,9 +151,6 @@ impl Log {
             .first()
             .map_or(expected, |batch| batch.header().base_offset);
         self.admit(batches.iter().map(Batch::header), Purpose::Follow)?;
-        if first_gap(writer.next_offset, batches).is_some() {
-            self.view_mut().purges.add(expected);
-        }
         let mut rest = &marked[..];
         let mut bytes = batches;
         while let Some((first, _)) = rest.first() {
@@ -367,6 +364,11 @@ impl Log {
         if config.compact {
             // If a power cut took its end, recovery could not tell the gap from one of compaction. Write-back has left little to do.
             writer.active.segment.sync(false)?;
+        }
+        // A follower's next batch may come after a gap, which must not pass for a hole.
+        let is_after_gap = writer.next_offset < base_offset;
+        if config.compact || is_after_gap {
+            self.note_compacted(if is_after_gap { base_offset } else { 0 }, 0)?;
         }
         // Each segment has a snapshot at its base offset, from which truncation and recovery rebuild the producer state.
         self.producers_of(writer, now)?;

@@ -48,8 +48,8 @@ struct Run<'a> {
     newest: Option<Newest>,
     /// Up to where `keys` knows the log.
     keys_end: i64,
-    /// The end of the last tombstone or marker that the current copy lacks.
-    purged_end: Option<i64>,
+    /// The end of the last tombstone or marker that a copy lacks.
+    purged_end: i64,
     done: Compacted,
 }
 
@@ -175,7 +175,7 @@ impl Log {
             ),
             newest: None,
             keys_end: dirty.first_dirty,
-            purged_end: None,
+            purged_end: 0,
             done: Compacted::default(),
         };
         match run.go() {
@@ -235,6 +235,10 @@ impl Run<'_> {
             let below = view.segments.range(..self.dirty.end);
             below.map(|(_, segment)| Arc::clone(segment)).collect()
         };
+        let next_bases = segments.iter().skip(1).map(|it| it.base_offset);
+        for (segment, next_base) in segments.iter().zip(next_bases.chain([self.dirty.end])) {
+            self.log.check_end(segment, next_base)?;
+        }
         if let Err(stopped) = self.note_keys(&segments)? {
             return Ok(Err(stopped));
         }
@@ -384,11 +388,11 @@ impl Run<'_> {
         segment.set_size(copy.size);
         copy.seal()?;
         segment.sync(true)?;
+        self.log.note_compacted(self.dirty.end, self.purged_end)?;
         let swap = Swap {
             sources,
             copies: &[segment],
             truncations: self.truncations,
-            purged_end: self.purged_end.take(),
         };
         Ok(self.log.swap(&swap, now)?.then_some(()).ok_or(Stopped))
     }
@@ -441,7 +445,7 @@ impl Run<'_> {
                 );
                 let left = left.map_err(|err| source.unreadable(err))?;
                 if counts.kept < counts.read && self.time.is_past_horizon(header) {
-                    self.purged_end = Some(header.next_offset());
+                    self.purged_end = header.next_offset();
                 }
                 self.done.records_read += counts.read;
                 self.done.records_written += counts.kept;

@@ -9,17 +9,29 @@ use crate::{
 };
 
 impl Log {
-    /// The first record at or after the start offset with this time or a later one.
+    /// The first record at or after the start offset with this time or a later one. If that may be in a [hole](super::holes), it is the
+    /// hole's first offset, where a consumer waits for the repair.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, Error> {
         self.place.volume.check()?;
         self.retry_if_gone(|| {
             let (start_offset, segments) = self.snapshot_of_segments();
-            for (segment, size) in segments {
+            for (at, (segment, size)) in segments.iter().enumerate() {
                 // Not every segment that is new enough has one: it may lie below the start offset.
                 if segment.largest_timestamp()? >= timestamp
-                    && let Some(found) = segment.find_timestamp(timestamp, start_offset, size)?
+                    && let Some(found) = segment.find_timestamp(timestamp, start_offset, *size)?
                 {
-                    return Ok(Some(found));
+                    let before = at.checked_sub(1).map(|it| &segments[it].0);
+                    let hole = match before.filter(|_| found.offset == segment.base_offset) {
+                        Some(before) if timestamp < found.timestamp => {
+                            self.hole(before, segment.base_offset)?
+                        }
+                        _ => None,
+                    };
+                    return Ok(Some(hole.map_or(found, |it| TimestampOffset {
+                        offset: it.start.max(start_offset),
+                        timestamp,
+                        leader_epoch: None,
+                    })));
                 }
             }
             Ok(None)

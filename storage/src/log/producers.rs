@@ -35,12 +35,13 @@ impl Log {
         self.producers_of(&mut *self.writer()?, now).cloned()
     }
 
-    /// Takes over the verification guards and announced batches of `original`, which this complete copy is about to replace.
+    /// Takes over the verification guards, announced batches and purges of `original`, which this complete copy is about to replace.
     #[doc(hidden)]
     pub fn succeed(&self, original: &Log, now: i64) -> Result<(), Error> {
         let in_flight = original.producer_state(now)?.in_flight;
         self.producers_of(&mut *self.writer()?, now)?.in_flight = in_flight;
-        Ok(())
+        let marks = original.marks()?;
+        self.update_marks(|it| *it = marks)
     }
 
     /// The number of producer ids in memory. It is 0 until the producer state is loaded. Takes no lock.

@@ -108,7 +108,8 @@ impl Log {
             if slice.found {
                 return Ok(slice);
             }
-            // Compaction has left no batch between here and the next segment.
+            // There is no batch between here and the next segment.
+            self.check_end(&slice.segment, next)?;
             from = next;
         }
     }
@@ -317,6 +318,22 @@ impl Slice {
 
     pub fn is_empty(&self) -> bool {
         self.size == 0
+    }
+
+    /// The slice without the batches from the one with `offset` on. The first batch stays.
+    #[doc(hidden)]
+    pub fn before(self, offset: i64) -> Result<Slice, Error> {
+        let size = match self.segment.locate(offset, self.segment.size()) {
+            Ok(Some(batch)) if batch.position <= self.position => batch.size,
+            Ok(Some(batch)) => size_of_range(&(self.position..batch.position)),
+            // The reader may not need the damaged batch.
+            Ok(None) | Err(Error::Corrupt { .. }) => self.size,
+            Err(err) => return Err(err),
+        };
+        Ok(Slice {
+            size: size.min(self.size),
+            ..self
+        })
     }
 
     /// The slice up to its first corrupt batch, for a caller that sends the bytes without reading them.

@@ -10,12 +10,12 @@
 mod anew;
 mod copy;
 
-use std::{slice, sync::atomic::Ordering};
+use std::{ops::Range, slice, sync::atomic::Ordering};
 
 use protocol::batch::{Batch, Header};
 
 use self::copy::Copy;
-use super::{Findings, Log, Writer, first_gap};
+use super::{Findings, Log, Purges, Writer, first_gap};
 use crate::{
     aborted::Aborts,
     checkpoint,
@@ -27,6 +27,9 @@ use crate::{
     recovery::SNAPSHOT,
 };
 
+/// A repair fetches so much damage a first time to choose a replica, before it copies the segment.
+const TRIAL_BYTES_MAX: u64 = 1 << 20;
+
 /// Another copy of a log's records.
 #[doc(hidden)]
 pub trait Replica {
@@ -35,6 +38,19 @@ pub trait Replica {
     /// # Errors
     /// [`Unrepaired::NoCopy`] if it lacks them too, or [`Unrepaired::Unavailable`].
     fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired>;
+
+    /// As [`Self::fetch`]. After the first batch, it may leave out those beyond `offsets`.
+    fn fetch_range(&self, offsets: Range<i64>) -> Result<Vec<Batch>, Unrepaired> {
+        self.fetch(offsets.start)
+    }
+
+    /// `None` if it does not tell them, as Apache Kafka.
+    ///
+    /// # Errors
+    /// [`Unrepaired::Unavailable`].
+    fn purges(&self) -> Result<Option<Purges>, Unrepaired> {
+        Ok(None)
+    }
 
     /// `None` if it does not send the state, as Apache Kafka.
     ///
@@ -81,6 +97,23 @@ impl Log {
         now: i64,
         pace: Pace<'_>,
     ) -> Result<(), Unrepaired> {
+        let outcome = match self.patch_segment(findings, replicas, now, pace) {
+            Err(Unrepaired::Compacted) => self.copy_from_any(replicas, now, pace),
+            outcome => outcome,
+        };
+        outcome.map_err(|reason| match findings.is_file_changed() {
+            true => Unrepaired::Stale,
+            false => reason,
+        })
+    }
+
+    fn patch_segment(
+        &self,
+        findings: &Findings,
+        replicas: &[&dyn Replica],
+        now: i64,
+        pace: Pace<'_>,
+    ) -> Result<(), Unrepaired> {
         let (segment, sources) = (&findings.segment, slice::from_ref(&findings.segment));
         if !self.still_has(sources, findings.truncations) {
             return Err(Unrepaired::Stale);
@@ -91,10 +124,7 @@ impl Log {
                 self.find_patch(findings, it, replicas)?,
             ))
         });
-        let mut patches = match patches.collect::<Result<Vec<_>, _>>() {
-            Err(Unrepaired::Compacted) => return self.copy_from_any(replicas, now, pace),
-            patches => patches?.into_iter(),
-        };
+        let mut patches = patches.collect::<Result<Vec<_>, Unrepaired>>()?.into_iter();
         let _no_compaction = self.keep_from_compaction();
         self.close_segment(segment.base_offset, now)?;
         let (_, size, expected) = self
@@ -148,7 +178,7 @@ impl Log {
         if let Some(producers) = &deleted_state {
             self.store_deleted_state(findings, producers, now)?;
         }
-        copy.finish(findings.truncations, None)?;
+        copy.finish(findings.truncations)?;
         let (own, copied) = (self.producer_state(now)?, &copy.aborts.producers);
         let is_wrong = own.has_ended_in(copied, expected.end_offset)
             || deleted_state
@@ -241,14 +271,49 @@ impl Log {
         }
         let mut reason = Unrepaired::NoCopy;
         for replica in replicas {
-            match self.fetch_patch(findings, damage, *replica, |_| Ok(())) {
+            match self.try_patch(findings, damage, *replica) {
                 Ok(()) => return Ok(Patch::From(*replica)),
                 Err(Unrepaired::NoCopy) => (),
                 Err(_) if matches!(reason, Unrepaired::Compacted) => (),
                 Err(other) => reason = other,
             }
         }
+        if matches!(reason, Unrepaired::NoCopy)
+            && damage.positions.is_empty()
+            && !self.may_have_gaps(findings.base_offset())?
+            && replicas.iter().any(|it| skips(*it, &damage.offsets))
+        {
+            // Another program has compacted the log, before its cleanup policy was changed.
+            self.note_compacted(damage.offsets.end, 0)?;
+            return Err(Unrepaired::Stale);
+        }
         Err(reason)
+    }
+
+    /// Whether the replica has the batches. Of a hole or of large damage only the first is tried, so that they are not fetched twice.
+    fn try_patch(
+        &self,
+        findings: &Findings,
+        damage: &Damage,
+        replica: &dyn Replica,
+    ) -> Result<(), Unrepaired> {
+        let size = damage.positions.end - damage.positions.start;
+        if (1..=TRIAL_BYTES_MAX).contains(&size) {
+            return self.fetch_patch(findings, damage, replica, |_| Ok(()));
+        }
+        let compact = self.config().compact;
+        let has_gaps = compact && self.may_have_gaps(findings.base_offset())?;
+        if has_gaps && size == 0 {
+            // Nothing tells which of the replica's batches this log had.
+            return Err(Unrepaired::Compacted);
+        }
+        let offset = damage.offsets.start.max(self.start_offset());
+        match replica.fetch_range(offset..offset + 1)?.first() {
+            None => Err(Unrepaired::Unavailable),
+            Some(first) if has_gaps || first.header().base_offset <= offset => Ok(()),
+            Some(_) if compact => Err(Unrepaired::Compacted),
+            Some(_) => Err(Unrepaired::NoCopy),
+        }
     }
 
     /// The batch and the checkpoint name different epochs. The checkpoint is right unless a replica in sync agrees with the batch.
@@ -289,10 +354,11 @@ impl Log {
         mut take: impl FnMut(&Batch) -> Result<(), Unrepaired>,
     ) -> Result<(), Unrepaired> {
         let (mut floor, end) = (damage.offsets.start, damage.offsets.end);
-        let (mut offset, mut size, mut is_compacted) =
-            (floor.max(self.start_offset()), 0, self.config().compact);
+        let (mut offset, mut size) = (floor.max(self.start_offset()), 0);
+        let mut is_compacted =
+            self.config().compact && self.may_have_gaps(findings.base_offset())?;
         while offset < end {
-            let mut batches = replica.fetch(offset)?;
+            let mut batches = replica.fetch_range(offset..end)?;
             let next = batches.last().map(|it| it.header().next_offset());
             let next = next
                 .filter(|it| offset < *it)
@@ -332,4 +398,13 @@ fn producer_state_of_any(replicas: &[&dyn Replica]) -> Result<Option<Producers>,
         }
     }
     outcome
+}
+
+/// Whether the replica is in sync, and leads its readers past all of these offsets.
+fn skips(replica: &dyn Replica, offsets: &Range<i64>) -> bool {
+    let is_beyond = |it: &Batch| offsets.end <= it.header().base_offset;
+    replica.is_in_sync()
+        && replica
+            .fetch(offsets.start)
+            .is_ok_and(|batches| batches.first().is_some_and(is_beyond))
 }

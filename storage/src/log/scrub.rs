@@ -4,15 +4,21 @@
 
 mod indexes;
 
-use std::{num::NonZero, ops::Range, path::PathBuf, slice, sync::Arc};
+use std::{
+    num::NonZero,
+    ops::Range,
+    path::PathBuf,
+    slice,
+    sync::{Arc, atomic::Ordering},
+};
 
 use self::indexes::{IndexCheck, has_all_aborted};
-use super::Log;
+use super::{Log, holes::End};
 use crate::{
     aborted::Aborts,
     compaction::{Flow, Pace},
     error::Error,
-    files::file_name,
+    files::{file_name, read_small},
     mutex::lock,
     producers::Producers,
     read::{Damage, Expected, Part, Walk},
@@ -31,6 +37,9 @@ pub struct Findings {
     pub(super) truncations: u64,
     pub(super) expected: Expected,
     pub(super) damages: Vec<Damage>,
+    /// The segment's size, and when its file was last changed before the check.
+    size: u64,
+    modified: Option<i64>,
     /// The segment or one of its indexes, if it needs [`Log::repair`].
     pub damaged_file: Option<PathBuf>,
     /// Damaged files that the check has made again.
@@ -50,6 +59,11 @@ impl Findings {
             // A hint.
             let _ = NonZero::new(self.segment.size()).map(|size| file.release(size));
         }
+    }
+
+    /// Whether another program has written the file since the check, as an operator does who restores it.
+    pub(super) fn is_file_changed(&self) -> bool {
+        self.size == self.segment.size() && self.modified != modified(&self.segment)
     }
 
     /// The offsets whose records cannot be read.
@@ -81,6 +95,11 @@ impl Log {
         Vec::from_iter(std::mem::take(&mut *lock(&self.place.suspects)))
     }
 
+    /// True once if the log has ended below its recovery point when it was opened.
+    pub fn take_lost_end(&self) -> bool {
+        self.has_lost_end.swap(false, Ordering::Relaxed)
+    }
+
     /// Checks the segment with this base offset. It reads past the page cache, and an unreadable sector counts as damage. `None` if
     /// `pace` has stopped it, or if the segment has left the log or was truncated.
     pub fn check(
@@ -90,11 +109,13 @@ impl Log {
         pace: Pace<'_>,
     ) -> Result<Option<Findings>, Error> {
         let truncations = self.writer()?.truncations;
+        self.reopen_if_damaged(base_offset);
         let Some((segment, size, expected)) = self.segment_at(base_offset) else {
             return Ok(None);
         };
         let is_closed =
             self.view().segments.range(base_offset..).nth(1).is_some() && size == segment.size();
+        let modified = modified(&segment);
         let is_current = || self.still_has(slice::from_ref(&segment), truncations);
         let mut rebuilt_files = Vec::from_iter(self.check_snapshot(base_offset, now)?);
         let mut aborts = self.aborts_from(&segment, now)?;
@@ -141,13 +162,18 @@ impl Log {
             return Ok(None);
         }
         let first_base = self.view().first_base_offset();
-        let offsets = indexes.next_offset..expected.end_offset;
-        if damages.is_empty()
-            && !is_compacted
-            && !offsets.is_empty()
-            && indexes.damaged(&segment).is_some()
+        if indexes.has_gaps && damages.is_empty() {
+            // Another program has compacted this log, or the one that it has copied.
+            self.note_compacted(expected.end_offset, 0)?;
+        }
+        let end = End {
+            offset: indexes.next_offset,
+            max_timestamp: indexes.max_timestamp,
+        };
+        if is_closed
+            && damages.last().is_none_or(|it| it.positions.end < size)
+            && let Some(offsets) = self.hole_after(&segment, end, expected.end_offset)?
         {
-            // The indexes know of batches beyond the end of the file.
             damages.push(Damage {
                 positions: size..size,
                 offsets,
@@ -164,14 +190,48 @@ impl Log {
         if damaged_file.is_some() {
             segment.unchecked.reset(size);
         }
+        let was_damaged = (segment.is_damaged).swap(damaged_file.is_some(), Ordering::Relaxed);
+        if was_damaged && damaged_file.is_none() {
+            self.repair_count.fetch_add(1, Ordering::Relaxed);
+        }
         Ok(Some(Findings {
             segment,
             truncations,
             expected,
             damages,
+            size,
+            modified,
             damaged_file,
             rebuilt_files,
         }))
+    }
+
+    /// An operator may have put a good file in the place of a damaged one, which is another inode and may be longer.
+    fn reopen_if_damaged(&self, base_offset: i64) {
+        let _no_change = self.removing();
+        let segments = Vec::from_iter(
+            self.view()
+                .segments
+                .range(base_offset..)
+                .take(2)
+                .map(|(_, it)| Arc::clone(it)),
+        );
+        let is_meant = |it: &&Arc<Segment>| {
+            it.base_offset == base_offset && it.is_damaged.load(Ordering::Relaxed)
+        };
+        let Some(segment) = segments.first().filter(is_meant) else {
+            return;
+        };
+        segment.close();
+        *lock(&segment.huge_damaged) = (0, 0);
+        let size = self.place.disk().size(&segment.log.path(&self.place));
+        if let Ok(size) = size
+            && 1 < segments.len()
+            && segment.size() < size
+        {
+            segment.unchecked.reset(size);
+            segment.set_size(size);
+        }
     }
 
     /// The segment with this base offset, its size, and what is expected of so many of its bytes.
@@ -186,14 +246,21 @@ impl Log {
         Some((Arc::clone(segment), segment.size(), expected))
     }
 
-    /// Returns the path of the producer snapshot at this offset, if it was damaged and has been made again.
+    /// Makes the producer snapshot at this offset again if it is not whole. Returns its path if the disk is to blame. Snapshots are not
+    /// synced, so a power cut may tear one.
     fn check_snapshot(&self, offset: i64, now: i64) -> Result<Option<PathBuf>, Error> {
         let _no_change = self.removing();
-        if !self.writer()?.snapshots.contains(&offset) || self.read_snapshot(offset)?.is_some() {
+        if !self.writer()?.snapshots.contains(&offset) {
+            return Ok(None);
+        }
+        let name = file_name(offset, SNAPSHOT);
+        let read = |path: &_| read_small(self.place.disk(), path);
+        let bytes = self.place.at("read", &name, read)?.unwrap_or_default();
+        if Producers::decode(&bytes).is_ok() {
             return Ok(None);
         }
         self.ensure_snapshot(offset, now)?;
-        Ok(Some(self.place.path(&file_name(offset, SNAPSHOT))))
+        Ok((!Producers::is_torn(&bytes)).then(|| self.place.path(&name)))
     }
 
     /// Begins with the transactions that are open where the segment begins.
@@ -232,4 +299,10 @@ impl Log {
         self.place.suspect(offsets.end);
         self.write_epochs(&mut writer).map(|()| true)
     }
+}
+
+/// `None` if the file is missing. That is damage here, and no failure of the directory.
+fn modified(segment: &Segment) -> Option<i64> {
+    let place = &segment.place;
+    place.disk().modified(&segment.log.path(place)).ok()
 }

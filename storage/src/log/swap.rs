@@ -19,8 +19,6 @@ pub(super) struct Swap<'a> {
     pub(super) copies: &'a [Arc<Segment>],
     /// [`Log::truncations`] before the sources were read.
     pub(super) truncations: u64,
-    /// The copies may lack tombstones or markers below this offset.
-    pub(super) purged_end: Option<i64>,
 }
 
 impl Log {
@@ -94,9 +92,6 @@ impl Log {
         }
         view.segments
             .extend(copies.iter().map(|it| (it.base_offset, Arc::clone(it))));
-        if let Some(end) = swap.purged_end {
-            view.purges.add(end);
-        }
         view.assert_invariants();
         drop(view);
         let at = self.removal_time(now);

@@ -109,6 +109,7 @@ impl Log {
         self.load_producers(now)?;
         let state = self.state_at(local.next_offset, now)?;
         let segment = self.segment_of(local)?;
+        self.check_end(&segment, local.next_offset)?;
         let (place, volume) = (&self.place, &self.place.volume);
         let read = |handle: &Handle| {
             let bytes = handle.ask("read", place, |path| {

@@ -100,7 +100,7 @@ impl Log {
     }
 
     /// The caller holds `removing`: a compaction that has just looked at a segment must find its files.
-    fn remove_due(&self, now: i64) -> Result<(), Error> {
+    pub(super) fn remove_due(&self, now: i64) -> Result<(), Error> {
         let mut writer = self.writer()?;
         let due = take_due(&mut writer, now);
         self.remove_stale_snapshots(writer)?;
@@ -170,6 +170,13 @@ impl Log {
         };
         // An active segment that is next is rolled, so that it can be copied.
         reasons.truncate(allowed + 1);
+        // Nothing tells the size or the age of what an emptied segment had, so it goes only together with the next one.
+        while let Some(last) = reasons.len().checked_sub(1)
+            && let (segment, 0) = &segments[last]
+            && self.hole(segment, candidates[last].end_offset)?.is_some()
+        {
+            reasons.pop();
+        }
         if reasons.is_empty() {
             return Ok(0);
         }

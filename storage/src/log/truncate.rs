@@ -12,6 +12,7 @@ use crate::{
     recovery::{
         SNAPSHOT,
         copies::{self, Part},
+        remove_epochs,
     },
     segment::{Active, Segment},
 };
@@ -38,7 +39,7 @@ impl Log {
                 .next_back()
                 .map(|(_, it)| Arc::clone(it));
             let Some(floor) = floor else { return Ok(None) };
-            let (size, end) = cut_point(&floor, to)?;
+            let (size, end) = self.cut_point(&floor, to)?;
             let goes_on = self.start_offset() < end;
             Ok(goes_on
                 .then(|| self.keep(&floor, Part::From(size), now))
@@ -96,7 +97,7 @@ impl Log {
             self.start_over(&mut writer, to, &Producers::default(), keep, now)?;
             return Ok(to);
         };
-        let (size, end) = cut_point(&floor, to)?;
+        let (size, end) = self.cut_point(&floor, to)?;
         if end <= start_offset {
             // Nothing is left that anybody may read; of a batch that the start offset is inside of,
             // the part above it is gone too.
@@ -141,12 +142,17 @@ impl Log {
             .truncate(&self.place, |entry| keeps(entry.relative_offset))?;
         floor.truncate_aborted(end)?;
         floor.reread_newest(size)?;
+        let ends_in_gap = floor.damage_start(end)?.1 < end;
         writer.unsynced.retain(|other| !Arc::ptr_eq(other, &floor));
         writer.active = Active::resume(floor, &self.config(), now);
         writer.next_offset = end;
         self.forget_unflushed(&writer);
         self.forget_producers(&mut writer, end)?;
         self.write_epochs(&mut writer)?;
+        self.note_truncated(end)?;
+        if ends_in_gap {
+            self.note_compacted(end, 0)?;
+        }
         Ok(end)
     }
 
@@ -208,6 +214,9 @@ impl Log {
             volume.set_start_offset(&self.name(), new_start, 0, new_start);
             volume.write_start_offsets()?;
         }
+        if self.latest_epoch().is_some() {
+            remove_epochs(&self.place)?;
+        }
         let segments: Vec<_> = self.view().segments.values().cloned().collect();
         for segment in &segments {
             keep(segment);
@@ -244,23 +253,33 @@ impl Log {
         // The log may skip an announced batch, and would then refuse its successors.
         writer.in_flight = None;
         self.write_epochs(writer)?;
+        self.note_truncated(new_start)?;
         // Written at once: a start offset above the end would cost what is appended now.
         self.note_start_offset();
         self.place.volume.write_positions()
     }
-}
 
-/// The size and the end offset that a segment has when it is cut at `to`.
-fn cut_point(floor: &Segment, to: i64) -> Result<(u64, i64), Error> {
-    Ok(match floor.locate(to, floor.size()) {
-        Ok(Some(located)) => {
-            let header = floor.walk(located.position, floor.size(), 0, |walk| walk.next())?;
-            let end = header.map_or(to, |(_, header)| header.base_offset.min(to));
-            (located.position, end)
-        }
-        Ok(None) => (floor.size(), to),
-        // What is damaged goes too: the leader has it.
-        Err(Error::Corrupt { .. }) => floor.damage_start(to)?,
-        Err(err) => return Err(err),
-    })
+    /// The size and the end offset that a segment has when it is cut at `to`.
+    fn cut_point(&self, floor: &Segment, to: i64) -> Result<(u64, i64), Error> {
+        Ok(match floor.locate(to, floor.size()) {
+            Ok(Some(located)) => {
+                let header = floor.walk(located.position, floor.size(), 0, |walk| walk.next())?;
+                let end = header.map_or(to, |(_, header)| header.base_offset.min(to));
+                (located.position, end)
+            }
+            // What is damaged or missing goes too: the leader has it.
+            Ok(None) => {
+                let next = self
+                    .view()
+                    .segments
+                    .range(to + 1..)
+                    .next()
+                    .map(|(it, _)| *it);
+                let hole = self.hole(floor, next.unwrap_or(to))?;
+                (floor.size(), hole.map_or(to, |it| it.start))
+            }
+            Err(Error::Corrupt { .. }) => floor.damage_start(to)?,
+            Err(err) => return Err(err),
+        })
+    }
 }

@@ -15,6 +15,7 @@ use super::{Producer, Producers, Remembered};
 const VERSION: i16 = 1;
 const CRC_END: usize = 6;
 const TRAILER: &[u8] = b"SRD1";
+const SECTOR: usize = 512;
 
 impl Producers {
     /// Encodes the state as a `.snapshot` file.
@@ -49,7 +50,17 @@ impl Producers {
 
     /// Decodes a `.snapshot` file, with or without the trailer.
     pub fn decode(bytes: &[u8]) -> Result<Producers, &'static str> {
-        let mut reader = Reader(bytes);
+        Self::parse(Reader::checked(bytes)?)
+    }
+
+    /// Whether a file that cannot be decoded looks as a power cut leaves one: it ends early, or a sector was never written.
+    pub(crate) fn is_torn(bytes: &[u8]) -> bool {
+        let is_blank = |sector: &[u8]| sector.iter().all(|it| *it == 0);
+        let content = bytes.get(CRC_END..).unwrap_or_default();
+        bytes.chunks(SECTOR).any(is_blank) || Self::parse(Reader(content)).is_err()
+    }
+
+    fn parse(mut reader: Reader<'_>) -> Result<Producers, &'static str> {
         let mut entries = reader.entries()?;
         let mut producers = Producers::default();
         if let Some(mut trailer) = reader.0.strip_prefix(TRAILER).map(Reader) {
@@ -88,7 +99,7 @@ impl Producers {
 
 /// The producers in Apache Kafka's part of a `.snapshot` file with their ids, in the file's order. Each has only its last batch.
 pub fn decode_snapshot(bytes: &[u8]) -> Result<Vec<(i64, Producer)>, &'static str> {
-    Reader(bytes).entries()
+    Reader::checked(bytes)?.entries()
 }
 
 fn encode_batch(batch: &Remembered, bytes: &mut Vec<u8>) {
@@ -101,15 +112,21 @@ fn encode_batch(batch: &Remembered, bytes: &mut Vec<u8>) {
 /// The unread rest of a snapshot.
 struct Reader<'a>(&'a [u8]);
 
-impl Reader<'_> {
-    /// Checks the whole file, and reads Apache Kafka's part.
-    fn entries(&mut self) -> Result<Vec<(i64, Producer)>, &'static str> {
-        if self.i16()? != VERSION {
+impl<'a> Reader<'a> {
+    /// Checks the whole file, and begins after its CRC.
+    fn checked(bytes: &'a [u8]) -> Result<Self, &'static str> {
+        let mut reader = Self(bytes);
+        if reader.i16()? != VERSION {
             return Err("the snapshot's version is unknown");
         }
-        if u32::from_be_bytes(self.take()?) != crc32c::crc32c(self.0) {
+        if u32::from_be_bytes(reader.take()?) != crc32c::crc32c(reader.0) {
             return Err("the snapshot's CRC is wrong");
         }
+        Ok(reader)
+    }
+
+    /// Reads Apache Kafka's part.
+    fn entries(&mut self) -> Result<Vec<(i64, Producer)>, &'static str> {
         (0..self.i32()?).map(|_| self.entry()).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{SNAPSHOT, copies};
+use super::{MARKS, SNAPSHOT, copies};
 use crate::{
     disk::Mode,
     error::Error,
@@ -15,6 +15,7 @@ pub(super) struct Names {
     pub(super) snapshots: BTreeSet<i64>,
     /// Copies of what was cut off once.
     pub(super) copies: Vec<String>,
+    pub(super) has_marks: bool,
     indexes: BTreeSet<(i64, &'static str)>,
 }
 
@@ -37,6 +38,7 @@ impl Names {
             logs: BTreeSet::new(),
             snapshots: BTreeSet::new(),
             copies: Vec::new(),
+            has_marks: names.iter().any(|it| it == MARKS),
             indexes: BTreeSet::new(),
         };
         for name in &names {

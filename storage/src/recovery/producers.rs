@@ -79,13 +79,13 @@ fn replay(
     now: i64,
 ) -> Result<bool, Error> {
     let size = segment.size();
+    segment.was_replayed.store(true, Ordering::Relaxed);
     let start = match segment.locate(offsets.start, size) {
         Ok(Some(located)) => located.position,
         Ok(None) => return Ok(false),
         Err(Error::Corrupt { position, .. }) => position,
         Err(err) => return Err(err),
     };
-    segment.was_replayed.store(true, Ordering::Relaxed);
     let mut created = false;
     segment.walk(start, size, 4096, |walk| {
         let pass = |walk: &mut Walk<'_>| {

@@ -93,7 +93,8 @@ impl Segment {
         found: &mut Vec<Aborted>,
     ) -> Result<bool, Error> {
         let Some(file) = self.open_aborted()? else {
-            return Ok(false);
+            // Checksums without their entries show that the index was removed.
+            return self.aborted().map(|_| false);
         };
         let checksums = self.open_checksums()?;
         let done = aborted::within(
@@ -129,10 +130,12 @@ impl Segment {
 
     /// Writes the aborted transactions of a rewritten segment, all at once.
     pub(crate) fn set_aborted(&self, entries: &[Aborted]) -> Result<(), Error> {
-        match entries.is_empty() {
-            true => Ok(()),
-            false => self.write_aborted(0, entries),
+        if entries.is_empty() {
+            return Ok(());
         }
+        self.write_aborted(0, entries)?;
+        // Recovery does not make them again for a compacted segment, so a torn one would count as damage.
+        self.sync_file(&self.txn_checksums)
     }
 
     /// Forgets aborted transactions whose marker is at or after `end`.

@@ -25,6 +25,8 @@ pub(crate) struct Active {
     pub(crate) size: u64,
     bytes_since_index: u64,
     bytes_since_spill: u64,
+    /// The entry for the last batch of a compacted log, unless the index has it. Sealing adds it, so that a cut of the file shows.
+    last_entry: Option<OffsetEntry>,
     /// The largest time of the first batch: rolling by age counts from it. Read when first needed.
     first_timestamp: Option<i64>,
     created: i64,
@@ -88,6 +90,7 @@ impl Active {
             size: segment.size(),
             bytes_since_index: 0,
             bytes_since_spill: 0,
+            last_entry: None,
             first_timestamp: None,
             created: now,
             is_resumed: 0 < segment.size(),
@@ -192,17 +195,21 @@ impl Active {
             newest = (header.max_timestamp, last_offset);
             segment.set_newest(newest);
         }
-        if self.bytes_since_index > u64::from(config.index_interval_bytes)
-            && let Ok(relative_offset) = i32::try_from(last_offset - segment.base_offset)
+        self.last_entry = None;
+        if let Ok(relative_offset) = i32::try_from(last_offset - segment.base_offset)
             && let Ok(position) = i32::try_from(self.size)
         {
             let entry = OffsetEntry {
                 relative_offset,
                 position,
             };
-            segment.offsets.push(place, entry)?;
-            self.index_newest(newest)?;
-            self.bytes_since_index = 0;
+            if self.bytes_since_index > u64::from(config.index_interval_bytes) {
+                segment.offsets.push(place, entry)?;
+                self.index_newest(newest)?;
+                self.bytes_since_index = 0;
+            } else if config.compact && 0 < position {
+                self.last_entry = Some(entry);
+            }
         }
         self.bytes_since_index += header.size as u64;
         self.bytes_since_spill += header.size as u64;
@@ -248,6 +255,11 @@ impl Active {
             let place = &self.segment.place;
             let done = log.get(place)?.set_size(self.size);
             log.done(place, "truncate", done)?;
+        }
+        if let Some(entry) = self.last_entry.take()
+            && self.segment.offsets.last(&self.segment.place)? != Some(entry)
+        {
+            self.segment.offsets.push(&self.segment.place, entry)?;
         }
         // The last entry of a time index is the segment's largest timestamp.
         self.index_newest(self.segment.newest()?)?;

@@ -17,7 +17,7 @@ use storage::{
     directory::Directory,
     disk::{Mode, write_all},
     error::Error,
-    log::{Log, Replica, Unrepaired},
+    log::{Log, Purges, Replica, Unrepaired},
     producers::Producers,
 };
 
@@ -29,6 +29,13 @@ use crate::{
 
 const ROOT: &str = "/data";
 const NAME: &str = "t-0";
+
+const SETTINGS: Settings = Settings {
+    map_bytes: 1 << 16,
+    map_load_factor: 0.9,
+    buffer_bytes: 1 << 12,
+    decompressed_max: 1 << 16,
+};
 
 /// One replica's disk, with its open log.
 struct Node {
@@ -360,6 +367,197 @@ fn a_crash_at_any_step_of_a_repair_leaves_the_old_log_or_the_new_one() {
 }
 
 #[test]
+fn a_copy_in_place_goes_on_after_a_crash_at_any_step() {
+    let leader = Node::filled(compacted()).compact(4);
+    let purges = leader.log.purges().unwrap();
+    let old = Node::filled(compacted()).truncated(purges.cleaned_end);
+    let mut wanted = read(&leader.log);
+    wanted.split_off(&purges.cleaned_end);
+    let copy =
+        |node: &Node| (node.log).copy_in_place(&leader, purges, NOW, &mut |_| Flow::Continue);
+    assert!(old.log.would_miss(purges, 0).unwrap());
+    for step in 0.. {
+        let node = old.restarted(|_| ());
+        node.disk.fail_in(step / 2, Fault::Die);
+        let has_ended = copy(&node).is_ok();
+        node.disk.kill();
+        let disk = node.disk.copy();
+        [FaultyDisk::restart, FaultyDisk::lose_power][usize::from(step % 2 == 1)](&disk);
+        let node = Node::open(disk, compacted());
+        assert_eq!(scrub(&node.log, &[]).unwrap(), 0, "step {step}");
+        if node.log.would_miss(purges, 0).unwrap() {
+            assert!(!has_ended);
+            copy(&node).unwrap();
+        }
+        assert_eq!(read(&node.log), wanted, "step {step}");
+        if has_ended {
+            assert!(60 < step);
+            break;
+        }
+    }
+}
+
+#[test]
+fn a_copy_covers_only_the_purges_that_its_source_had_compacted_in_that_history() {
+    let leader = Node::filled(compacted()).compact(4);
+    let purges = leader.log.purges().unwrap();
+    let node = Node::filled(compacted()).truncated(purges.cleaned_end);
+    let copied = (node.log).copy_in_place(&leader, purges, NOW, &mut |_| Flow::Continue);
+    copied.unwrap();
+    let would_miss = |end_offset, end_epoch| {
+        let later = Purges {
+            end_offset,
+            end_epoch,
+            ..purges
+        };
+        node.log.would_miss(later, 0).unwrap()
+    };
+    assert!(!would_miss(purges.cleaned_end, purges.latest_epoch));
+    assert!(would_miss(purges.cleaned_end + 1, purges.latest_epoch));
+    assert!(would_miss(purges.cleaned_end, purges.latest_epoch + 1));
+}
+
+#[test]
+fn a_copy_from_a_leader_that_has_compacted_less_never_brings_back_a_deleted_key() {
+    let (old, leader) = (
+        Node::filled(compacted()).compact(4),
+        Node::filled(compacted()),
+    );
+    let purges = leader.log.purges().unwrap();
+    for step in 0.. {
+        let node = old.restarted(|_| ());
+        node.disk.fail_in(step, Fault::Die);
+        let copied = (node.log).copy_in_place(&leader, purges, NOW, &mut |_| Flow::Continue);
+        node.disk.kill();
+        let node = node.restarted(|_| ());
+        assert_eq!(content(&node.log), content(&old.log), "step {step}");
+        if copied.is_ok() {
+            break;
+        }
+    }
+}
+
+#[test]
+fn no_crash_makes_deleted_segments_look_lost() {
+    let old = Node::filled(Config {
+        retention_ms: 1000,
+        ..small()
+    });
+    let deletions: [fn(&Log) -> bool; 2] = [
+        |log| log.truncate_fully(1000, NOW).is_ok(),
+        |log| log.retain(log.end_offset(), NOW + 2000).is_ok(),
+    ];
+    for delete in deletions {
+        for step in 0.. {
+            let node = old.restarted(|_| ());
+            node.disk.fail_in(step / 2, Fault::Die);
+            let has_ended = delete(&node.log);
+            node.disk.kill();
+            let disk = node.disk.copy();
+            [FaultyDisk::restart, FaultyDisk::lose_power][usize::from(step % 2 == 1)](&disk);
+            let node = Node::open(disk, small());
+            let start = node.log.start_offset();
+            node.log.restore_lost_start(NOW).unwrap();
+            assert_eq!(node.log.start_offset(), start, "step {step}");
+            if has_ended && step % 2 == 1 {
+                break;
+            }
+        }
+    }
+}
+
+#[test]
+fn retention_deletes_an_emptied_segment_only_together_with_the_next() {
+    let good = Node::filled(Config {
+        retention_ms: 1000,
+        ..small()
+    });
+    let node = good.restarted(|disk| {
+        let file = disk.disk().open(&good.files("log")[0], Mode::Open).unwrap();
+        file.set_size(0).unwrap();
+    });
+    let end = node.log.end_offset();
+    assert_eq!(node.log.retain(end, NOW).unwrap(), 0);
+    assert_eq!(node.log.retain(end, NOW + 2000).unwrap(), 3);
+}
+
+#[test]
+fn a_gap_that_a_replica_in_sync_serves_too_is_no_damage() {
+    let good = Node::filled(small());
+    let without_segment =
+        || good.restarted(|disk| disk.disk().remove_file(&good.files("log")[1]).unwrap());
+    let (node, other) = (without_segment(), without_segment());
+    assert!(matches!(
+        scrub(&node.log, &[&other]),
+        Err(Unrepaired::NoCopy)
+    ));
+    other.log.accept_lost_segments().unwrap();
+    assert!(matches!(
+        scrub(&node.log, &[&other]),
+        Err(Unrepaired::Stale)
+    ));
+    assert_eq!(scrub(&node.log, &[]).unwrap(), 0);
+    assert_eq!(read(&node.log), read(&other.log));
+}
+
+#[test]
+fn purges_survive_a_restart_and_a_compaction_by_another_program_counts_as_one() {
+    let marks = Path::new(ROOT)
+        .join(NAME)
+        .join("sordini-compaction-checkpoint");
+    let purged_end = |node: &Node| node.log.purges().unwrap().end_offset;
+    let (once, often) = (
+        Node::filled(compacted()).compact(1),
+        Node::filled(compacted()).compact(4),
+    );
+    assert_eq!(purged_end(&once.restarted(FaultyDisk::lose_power)), 0);
+    assert!(0 < purged_end(&often));
+    assert_eq!(
+        purged_end(&often.restarted(FaultyDisk::lose_power)),
+        purged_end(&often)
+    );
+    let cleaned = once.directory.cleaned_offset(NAME).unwrap();
+    assert_eq!(purged_end(&once.with_flip(&marks, 2, 0)), cleaned);
+    let foreign = once.restarted(|disk| disk.disk().remove_file(&marks).unwrap());
+    assert_eq!(purged_end(&foreign), cleaned);
+}
+
+#[test]
+fn no_reader_and_no_compaction_passes_a_segment_that_was_cut_between_two_batches() {
+    for (config, rounds) in [
+        (small(), 0),
+        (compacted(), 0),
+        (compacted(), 1),
+        (compacted(), 4),
+    ] {
+        let good = Node::filled(config).compact(rounds);
+        let path = &good.files("log")[0];
+        for (size, header) in headers(&good.bytes(path)) {
+            let case = format!("{rounds} compactions, offset {}", header.base_offset);
+            let node = good.restarted(|disk| {
+                let file = disk.disk().open(path, Mode::Open).unwrap();
+                file.set_size(size as u64).unwrap();
+            });
+            let error = node
+                .log
+                .read(header.base_offset, 1000, true, i64::MAX)
+                .err();
+            assert!(matches!(error, Some(Error::Corrupt { .. })), "{case}");
+            let dirty = node.log.dirty(None, node.log.end_offset(), NOW).unwrap();
+            let compaction = node
+                .log
+                .compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue);
+            assert!(
+                compaction.is_err() && scrub(&node.log, &[]).is_err(),
+                "{case}"
+            );
+            assert_eq!(scrub(&node.log, &[&good]).expect(&case), 1);
+            assert_eq!(read(&node.log), read(&good.log), "{case}");
+        }
+    }
+}
+
+#[test]
 fn a_sector_that_the_scrub_cannot_read_is_repaired_and_its_directory_stays_online() {
     static IS_BAD: AtomicBool = AtomicBool::new(false);
     let disk = watched(|call, path| match call {
@@ -400,12 +598,6 @@ impl Node {
 
     /// The later rounds remove tombstones and markers.
     fn compact(self, rounds: i64) -> Self {
-        let settings = Settings {
-            map_bytes: 1 << 16,
-            map_load_factor: 0.9,
-            buffer_bytes: 1 << 12,
-            decompressed_max: 1 << 16,
-        };
         for now in NOW..NOW + rounds {
             let dirty = self
                 .log
@@ -416,12 +608,18 @@ impl Node {
                 )
                 .unwrap();
             self.log
-                .compact(&dirty, &settings, now, &mut |_| Flow::Continue)
+                .compact(&dirty, &SETTINGS, now, &mut |_| Flow::Continue)
                 .unwrap();
         }
         assert_eq!(scrub(&self.log, &[]).unwrap(), 0);
         self.directory.close(0).unwrap();
         self
+    }
+
+    fn truncated(self, end: i64) -> Self {
+        let node = self.restarted(|_| ());
+        node.log.truncate(end, NOW).unwrap();
+        node.compact(0)
     }
 
     /// Another node, which starts on a changed copy of the disk.

@@ -12,8 +12,12 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 use network::{peer, peer::Peer, task};
-use protocol::{error::ErrorCode, extensions::tag};
-use storage::{log::first_gap, producers::Producers};
+use protocol::{batch::Batch, error::ErrorCode, extensions::tag};
+use storage::{
+    error::Error as StorageError,
+    log::{Log, first_gap},
+    producers::Producers,
+};
 
 use super::Fetcher;
 use crate::{
@@ -84,31 +88,25 @@ impl Fetcher {
             answer => answer?,
         };
         if let Answer::Records(batches, leader) = &answer
-            && let Some(gap) = first_gap(asked.position.offset, batches)
+            && !batches.is_empty()
             && partition.log().config().compact
-            && let Some(field) = self
-                .request_field(peer, partition, asked, tag::PURGES)
+            && let Some(purge) = self
+                .missed_purge(peer, partition, asked, (batches, leader.high_watermark))
                 .await?
-            && let Some(purge) =
-                LeaderPurge::decode(&field).filter(|it| partition.would_miss(*it, gap))
         {
-            // These batches may be from before the purge.
+            // These batches may be from before the purge. The leader's start offset may make the copy shorter.
             let position = partition.append_fetched(&asked, &[], *leader, now)?;
-            if partition.log().start_offset() == position.offset {
+            if with_log(partition, move |log| log.copy_if_empty(purge.purges)).await? {
                 partition.note_copied_after(purge);
-                return Ok(position);
+            } else {
+                partition.request_copy(purge);
             }
-            partition.request_copy(purge);
-            return Err(FetchError::Later("it has removed tombstones that this replica may lack, which first copies its records anew".to_owned()));
+            return Ok(position);
         }
         let has_records = answer.has_records();
         if has_records && !partition.log().knows_producers() {
             // This reads the log from its last producer snapshot on.
-            let load = move |it: &Partition| {
-                let loaded = it.log().load_producers(now);
-                loaded.map_err(|err| PartitionError::from(err).into())
-            };
-            blocking(partition, load).await?;
+            with_log(partition, move |log| log.load_producers(now)).await?;
         }
         if let Answer::Records(batches, leader) = &answer
             && partition
@@ -125,6 +123,37 @@ impl Fetcher {
             true => blocking(partition, move |it| answer.apply(it, &asked, now)).await,
             false => answer.apply(partition, &asked, now),
         }
+    }
+
+    /// The leader's purge, if the log must be copied before it takes these batches. Otherwise the log has noted what they lack.
+    async fn missed_purge(
+        &self,
+        peer: &mut Peer,
+        partition: &Arc<Partition>,
+        asked: Wanted,
+        (batches, high_watermark): (&[Batch], i64),
+    ) -> Result<Option<LeaderPurge>, FetchError> {
+        let gap = first_gap(asked.position.offset, batches);
+        if gap.is_none()
+            && (partition.is_in_isr() || !with_log(partition, Log::is_behind_its_source).await?)
+        {
+            return Ok(None);
+        }
+        let field = self.request_field(peer, partition, asked, tag::PURGES);
+        let purge = field.await?.and_then(|it| LeaderPurge::decode(&it));
+        let (purges, batches) = (purge.map(|it| it.purges), batches.to_vec());
+        let is_copied = purge.is_some_and(|it| partition.is_copied_after(it));
+        let note = move |log: &Log| {
+            if let Some((purges, gap)) = purges.zip(gap)
+                && !is_copied
+                && log.would_miss(purges, gap)?
+            {
+                return Ok(purge);
+            }
+            log.note_leader(purges, &batches, high_watermark)
+                .map(|()| None)
+        };
+        with_log(partition, note).await
     }
 
     async fn producer_state(
@@ -222,4 +251,13 @@ async fn blocking<T: Send + 'static>(
     let done = task::spawn_blocking(move || work(&partition)).await;
     // Joining fails only if the broker stops.
     done.unwrap_or(Err(FetchError::Here(PartitionError::ShuttingDown)))
+}
+
+/// As [`blocking`], for work on the partition's log.
+async fn with_log<T: Send + 'static>(
+    partition: &Arc<Partition>,
+    work: impl FnOnce(&Log) -> Result<T, StorageError> + Send + 'static,
+) -> Result<T, FetchError> {
+    let work = |it: &Partition| work(&it.log()).map_err(|err| PartitionError::from(err).into());
+    blocking(partition, work).await
 }

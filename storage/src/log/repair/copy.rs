@@ -52,7 +52,7 @@ impl<'a, 'b> Copy<'a, 'b> {
         pace: Pace<'b>,
     ) -> Result<Self, Unrepaired> {
         let (first, ahead) = sources.split_first().ok_or(Unrepaired::Stale)?;
-        check_room(log, first.size())?;
+        check_room(log, sources.iter().map(|it| it.size()).sum())?;
         log.prepare_swap(offsets.end)?;
         let active = Active::create_cleaned(&log.place, first.base_offset, &log.config(), now)?;
         Ok(Self {
@@ -95,12 +95,8 @@ impl<'a, 'b> Copy<'a, 'b> {
         }
     }
 
-    /// Replaces the sources. The arguments are those of [`Swap`].
-    pub(super) fn finish(
-        &mut self,
-        truncations: u64,
-        purged_end: Option<i64>,
-    ) -> Result<(), Unrepaired> {
+    /// Replaces the sources, unless the log has had other `truncations`.
+    pub(super) fn finish(&mut self, truncations: u64) -> Result<(), Unrepaired> {
         self.advance_to(i64::MAX)?;
         self.seal()?;
         let (sources, copies) = (self.sources, &mem::take(&mut self.segments));
@@ -109,7 +105,6 @@ impl<'a, 'b> Copy<'a, 'b> {
                 sources,
                 copies,
                 truncations,
-                purged_end,
             },
             self.now,
         )? {
@@ -170,7 +165,7 @@ impl Drop for Copy<'_, '_> {
     }
 }
 
-fn check_room(log: &Log, size: u64) -> Result<(), Error> {
+pub(super) fn check_room(log: &Log, size: u64) -> Result<(), Error> {
     let volume = &log.place.volume;
     match volume
         .file_system

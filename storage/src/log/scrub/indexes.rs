@@ -21,9 +21,10 @@ pub(super) struct IndexCheck {
     /// `None` if the file is missing.
     offsets: Option<VecDeque<OffsetEntry>>,
     times: Option<VecDeque<TimeEntry>>,
-    /// The first of `offsets` has the position of a batch. Apache Kafka 3 gives it the last offset of several batches.
+    /// The first of `offsets` has the position of a batch. Apache Kafka 3 gives it the offset of the last record in several
+    /// batches, which is not a batch's last offset after a compaction.
     has_position: bool,
-    max_timestamp: i64,
+    pub(super) max_timestamp: i64,
     max_indexed: i64,
     pub(super) next_offset: i64,
     size: u64,
@@ -57,7 +58,9 @@ impl IndexCheck {
             && let Some(entry) = entries.front()
         {
             self.has_position |= u64::try_from(entry.position) == Ok(position);
-            if self.has_position && i64::from(entry.relative_offset) == last {
+            let is_sparse = header.record_count <= header.last_offset_delta;
+            let named = if is_sparse { first } else { last }..=last;
+            if self.has_position && named.contains(&entry.relative_offset.into()) {
                 self.has_position = false;
                 entries.pop_front();
             }
