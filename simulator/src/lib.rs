@@ -122,6 +122,17 @@ pub fn connects(from: Ipv4Addr, to: Ipv4Addr) -> usize {
     kernel::with(|it| it.tcp.connects.get(&(from, to)).copied().unwrap_or(0))
 }
 
+/// Keeps what these hosts write to each other from now on, in place of the earlier ones.
+pub fn tap(hosts: impl IntoIterator<Item = Ipv4Addr>) {
+    let hosts = hosts.into_iter().collect();
+    kernel::with(|it| it.tcp.tapped = hosts);
+}
+
+/// The [tapped](tap) writes since the last call, each with the host that it has gone to.
+pub fn take_traffic() -> Vec<(Ipv4Addr, Vec<u8>)> {
+    kernel::with(|it| std::mem::take(&mut it.tcp.traffic))
+}
+
 /// A hash of which thread has run when.
 pub fn digest() -> u64 {
     kernel::with(|it| it.scheduler.digest)

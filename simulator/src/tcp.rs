@@ -53,6 +53,10 @@ pub(crate) struct Tcp {
     pub(crate) firewalls: BTreeMap<(Ipv4Addr, Ipv4Addr), Duration>,
     /// How many connections each host has begun to each other one.
     pub(crate) connects: BTreeMap<(Ipv4Addr, Ipv4Addr), usize>,
+    /// The hosts whose traffic among each other is kept.
+    pub(crate) tapped: BTreeSet<Ipv4Addr>,
+    /// Each write with the host that it goes to.
+    pub(crate) traffic: Vec<(Ipv4Addr, Vec<u8>)>,
     pub(crate) powered_off: BTreeSet<Ipv4Addr>,
     /// Sockets that may have become ready.
     pub(crate) changed: Vec<SocketId>,
@@ -232,6 +236,10 @@ impl Tcp {
         }
         let size = bytes.len().min(WINDOW - socket.unread_bytes);
         socket.unread_bytes += size;
+        let (from, to) = self.hosts(id);
+        if from != to && self.tapped.contains(&from) && self.tapped.contains(&to) {
+            self.traffic.push((to, bytes[..size].to_vec()));
+        }
         let split = match scheduler.random.random_ratio(1, 20) {
             true => scheduler.random.random_range(0..=size),
             false => size,

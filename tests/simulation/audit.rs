@@ -15,13 +15,13 @@ use tracing::info;
 
 use crate::{
     clients::{
-        self, Client, GROUPS,
+        self, Client, GROUPS, GroupKind, MEMBERS,
         admin::Election,
         consumer::read_all,
-        producer::{produce, write_once},
+        producer::{produce, write_once, write_padded},
     },
-    judge::{Exception, compare_replicas, is_internal, last_roll},
-    setup::{COMPACTED, PLAIN, Partition, TOPICS},
+    judge::{Exception, check_aborted, compare_replicas, is_internal, last_roll},
+    setup::{CHANGELOG, COMPACTED, PLAIN, Partition, TOPICS},
     world::World,
 };
 
@@ -33,6 +33,9 @@ const OPERATOR_DELAY: Duration = Duration::from_secs(30);
 
 /// A transaction that stays open for longer hangs. The clients' timeout is at most a minute.
 const TRANSACTION_MAX: Duration = Duration::from_secs(100);
+
+/// A member that is gone keeps its partitions for the session timeout, and its records for the lock's duration.
+const REDELIVERY_MAX: Duration = Duration::from_secs(150);
 
 pub(crate) struct Auditor {
     client: Client,
@@ -66,7 +69,9 @@ impl Auditor {
     pub(crate) fn create_topics(&mut self, world: &mut World) {
         for (name, partitions) in TOPICS {
             let configs: &[_] = match name {
-                COMPACTED => &[
+                COMPACTED | CHANGELOG => &[
+                    // Compaction would otherwise merge a whole log into one segment.
+                    ("segment.index.bytes", "120"),
                     ("cleanup.policy", "compact"),
                     ("segment.ms", "5000"),
                     ("delete.retention.ms", "10000"),
@@ -83,6 +88,35 @@ impl Auditor {
                 created.ok_or(format!("{name} is not created"))
             });
         }
+    }
+
+    pub(crate) fn prepare_share_group(&mut self, world: &mut World) {
+        if world.setup.group_kind == GroupKind::Share {
+            self.expect(world, now() + RECOVERY_MAX, async |client| {
+                let set = client.share_from_the_start(MEMBERS).await;
+                set.ok_or("the share group is not configured".to_owned())
+            });
+        }
+    }
+
+    /// Writes so many batches of 10 kB to the topic's first partition. No compaction removes more than half of each.
+    pub(crate) fn fill(&mut self, world: &mut World, topic: &str, count: usize) {
+        let partition = Partition::of(&[topic])[0];
+        for _ in 0..count {
+            self.expect(world, now() + RECOVERY_MAX, async |client| {
+                let written = write_padded(client, partition, 2, &[5000]).await;
+                written.ok_or(format!("{partition} takes no write"))
+            });
+        }
+    }
+
+    /// Writes enough small records to repeat each key that does not last.
+    pub(crate) fn overwrite(&mut self, world: &mut World, topic: &str) {
+        let partition = Partition::of(&[topic])[0];
+        self.expect(world, now() + RECOVERY_MAX, async |client| {
+            let written = write_padded(client, partition, 32, &[0]).await;
+            written.ok_or(format!("{partition} takes no write"))
+        });
     }
 
     /// No producer may be writing to the topic.
@@ -107,6 +141,9 @@ impl Auditor {
 
     /// Returns when every broker has checked its replicas of the topic, and has repaired them.
     pub(crate) fn scrub(&mut self, world: &mut World, topic: &str) {
+        self.expect(world, now() + RECOVERY_MAX, async |client| {
+            client.refresh().await.ok_or("no metadata".to_owned())
+        });
         for &broker in world.setup.roles.brokers {
             let mut call = Call {
                 topic: topic.to_owned(),
@@ -118,10 +155,18 @@ impl Auditor {
                     call.begins = false;
                     progress = client.scrub(broker, &call).await;
                 }
-                call.begins = progress.is_none();
+                // A broker that has restarted meanwhile reports an empty check.
+                let replicas = client.metadata.iter().filter(|(name, it)| {
+                    name.rsplit_once('-').unwrap().0 == topic
+                        && it.replica_nodes.contains(&BrokerId(broker))
+                });
+                let count = replicas.count();
+                call.begins = progress
+                    .as_ref()
+                    .is_none_or(|it| !it.is_running && it.checked_logs < count);
                 let is_done = progress
                     .as_ref()
-                    .is_some_and(|it| !it.is_running && it.damaged.is_empty());
+                    .is_some_and(|it| !it.is_running && it.damaged.is_empty() && !call.begins);
                 is_done.then_some(()).ok_or(format!(
                     "node {broker} does not repair {topic}: {progress:?}"
                 ))
@@ -194,25 +239,57 @@ impl Auditor {
         }));
         for ((partition, promises, end_offset), read) in audits.into_iter().zip(reads) {
             world.judge.audit(partition, promises, &read, end_offset);
-            let start = read.offsets.start.max(world.judge.deleted_below(partition));
-            self.compare(world, &partition.to_string(), start, Some(end_offset));
+            let start = read.offsets.start;
+            let isr = self.wait_for_isr(world, &partition.to_string());
+            let start = start.max(world.judge.deleted_below(partition));
+            compare(world, &partition.to_string(), &isr, start, Some(end_offset));
         }
-        for internal in self.client.metadata.keys().filter(|it| is_internal(it)) {
+        for internal in Vec::from_iter(
+            self.client
+                .metadata
+                .keys()
+                .filter(|it| is_internal(it))
+                .cloned(),
+        ) {
+            let isr = self.wait_for_isr(world, &internal);
             let rolled = self.rolls.entry(internal.clone()).or_default();
-            *rolled = last_roll(internal, &world.nodes).max(*rolled);
-            self.compare(world, internal, self.rolls[internal], None);
+            *rolled = last_roll(&internal, &world.nodes).max(*rolled);
+            compare(world, &internal, &isr, *rolled, None);
         }
         for group in GROUPS {
             let has_gone_on =
                 world.run_until(RECOVERY_MAX, |it| it.judge.has_gone_on(group, began));
             assert!(has_gone_on, "unavailable: group {group} commits nothing");
         }
+        match world.setup.group_kind {
+            GroupKind::Share => {
+                let undelivered = |it: &World| it.judge.undelivered_record(began);
+                world.run_until(REDELIVERY_MAX, |it| undelivered(it).is_none());
+                assert_eq!(
+                    undelivered(world),
+                    None,
+                    "skipped: the share group does not get this record"
+                );
+            }
+            GroupKind::Classic | GroupKind::Consumer => {
+                let stuck = |it: &World| it.judge.stuck_partition(began);
+                world.run_until(REDELIVERY_MAX, |it| stuck(it).is_none());
+                assert_eq!(
+                    stuck(world),
+                    None,
+                    "unavailable: the members commit nothing here"
+                );
+            }
+        }
     }
 
-    fn compare(&self, world: &World, partition: &str, start: i64, end: Option<i64>) {
-        let isr = self.client.metadata[partition].isr_nodes.iter();
-        let replicas = Vec::from_iter(isr.map(|it| &world.nodes[&it.0]));
-        compare_replicas(partition, &replicas, start, end);
+    /// Returns the partition's replicas when all of them are in its ISR. That comes from the metadata log, because a response is out of
+    /// date by the time that it arrives.
+    fn wait_for_isr(&self, world: &mut World, partition: &str) -> Vec<i32> {
+        world.copies.follow_metadata(&world.judge, &world.nodes);
+        world.run_until(RECOVERY_MAX, |it| it.copies.full_isr(partition).is_some());
+        let isr = world.copies.full_isr(partition);
+        isr.unwrap_or_else(|| panic!("unavailable: {partition} has no full ISR"))
     }
 
     fn write(&mut self, world: &mut World, deadline: Duration, partition: Partition) -> i64 {
@@ -238,13 +315,12 @@ impl Auditor {
             for (name, it) in client.metadata.clone() {
                 let has_lost_a_disk =
                     replaced.is_some_and(|id| it.replica_nodes.contains(&BrokerId(id)));
-                if it.leader_id.0 < 0
-                    && has_lost_a_disk
-                    && forces_at < now()
-                    && forced.insert(name.clone())
-                {
+                if it.leader_id.0 < 0 && has_lost_a_disk && forces_at < now() {
                     info!("the operator forces an election in {name}");
-                    client.judge.count(Exception::ForcedElection);
+                    if forced.insert(name.clone()) {
+                        client.judge.count(Exception::ForcedElection);
+                    }
+                    // If this fails, the next attempt finds the partition without a leader again.
                     client.elect(Election::Unclean, Some(&name)).await;
                 }
             }
@@ -287,6 +363,12 @@ impl Auditor {
             self.runtime.block_on(self.client.refresh());
         }
     }
+}
+
+fn compare(world: &World, partition: &str, isr: &[i32], start: i64, end: Option<i64>) {
+    let replicas = Vec::from_iter(isr.iter().map(|id| &world.nodes[id]));
+    compare_replicas(partition, &replicas, start, end);
+    replicas.iter().for_each(|it| check_aborted(partition, it));
 }
 
 fn describe(client: &Client, partition: &str) -> String {

@@ -2,8 +2,10 @@
 
 pub(crate) mod admin;
 pub(crate) mod consumer;
+mod members;
 pub(crate) mod offsets;
 pub(crate) mod producer;
+mod share;
 mod transactions;
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
@@ -32,10 +34,13 @@ use crate::{
 };
 
 /// The numbers of the clients' hosts.
-pub(crate) const HOSTS: Range<i32> = 11..17;
+pub(crate) const HOSTS: Range<i32> = 11..19;
 
 /// The groups that commit offsets: without transactions, and in those of version 1 and 2. The latter are transactional ids too.
 pub(crate) const GROUPS: [&str; 3] = ["consumer", "version-1", "version-2"];
+
+/// The group that has members. They read the topic [`PLAIN`](crate::setup::PLAIN).
+pub(crate) const MEMBERS: &str = "members";
 
 pub(crate) const CLIENT_ID: &str = "client";
 
@@ -56,6 +61,14 @@ pub(crate) struct Client {
     unanswered: usize,
 }
 
+/// The protocol of [`MEMBERS`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GroupKind {
+    Classic,
+    Consumer,
+    Share,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Coordinator {
     Group(&'static str),
@@ -70,13 +83,16 @@ pub(crate) fn start(setup: &Setup, judge: &Arc<Judge>, pace: &Pace) {
     for id in HOSTS {
         let timeout = Duration::from_secs(random::one_of(&[2, 5, 30]));
         let (client, pace) = (Client::new(setup, judge, timeout), pace.clone());
+        let kind = setup.group_kind;
         Process::spawn(host(id), move || match id - HOSTS.start {
             0 => runtime().block_on(consumer::run(client)),
             1 => runtime().block_on(offsets::run(client, pace)),
             2 => runtime().block_on(transactions::run(client, pace, Version::One)),
             3 => runtime().block_on(transactions::run(client, pace, Version::Two)),
             4 => runtime().block_on(producer::run(client, pace, 1..4)),
-            _ => runtime().block_on(producer::run(client, pace, 20..200)),
+            5 => runtime().block_on(producer::run(client, pace, 20..200)),
+            _ if kind == GroupKind::Share => runtime().block_on(share::run(client, pace)),
+            _ => runtime().block_on(members::run(client, pace, kind)),
         });
     }
 }

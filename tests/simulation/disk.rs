@@ -43,6 +43,8 @@ pub(crate) struct State {
     pub(crate) calls_until_freeze: Option<u32>,
     /// The files of this folder are never in the page cache, and a read of records from them takes this long.
     pub(crate) slow_folder: Option<(&'static str, Duration)>,
+    /// Another program takes all space but these bytes, which include the files of this folder.
+    pub(crate) tight_folder: Option<(&'static str, u64)>,
     /// The next look into the page cache misses these files.
     evicted: BTreeSet<Inode>,
     mounts: u32,
@@ -76,6 +78,7 @@ impl Disks {
                 sync_time_max: Duration::from_millis(1),
                 calls_until_freeze: None,
                 slow_folder: None,
+                tight_folder: None,
                 evicted: BTreeSet::new(),
                 mounts: 0,
             })),
@@ -163,6 +166,42 @@ impl Volume {
             .write(file, Change::Write(position, vec![byte]));
         state.content.sync(Some(file), now());
         state.evicted.insert(file);
+    }
+
+    /// Cuts a file on the device, or removes it without a size.
+    pub(crate) fn cut(&self, path: &Path, size: Option<usize>) {
+        let content = &mut self.state().content;
+        match size {
+            Some(size) => content.write(content.find(path).unwrap(), Change::Resize(size)),
+            None => content.link(&[(path, None)]).unwrap(),
+        }
+        content.sync(None, now());
+    }
+
+    /// Replaces the content of a file on the device.
+    pub(crate) fn overwrite(&self, path: &Path, bytes: &[u8]) {
+        self.cut(path, Some(0));
+        let content = &mut self.state().content;
+        content.write(
+            content.find(path).unwrap(),
+            Change::Write(0, bytes.to_vec()),
+        );
+        content.sync(None, now());
+    }
+
+    pub(crate) fn folder_size(&self, folder: &str) -> u64 {
+        let content = &self.state().content;
+        let dir = content.find(&self.log_dir.join(folder));
+        let files = dir
+            .into_iter()
+            .flat_map(|it| content.data(it).entries.values());
+        files.map(|it| content.data(*it).size as u64).sum()
+    }
+
+    /// Leaves so much room for a copy of the folder's log, beside the reserve and its margin.
+    pub(crate) fn tighten(&self, folder: &'static str, room_bytes: u64) {
+        let limit = SIZE_BYTES / 20 + SIZE_BYTES / 100 + self.folder_size(folder) + room_bytes;
+        self.state().tight_folder = Some((folder, limit));
     }
 
     /// The metadata log from this byte on. It is empty on a node that has begun with a snapshot of the metadata.

@@ -1,6 +1,7 @@
 //! The table of faults. A fault strikes at once, and schedules its own repair, so that the faults of a round overlap.
 
 mod disks;
+mod doubles;
 mod drift;
 mod links;
 mod operator;
@@ -50,7 +51,11 @@ pub(crate) static FAULTS: &[Fault] = &[
     fault("snapshot",         Alone, has_spare,   disks::restore_snapshot),
     fault("casualty",         First, has_three,   disks::casualty),
     fault("bit-flips",        Alone, is_cluster,  drift::flip_bits),
+    fault("cut-files",        Alone, is_cluster,  drift::cut_files),
     fault("long-absence",     First, has_three,   drift::long_absence),
+    fault("short-absence",    Alone, has_three,   drift::short_absence),
+    fault("lagging-heir",     Any,   is_cluster,  doubles::kill_beside_a_laggard),
+    fault("staggered-outage", Any,   has_three,   doubles::staggered_outage),
     fault("reassignment",     Any,   is_cluster,  operator::reassign),
     fault("balancer",         Any,   is_cluster,  operator::balance),
     fault("directory-move",   Any,   has_disks,   operator::move_between_disks),

@@ -1,7 +1,9 @@
 //! The judge. It sees what clients see and what the disks hold, and nothing inside a node. A broken promise panics at once.
 
 mod copies;
+mod costs;
 mod exceptions;
+mod groups;
 mod members;
 mod tests;
 
@@ -16,13 +18,11 @@ use protocol::error::ErrorCode;
 use simulator::now;
 
 pub(crate) use self::{
-    copies::{Copies, compare_replicas, is_internal, last_roll},
+    copies::{Copies, check_aborted, compare_replicas, is_internal, last_roll},
+    costs::Recovery,
     exceptions::Exception,
 };
-use crate::{
-    clients::GROUPS,
-    setup::{COMPACTED, Partition},
-};
+use crate::{clients::GROUPS, setup::Partition};
 
 /// Ids rise in the order of sending.
 pub(crate) type RecordId = usize;
@@ -67,6 +67,7 @@ struct History {
     groups_with_loss: BTreeSet<&'static str>,
     /// The same for one of their batches.
     producers_with_loss: BTreeSet<(Partition, Option<i64>)>,
+    group: groups::Group,
     exceptions: BTreeMap<Exception, usize>,
 }
 
@@ -236,7 +237,7 @@ impl Judge {
         }
         let is_skipped = |id: &RecordId| {
             let record = &history.records[*id];
-            let may_be_compacted = partition.topic == COMPACTED && !has_own_key(*id);
+            let may_be_compacted = partition.is_compacted() && !has_own_key(*id);
             let is_read = read
                 .records
                 .binary_search_by_key(&record.offset, |(at, _)| Some(*at))
@@ -346,17 +347,14 @@ impl Judge {
                 .iter()
                 .map(|(offset, id)| (key_of(*id), *offset)),
         );
-        let has_shrunk = history
-            .producers_with_loss
-            .iter()
-            .any(|(it, _)| *it == partition);
+        let has_shrunk = history.has_loss(partition);
         for id in promises.records {
             let record = &mut history.records[id];
             let offset = record
                 .offset
                 .unwrap_or(if has_shrunk { 0 } else { record.offset_min });
             let is_compacted =
-                partition.topic == COMPACTED && Some(&offset) < last_of_keys.get(&key_of(id));
+                partition.is_compacted() && Some(&offset) < last_of_keys.get(&key_of(id));
             let is_out_of_reach = hangs && record.offset.is_none_or(|it| read.offsets.end <= it);
             if found.contains(&id) {
                 // If a fault had destroyed it, its producer has written it again.
@@ -493,6 +491,13 @@ impl History {
     fn break_transaction(&mut self, group: &str, how: String) {
         assert!(self.groups_with_loss.contains(group), "{how}");
         self.count(Exception::CoordinatorState);
+    }
+
+    /// Whether every disk has lost one of the partition's batches.
+    fn has_loss(&self, partition: Partition) -> bool {
+        self.producers_with_loss
+            .iter()
+            .any(|(it, _)| *it == partition)
     }
 
     fn deletion(&self, partition: Partition) -> Deletion {

@@ -5,9 +5,9 @@
 //! world      the course of a seed
 //! setup      the nodes and settings that it draws
 //! faults     what strikes them, and what an operator does
-//! clients    producers, transactions and consumers
+//! clients    producers, transactions, consumers and the members of a group
 //! audit      after the faults: every partition recovers, and is read in full
-//! judge      the promises, and their exceptions
+//! judge      the promises, their exceptions, and the cost of a recovery
 //! node       the product as a simulated process
 //! disk       its disks
 //! trace      the logs

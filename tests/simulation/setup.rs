@@ -7,13 +7,18 @@ use simulator::{
     random::{chance, millis, one_of},
 };
 
-use crate::node::{Node, Roles};
+use crate::{
+    clients::GroupKind,
+    node::{Node, Roles},
+};
 
 /// Idempotent and transactional producers write here, and nothing is deleted.
 pub(crate) const PLAIN: &str = "plain";
 /// The same, with at most two replicas.
 pub(crate) const PAIR: &str = "pair";
 pub(crate) const COMPACTED: &str = "compacted";
+/// It is compacted too, but gets no tombstone and no marker. Its replicas therefore never need a new copy.
+pub(crate) const CHANGELOG: &str = "compacted.changelog";
 /// DeleteRecords follows the producers.
 pub(crate) const PURGED: &str = "purged";
 /// The same with transactions only, as in Kafka Streams.
@@ -21,10 +26,11 @@ pub(crate) const REPARTITION: &str = "repartition";
 /// It gets DeleteRecords too, but records only between the faults.
 pub(crate) const QUIET: &str = "quiet";
 
-pub(crate) const TOPICS: [(&str, i32); 6] = [
+pub(crate) const TOPICS: [(&str, i32); 7] = [
     (PLAIN, 3),
     (PAIR, 2),
     (COMPACTED, 1),
+    (CHANGELOG, 1),
     (PURGED, 1),
     (REPARTITION, 3),
     (QUIET, 3),
@@ -59,6 +65,7 @@ pub(crate) struct Setup {
     sync_time_max: Duration,
     /// Default quotas, which the work of the nodes would exceed if it were charged.
     pub(crate) has_quotas: bool,
+    pub(crate) group_kind: GroupKind,
     pub(crate) node_delay: Duration,
     pub(crate) client_delay: Duration,
     pub(crate) scheduling: Scheduling,
@@ -75,6 +82,7 @@ impl Setup {
             internal_partitions: if chance(5) { 50 } else { 2 },
             sync_time_max: millis(1..32),
             has_quotas: chance(30),
+            group_kind: one_of(&[GroupKind::Classic, GroupKind::Consumer, GroupKind::Share]),
             node_delay: millis(1..64) / 8,
             client_delay: millis(1..64),
             scheduling: Scheduling {
@@ -101,7 +109,14 @@ impl Setup {
             "transaction.state.log.num.partitions",
             self.internal_partitions,
         );
+        set(
+            "share.coordinator.state.topic.num.partitions",
+            self.internal_partitions,
+        );
+        // A lost response uses up a delivery too.
+        set("group.share.delivery.count.limit", 10);
         if self.roles.brokers.len() == 2 {
+            set("share.coordinator.state.topic.replication.factor", 2);
             set("offsets.topic.replication.factor", 2);
             set("transaction.state.log.replication.factor", 2);
         }
@@ -119,6 +134,10 @@ impl Partition {
     pub(crate) fn all() -> Vec<Self> {
         let of = |(topic, count)| (0..count).map(move |index| Self { topic, index });
         TOPICS.into_iter().flat_map(of).collect()
+    }
+
+    pub(crate) fn is_compacted(self) -> bool {
+        self.topic.starts_with(COMPACTED)
     }
 
     pub(crate) fn of(topics: &[&str]) -> Vec<Self> {

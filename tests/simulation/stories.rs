@@ -2,7 +2,9 @@
 
 mod calls;
 mod cluster;
+mod copies;
 mod disks;
+mod files;
 mod handovers;
 mod leases;
 mod metadata;

@@ -15,9 +15,9 @@ use crate::{
     clients::{self, Pace},
     disk::{Health, Volume},
     faults::{self, Fault},
-    judge::{Copies, Judge},
+    judge::{Copies, Judge, Recovery},
     node::{Node, host},
-    setup::Setup,
+    setup::{CHANGELOG, Setup},
 };
 
 const ROUNDS: usize = 3;
@@ -37,6 +37,8 @@ pub(crate) struct World {
     /// When each node that has exited starts again.
     pub(crate) starts: BTreeMap<i32, Duration>,
     repairs: Vec<(Duration, Repair)>,
+    /// Set from the end of a round's faults to the end of its audit.
+    recovery: Option<Recovery>,
     rush: watch::Sender<Duration>,
 }
 
@@ -49,6 +51,8 @@ pub(crate) struct Round {
     pub(crate) started_without_disk: BTreeSet<i32>,
     /// The node with an empty or restored disk.
     pub(crate) replaced: Option<i32>,
+    /// Nodes whose logs may be cut by their recovery, or replaced by a move.
+    pub(crate) may_refetch: BTreeSet<i32>,
     /// A node that stays broken until the others have served without it.
     pub(crate) casualty: Option<(i32, Repair)>,
 }
@@ -58,6 +62,8 @@ pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
     let mut world = World::start(Setup::draw());
     let mut auditor = Auditor::new(&world);
     auditor.create_topics(&mut world);
+    auditor.prepare_share_group(&mut world);
+    auditor.fill(&mut world, CHANGELOG, 8);
     if world.setup.has_quotas {
         auditor.set_quotas(&mut world);
     }
@@ -81,7 +87,13 @@ pub(crate) fn run(allowed: &[&'static Fault]) -> Vec<(String, usize)> {
             auditor.expect_writes_without(&mut world, id);
             repair(&mut world);
         }
+        world.recovery = Some(Recovery::begin(&world.nodes, &world.copies));
         auditor.audit(&mut world);
+        let recovery = world.recovery.take().unwrap();
+        recovery.end(world.nodes.len(), &world.copies);
+        for volume in world.nodes.values().flat_map(|it| &it.disks.0) {
+            volume.state().tight_folder = None;
+        }
         world.round = Round::default();
     }
     [counts, world.judge.counts()].concat()
@@ -101,6 +113,7 @@ impl World {
             round: Round::default(),
             starts: BTreeMap::new(),
             repairs: Vec::new(),
+            recovery: None,
             rush: watch::Sender::default(),
         };
         for from in world.hosts() {
@@ -118,6 +131,9 @@ impl World {
         while now() < end {
             pause(TICK.min(end - now()));
             self.copies.follow_metadata(&self.judge, &self.nodes);
+            if let Some(recovery) = &mut self.recovery {
+                recovery.check_traffic(&self.judge, &self.round.may_refetch);
+            }
             while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now()) {
                 self.repairs.remove(due).1(self);
             }
@@ -194,6 +210,7 @@ impl World {
 
     /// For a fault that may destroy acknowledged records.
     pub(crate) fn damage(&mut self, id: i32, is_snapshot: bool, fault: impl FnOnce()) {
+        self.round.may_refetch.insert(id);
         self.copies.destroy(
             &self.judge,
             &self.nodes[&id],

@@ -22,6 +22,7 @@ use crate::{
 };
 
 const TOPIC_RESOURCE: i8 = 2;
+const GROUP_RESOURCE: i8 = 32;
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Election {
@@ -58,12 +59,31 @@ impl Client {
         key: &'static str,
         value: usize,
     ) -> Option<()> {
+        self.configure((TOPIC_RESOURCE, topic), key, &value.to_string())
+            .await
+    }
+
+    pub(crate) async fn share_from_the_start(&mut self, group: &'static str) -> Option<()> {
+        self.configure(
+            (GROUP_RESOURCE, group),
+            "share.auto.offset.reset",
+            "earliest",
+        )
+        .await
+    }
+
+    async fn configure(
+        &mut self,
+        (kind, name): (i8, &'static str),
+        key: &'static str,
+        value: &str,
+    ) -> Option<()> {
         let config = AlterableConfig::default()
             .with_name(key.into())
             .with_value(Some(value.to_string().into()));
         let resource = AlterConfigsResource::default()
-            .with_resource_type(TOPIC_RESOURCE)
-            .with_resource_name(topic.into())
+            .with_resource_type(kind)
+            .with_resource_name(name.into())
             .with_configs(vec![config]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         succeeded(self.call_any(1, &request).await?.responses[0].error_code)

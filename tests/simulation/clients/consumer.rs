@@ -61,7 +61,11 @@ pub(crate) async fn purge(client: &mut Client, partition: Partition) {
 }
 
 /// As with `auto.offset.reset=earliest`.
-async fn fetch(client: &mut Client, partition: Partition, mut offset: i64) -> Option<Read> {
+pub(super) async fn fetch(
+    client: &mut Client,
+    partition: Partition,
+    mut offset: i64,
+) -> Option<Read> {
     let began = now();
     for _ in 0..2 {
         let request = fetch_request(partition.topic, partition.index, offset)

@@ -30,7 +30,7 @@ use super::{BACKOFF, Client, Pace, connect, is_retriable};
 use crate::{
     common::produce_request,
     judge::{RecordId, TransactionId, key_of},
-    setup::{COMPACTED, PAIR, PLAIN, PURGED, Partition},
+    setup::{CHANGELOG, COMPACTED, PAIR, PLAIN, PURGED, Partition},
 };
 
 const IN_FLIGHT_MAX: usize = 5;
@@ -40,6 +40,9 @@ const QUEUED_MAX: usize = 8;
 
 /// Clients turn to a new leader almost at once (KIP-951). The backoff then doubles.
 const FIRST_BACKOFF: Duration = Duration::from_millis(4);
+
+/// Some batches span several sectors.
+const PADDINGS: &[usize] = &[0, 0, 0, 50, 600];
 
 const TWO_DAYS_MS: i64 = 2 * 24 * 3600 * 1000;
 
@@ -99,8 +102,18 @@ pub(super) async fn run(mut client: Client, mut pace: Pace, bursts: Range<u32>) 
 
 /// Writes one record without idempotence, and without a retry. Returns its offset.
 pub(crate) async fn write_once(client: &mut Client, partition: Partition) -> Option<i64> {
-    let records = client.judge.send(partition, None, None, 1);
-    let batch = build(Builder::new(), records.clone(), clock::now());
+    write_padded(client, partition, 1, PADDINGS).await
+}
+
+/// As [`write_once`], with so many records, each padded by one of these sizes.
+pub(crate) async fn write_padded(
+    client: &mut Client,
+    partition: Partition,
+    count: usize,
+    paddings: &[usize],
+) -> Option<i64> {
+    let records = client.judge.send(partition, None, None, count);
+    let batch = build(Builder::new(), records.clone(), clock::now(), paddings);
     let offset = produce(client, partition, batch).await;
     offset.inspect(|_| client.judge.acknowledge(records, offset))
 }
@@ -164,6 +177,7 @@ impl Producer {
             builder,
             records.clone(),
             clock::now() - self.timestamp_age_ms,
+            PADDINGS,
         );
         queue.batches.push_back((records, batch));
     }
@@ -184,7 +198,7 @@ impl Producer {
         pace: &mut Pace,
         bursts: u32,
     ) -> Result<(), (Partition, ErrorCode)> {
-        let all = random::shuffled(Partition::of(&[PLAIN, PAIR, COMPACTED, PURGED]));
+        let all = random::shuffled(Partition::of(&[PLAIN, PAIR, COMPACTED, CHANGELOG, PURGED]));
         let partitions = &all[..random::within(1..all.len() + 1)];
         for _ in 0..bursts {
             let mut next = std::pin::pin!(pace.next());
@@ -382,10 +396,15 @@ impl Connection {
     }
 }
 
-/// A value is the record's id, padded so that some batches span several sectors.
-fn build(mut builder: Builder, records: Range<RecordId>, timestamp: i64) -> Bytes {
+/// A value is the record's id, padded with spaces.
+fn build(
+    mut builder: Builder,
+    records: Range<RecordId>,
+    timestamp: i64,
+    paddings: &[usize],
+) -> Bytes {
     for id in records {
-        let value = id.to_string() + &" ".repeat(random::one_of(&[0, 0, 0, 50, 600]));
+        let value = id.to_string() + &" ".repeat(random::one_of(paddings));
         builder.push(
             timestamp,
             Some(key_of(id).to_string().as_bytes()),

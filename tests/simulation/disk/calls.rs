@@ -165,7 +165,11 @@ impl Disk for Disks {
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {
-        let usable = self.find(Call::Read, path)?.0.free_bytes;
+        let mut usable = self.find(Call::Read, path)?.0.free_bytes;
+        let tight_folder = self.volume(path).state().tight_folder;
+        if let Some((folder, limit)) = tight_folder {
+            usable = usable.min(limit.saturating_sub(self.volume(path).folder_size(folder)));
+        }
         Ok(Space {
             total: SIZE_BYTES,
             usable,

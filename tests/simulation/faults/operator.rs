@@ -20,6 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// Some reassignments are cancelled.
 pub(super) fn reassign(world: &mut World) {
     let setup = world.setup;
+    world.round.may_refetch.extend(setup.roles.brokers);
     // A partition could otherwise come to need the casualty.
     let count = if world.round.casualty.is_none() {
         random::within(1..8)
@@ -46,6 +47,7 @@ pub(super) fn reassign(world: &mut World) {
 pub(super) fn balance(world: &mut World) {
     if world.round.casualty.is_none() {
         let call = random::one_of(&[Call::Execute, Call::Execute, Call::Cancel]);
+        world.round.may_refetch.extend(world.setup.roles.brokers);
         info!("the balancer gets {call:?}");
         command(world, async move |client| {
             _ = client.call_balancer(&call).await

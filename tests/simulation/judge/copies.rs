@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use protocol::batch::{Batch, Header};
+use protocol::batch::{Batch, HEADER_SIZE, Header};
+use storage::aborted;
 use tracing::info;
 
 use super::{
@@ -11,7 +12,7 @@ use super::{
     members::{Event, Members},
 };
 use crate::{
-    clients::{GROUPS, consumer::id_of},
+    clients::{GROUPS, MEMBERS, consumer::id_of},
     common::values,
     node::Node,
     setup::{COMPACTED, Partition},
@@ -26,6 +27,8 @@ pub(crate) struct Copies {
     pub(crate) promised: usize,
     destroyed: BTreeMap<BatchId, BTreeSet<i32>>,
     members: Members,
+    /// The broker epoch of each node when a fault last destroyed a part of its files.
+    struck_epochs: BTreeMap<i32, Option<i64>>,
     /// What each replica had when it last left the ISR and the ELR.
     at_leaving: BTreeMap<(String, i32), BTreeSet<BatchId>>,
     /// How far DeleteRecords was acknowledged when each replica last joined the ELR.
@@ -40,6 +43,7 @@ impl Copies {
             promised,
             destroyed: BTreeMap::new(),
             members: Members::new(),
+            struck_epochs: BTreeMap::new(),
             at_leaving: BTreeMap::new(),
             deleted_before_elr: BTreeMap::new(),
             deleted_at_last_read: BTreeMap::new(),
@@ -47,8 +51,12 @@ impl Copies {
     }
 
     pub(crate) fn follow_metadata(&mut self, judge: &Judge, nodes: &BTreeMap<i32, Node>) {
-        for (partition, id, event) in nodes.values().flat_map(|it| self.members.follow(it)) {
+        let events = Vec::from_iter(nodes.values().flat_map(|it| self.members.follow(it)));
+        for (partition, id, event) in events {
             let mut history = judge.history();
+            if matches!(event, Event::JoinedIsr) {
+                self.check_joined(&history, &partition, &nodes[&id]);
+            }
             let deletion = history
                 .deletions
                 .iter_mut()
@@ -59,6 +67,7 @@ impl Copies {
                     self.at_leaving
                         .insert((partition, id), held.into_keys().collect());
                 }
+                Event::JoinedIsr => (),
                 Event::JoinedElr => {
                     let known = deletion.and_then(|(it, _)| self.deleted_at_last_read.get(it));
                     self.deleted_before_elr
@@ -79,6 +88,48 @@ impl Copies {
             .iter()
             .map(|(partition, it)| (*partition, it.acknowledged))
             .collect();
+    }
+
+    /// A replica that joins the ISR may be elected at once, so it must have every acknowledged record.
+    fn check_joined(&self, history: &History, name: &str, node: &Node) {
+        let Some(partition) = Partition::all()
+            .into_iter()
+            .find(|it| it.to_string() == name)
+        else {
+            return;
+        };
+        let last = history.placed(partition, 0..i64::MAX).next_back();
+        let Some(offset) = last.and_then(|id| history.records[id].offset) else {
+            return;
+        };
+        // The judge may read several changes at once. A fault may take records while the controller decides.
+        let is_excused = history.has_loss(partition)
+            || !self.members.last_isr(name).contains(&node.id)
+            || self.struck_epochs.get(&node.id) == Some(&self.members.broker_epoch(node.id));
+        let logs = node
+            .disks
+            .0
+            .iter()
+            .flat_map(|it| it.segments(|it| it == name));
+        let ends = logs
+            .filter_map(|(_, mut segments)| segments.pop())
+            .map(end_of);
+        let end = ends.max().unwrap_or(0);
+        assert!(
+            offset < end || is_excused,
+            "behind: node {} joins the ISR of {name} without offset {offset}, and ends at {end}",
+            node.id
+        );
+    }
+
+    /// The partition's ISR, if all its replicas are in it.
+    pub(crate) fn full_isr(&self, partition: &str) -> Option<Vec<i32>> {
+        self.members.full_isr(partition)
+    }
+
+    /// How often each partition has got another leader.
+    pub(super) fn elections(&self) -> &BTreeMap<String, usize> {
+        &self.members.elections
     }
 
     /// The partition's last ISR that was not empty.
@@ -137,6 +188,8 @@ impl Copies {
         fault: impl FnOnce(),
     ) {
         self.follow_metadata(judge, nodes);
+        self.struck_epochs
+            .insert(victim.id, self.members.broker_epoch(victim.id));
         let mut gone = batches(victim, is_partition);
         fault();
         let left = batches(victim, is_partition);
@@ -176,8 +229,12 @@ impl History {
                 .extend(self.groups.get(&batch.header().producer_id));
         } else if is_internal(partition) {
             let text = String::from_utf8_lossy(batch.bytes());
-            self.groups_with_loss
-                .extend(GROUPS.into_iter().filter(|it| text.contains(it)));
+            self.groups_with_loss.extend(
+                GROUPS
+                    .into_iter()
+                    .chain([MEMBERS])
+                    .filter(|it| text.contains(it)),
+            );
         } else {
             for id in records(batch) {
                 let record = &mut self.records[id];
@@ -238,6 +295,62 @@ pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], start: i64, 
     }
 }
 
+/// Each entry in the replica's indexes of aborted transactions must name a marker of its log. Any other hides committed records, or a
+/// later abort.
+pub(crate) fn check_aborted(partition: &str, node: &Node) {
+    let log = batches(node, |it| it == partition);
+    let headers = BTreeMap::from_iter(
+        log.values()
+            .map(|it| (it.header().base_offset, it.header())),
+    );
+    let first = headers.keys().next().copied().unwrap_or(i64::MAX);
+    let volumes = node.disks.0.iter();
+    let files = volumes.flat_map(|it| {
+        it.files(partition, "txnindex")
+            .into_iter()
+            .filter_map(|path| it.bytes(&path))
+    });
+    for entry in files
+        .flat_map(|it| aborted::decode_all(&it))
+        .filter(|it| first <= it.last_offset)
+    {
+        let marker = headers.get(&entry.last_offset);
+        assert!(
+            marker.is_some_and(|it| it.is_control() && it.producer_id == entry.producer_id),
+            "aborted: node {} has {entry:?} in {partition}, and no such marker",
+            node.id
+        );
+    }
+}
+
+/// The offset after a segment's last whole batch.
+fn end_of((base_offset, bytes): (i64, Vec<u8>)) -> i64 {
+    let batches = batches_in(&bytes.into());
+    batches
+        .last()
+        .map_or(base_offset, |it| it.header().next_offset())
+}
+
+/// The whole batches anywhere in these bytes.
+pub(super) fn batches_in(bytes: &Bytes) -> Vec<Batch> {
+    /// The place and the value of a batch's magic byte.
+    const MAGIC: (usize, u8) = (16, 2);
+    let (mut found, mut at) = (Vec::new(), 0);
+    while at + HEADER_SIZE <= bytes.len() {
+        if bytes[at + MAGIC.0] == MAGIC.1
+            && let Ok(header) = Header::parse(&bytes[at..])
+            && at + header.size <= bytes.len()
+            && let Ok(batch) = Batch::parse(bytes.slice(at..at + header.size))
+        {
+            found.push(batch);
+            at += header.size;
+        } else {
+            at += 1;
+        }
+    }
+    found
+}
+
 /// The committed batches that no compaction may remove: those with a key that is neither written again nor deleted.
 fn lasting<'a>(batches: impl DoubleEndedIterator<Item = &'a Batch>) -> Vec<&'a Batch> {
     let (mut commits, mut later_keys) = (BTreeMap::new(), BTreeSet::new());
@@ -263,7 +376,7 @@ fn lasting<'a>(batches: impl DoubleEndedIterator<Item = &'a Batch>) -> Vec<&'a B
 }
 
 /// The batches of each log, up to its first damaged or missing one.
-fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, Batch> {
+pub(super) fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap<BatchId, Batch> {
     let mut batches = BTreeMap::new();
     let logs = node.disks.0.iter().flat_map(|it| it.segments(&is_wanted));
     for (name, segments) in logs {

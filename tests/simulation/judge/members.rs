@@ -19,12 +19,16 @@ pub(super) struct Members {
     current: BTreeMap<String, BTreeSet<i32>>,
     /// Each partition's last ISR that was not empty.
     last_isr: BTreeMap<String, Vec<i32>>,
+    /// How often each partition has got another leader.
+    pub(super) elections: BTreeMap<String, usize>,
 }
 
 /// What has happened to a replica.
 pub(super) enum Event {
     /// It is in neither the ISR nor the ELR any more.
     Left,
+    /// Its leader has added it.
+    JoinedIsr,
     JoinedElr,
     ElectedFromElr,
 }
@@ -36,6 +40,7 @@ impl Members {
             positions: BTreeMap::new(),
             current: BTreeMap::new(),
             last_isr: BTreeMap::new(),
+            elections: BTreeMap::new(),
         }
     }
 
@@ -56,6 +61,17 @@ impl Members {
     pub(super) fn is_alone_in_isr(&self, partition: Partition, id: i32) -> bool {
         let info = self.image.partition(partition.topic, partition.index);
         info.is_some_and(|it| it.isr == [id]) || self.is_only(&partition.to_string(), id)
+    }
+
+    pub(super) fn broker_epoch(&self, id: i32) -> Option<i64> {
+        self.image.brokers.get(&id).map(|it| it.epoch)
+    }
+
+    /// The ISR, if all replicas are in it.
+    pub(super) fn full_isr(&self, partition: &str) -> Option<Vec<i32>> {
+        let (topic, index) = partition.rsplit_once('-')?;
+        let info = self.image.partition(topic, index.parse().ok()?)?;
+        (info.isr.len() == info.replicas.len()).then(|| info.isr.clone())
     }
 
     pub(super) fn last_isr(&self, partition: &str) -> &[i32] {
@@ -88,6 +104,16 @@ impl Members {
                     let name = format!("{}-{index}", topic.name);
                     if !it.isr.is_empty() {
                         self.last_isr.insert(name.clone(), it.isr.clone());
+                    }
+                    let old = before
+                        .topic_by_id(topic.id)
+                        .and_then(|it| it.partitions.get(index));
+                    let is_elected =
+                        it.has_leader() && old.is_none_or(|old| old.leader != it.leader);
+                    *self.elections.entry(name.clone()).or_default() += usize::from(is_elected);
+                    if let Some(old) = old.filter(|old| old.leader_epoch == it.leader_epoch) {
+                        let added = it.isr.iter().filter(|id| !old.isr.contains(id));
+                        events.extend(added.map(|id| (name.clone(), *id, Event::JoinedIsr)));
                     }
                     let was_eligible = |id: &i32| {
                         before

@@ -80,3 +80,49 @@ fn audit(judge: &Judge, log: &[RecordId]) {
     judge.read(PARTITION, &read);
     judge.audit(PARTITION, judge.promises(PARTITION), &read, 9);
 }
+
+#[test]
+#[should_panic = "two owners"]
+fn two_members_that_commit_one_partition_are_found() {
+    let judge = Judge::default();
+    for member in ["a", "b"] {
+        let commit = judge.begin_commit(PARTITION, 1, member, Duration::ZERO);
+        judge.acknowledge_commit(PARTITION, commit);
+    }
+}
+
+#[test]
+#[should_panic = "skipped"]
+fn a_member_that_resumes_beyond_the_last_commit_is_found() {
+    committed_at_5().resume(PARTITION, 6, Duration::MAX);
+}
+
+#[test]
+#[should_panic = "delivered again"]
+fn a_member_that_resumes_before_the_last_commit_is_found() {
+    committed_at_5().resume(PARTITION, 4, Duration::MAX);
+}
+
+#[test]
+#[should_panic = "delivered again: record 1"]
+fn an_accepted_record_that_comes_again_is_found() {
+    let judge = two_records(None);
+    judge.accept(&[1]);
+    judge.deliver(PARTITION, &[0, 1], Duration::MAX);
+}
+
+#[test]
+fn a_record_that_the_share_group_skips_is_found() {
+    let judge = two_records(None);
+    judge.deliver(PARTITION, &[0], Duration::MAX);
+    assert_eq!(judge.undelivered_record(Duration::MAX), Some(1));
+}
+
+fn committed_at_5() -> Judge {
+    let judge = Judge::default();
+    judge.acknowledge_commit(
+        PARTITION,
+        judge.begin_commit(PARTITION, 5, "a", Duration::ZERO),
+    );
+    judge
+}

@@ -127,9 +127,10 @@ fn a_connection_that_falls_silent_is_replaced() {
         let mut producer = producers(&cluster, 1).remove(0);
         producer.run_one();
         for (from, to) in pairs() {
-            set_firewall(host(from), host(to), Duration::from_secs(3));
+            // Replacing one connection takes less time, so the firewall does not forget the other one again meanwhile.
+            set_firewall(host(from), host(to), Duration::from_secs(8));
         }
-        pause(Duration::from_secs(4));
+        pause(Duration::from_secs(9));
         let began = now();
         producer.run_one();
         producer.run_one();
