@@ -99,7 +99,7 @@ impl Copies {
             return;
         };
         let last = history.placed(partition, 0..i64::MAX).next_back();
-        let Some(offset) = last.and_then(|id| history.records[id].offset) else {
+        let Some((id, offset)) = last.and_then(|id| Some((id, history.records[id].offset?))) else {
             return;
         };
         // The judge may read several changes at once. A fault may take records while the controller decides.
@@ -116,7 +116,7 @@ impl Copies {
             .map(end_of);
         let end = ends.max().unwrap_or(0);
         assert!(
-            offset < end || is_excused,
+            offset < end || is_excused || is_in_journal(node, id, offset),
             "behind: node {} joins the ISR of {name} without offset {offset}, and ends at {end}",
             node.id
         );
@@ -321,6 +321,26 @@ pub(crate) fn check_aborted(partition: &str, node: &Node) {
             node.id
         );
     }
+}
+
+/// After a power cut, synced records may be only in the journal until the node's next start.
+fn is_in_journal(node: &Node, id: RecordId, offset: i64) -> bool {
+    let files = node.disks.0.iter().flat_map(|volume| {
+        [0, 1].map(|it| volume.bytes(&volume.log_dir.join(format!(".sordini_journal_{it}"))))
+    });
+    let has_record = |batch: Batch| {
+        let mut records = batch.records(1 << 20).unwrap().map(Result::unwrap);
+        records.any(|it| {
+            it.offset == offset
+                && it
+                    .value
+                    .is_some_and(|value| value.trim_ascii() == id.to_string().as_bytes())
+        })
+    };
+    files
+        .flatten()
+        .flat_map(|it| batches_in(&it.into()))
+        .any(has_record)
 }
 
 /// The offset after a segment's last whole batch.
