@@ -362,6 +362,22 @@ fn a_batch_that_reuses_the_sequence_of_an_aborted_one_is_refused() {
 }
 
 #[test]
+fn a_gap_at_the_start_of_a_new_epoch_is_no_reuse_of_the_old_ones_sequences() {
+    let (_broker, mut client) = started();
+    let old = Producer::new(&mut client, "p");
+    assert_eq!(old.add(&mut client, "t", &[0]), [0]);
+    for sequence in 0..3 {
+        assert_eq!(old.produce(&mut client, 9, ("t", 0), sequence, "old").0, 0);
+    }
+    old.end(&mut client, FIRST, true).expect("a commit");
+    let new = Producer::new(&mut client, "p");
+    until(|| new.add(&mut client, "t", &[0]) == [0]);
+    let (code, _) = new.produce(&mut client, 9, ("t", 0), 1, "second");
+    assert_eq!(code, ErrorCode::OutOfOrderSequenceNumber.code());
+    assert_eq!(new.produce(&mut client, 9, ("t", 0), 0, "first").0, 0);
+}
+
+#[test]
 fn a_partition_that_was_not_added_is_not_written_to() {
     let (_broker, mut client) = started();
     let producer = Producer::new(&mut client, "p");

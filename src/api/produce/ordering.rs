@@ -13,6 +13,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use network::clock;
 use protocol::{batch::Header, error::ErrorCode};
 use replication::{
     partition::{Appended, Error as PartitionError, Partition},
@@ -82,7 +83,7 @@ impl<'a> Order<'a> {
         let Err(PartitionError::Storage(OutOfOrderSequence { last, .. })) = outcome else {
             return Ok(outcome?);
         };
-        if may_follow_abort && is_repeated(header, last) {
+        if may_follow_abort && is_repeated(header, last) && has_same_epoch(partition, header) {
             return Err(Error::SequenceReused);
         }
         let is_known = 0 <= last;
@@ -164,6 +165,14 @@ impl<'a> Order<'a> {
     fn may_have_a_successor(&self, partition: &Partition) -> bool {
         1 < partition.leadership().replicas.len() && self.broker.may_be_replaced()
     }
+}
+
+/// The sequences of a new epoch begin at 0, and reuse nothing.
+fn has_same_epoch(partition: &Partition, header: &Header) -> bool {
+    let known = partition
+        .log()
+        .producer_epoch(header.producer_id, clock::now());
+    known.is_ok_and(|it| it == Some(header.producer_epoch))
 }
 
 fn follows(header: &Header, refused: RefusedBatch) -> bool {

@@ -29,6 +29,14 @@ impl Log {
             .collect())
     }
 
+    /// The latest epoch in which the producer has written here.
+    #[doc(hidden)]
+    pub fn producer_epoch(&self, producer_id: i64, now: i64) -> Result<Option<i16>, Error> {
+        let mut writer = self.writer()?;
+        let producer = self.producers_of(&mut writer, now)?.get(producer_id);
+        Ok(producer.map(|it| it.epoch))
+    }
+
     /// A copy of the producer state, for a log that copies this one.
     #[doc(hidden)]
     pub fn producer_state(&self, now: i64) -> Result<Producers, Error> {
