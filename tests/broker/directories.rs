@@ -254,6 +254,35 @@ fn what_is_in_a_directory_that_cannot_be_opened_is_waited_for() {
     assert_eq!(records(&mut client, bad[0]), ["before", "after"]);
 }
 
+/// The process may end, or the disk may fail, between a move and its report to the controller.
+#[test]
+fn a_log_that_has_moved_to_a_failed_directory_unreported_is_not_begun_again() {
+    let disks = tempfile::tempdir().expect("a directory");
+    let [first, second, away] = ["first", "second", "away"].map(|it| disks.path().join(it));
+    let dirs = format!("{},{}", first.display(), second.display());
+    let start = || TestBroker::start_with(&[("log.dirs", &*dirs)]);
+    let mut broker = start();
+    let mut client = broker.client();
+    client.create_topic("orders", 2);
+    let index = in_directory(&mut client, first.to_str().expect("text"))[0];
+    assert_eq!(produce(&mut client, index, "before"), 0);
+    broker.stop();
+    let folder = format!("orders-{index}");
+    std::fs::rename(first.join(&folder), second.join(&folder)).expect("it moves");
+    std::fs::rename(&second, &away).expect("it moves");
+    std::fs::write(&second, "").expect("a file in place of the directory");
+
+    let mut broker = start();
+    assert_eq!(
+        produce(&mut broker.client(), index, "meanwhile"),
+        KAFKA_STORAGE_ERROR
+    );
+    broker.stop();
+    std::fs::remove_file(&second).expect("it is there");
+    std::fs::rename(&away, &second).expect("it moves");
+    assert_eq!(records(&mut start().client(), index), ["before"]);
+}
+
 /// It was asked for the cluster's id, with no other directory's answer accepted in its place.
 #[test]
 fn a_directory_that_cannot_be_read_may_be_the_first_one_listed() {

@@ -409,6 +409,7 @@ impl Partitions {
                 let directory = match found.first() {
                     Some(found) => self.named(info).or_else(|| Some(Arc::clone(found))),
                     None if self.may_be_out_of_reach(info) => None,
+                    None if is_first && self.may_have_moved_out_of_reach(info) => None,
                     None => self.choose(image, info, &mut counts),
                 };
                 self.prepare_note(topic.id, &config);

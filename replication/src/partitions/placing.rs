@@ -112,8 +112,18 @@ impl Partitions {
 
     /// Is the log perhaps in a directory that has failed? An empty one in its place would be taken for it.
     pub(super) fn may_be_out_of_reach(&self, info: &PartitionInfo) -> bool {
-        let any_offline = || self.directories.iter().any(|one| one.is_offline());
-        self.is_noted_offline(info) && (!self.unusable.is_empty() || any_offline())
+        self.is_noted_offline(info) && self.has_failed_directory()
+    }
+
+    /// As [`Self::may_be_out_of_reach`], for an only replica that is missing at the start. The controller learns of a move between
+    /// directories only afterwards, so the image may still name the old one.
+    pub(super) fn may_have_moved_out_of_reach(&self, info: &PartitionInfo) -> bool {
+        let has_had_a_log = info.directory_of(self.node_id).is_some_and(is_assigned);
+        info.replicas.len() == 1 && has_had_a_log && self.has_failed_directory()
+    }
+
+    fn has_failed_directory(&self) -> bool {
+        !self.unusable.is_empty() || self.directories.iter().any(|it| it.is_offline())
     }
 
     /// Where a new log goes: where the image says, or else the [`best`] directory.
