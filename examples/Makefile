@@ -1,9 +1,9 @@
 # Runs an example, and installs its client library first: `make python-producer`.
 
-.PHONY: help java-producer java-consumer java-pipeline python-producer python-consumer go-producer go-consumer node-producer node-consumer
+.PHONY: help java-producer java-consumer java-pipeline java-failover python-producer python-consumer go-producer go-consumer node-producer node-consumer
 
 help:
-	@echo "make {java,python,go,node}-{producer,consumer}, or make java-pipeline"
+	@echo "make {java,python,go,node}-{producer,consumer}, or make java-{pipeline,failover}"
 
 java-producer: java/target/installed
 	java -cp 'java/target/dependency/*' java/Producer.java
@@ -13,6 +13,9 @@ java-consumer: java/target/installed
 
 java-pipeline: java/target/installed
 	java -cp 'java/target/dependency/*' java/Pipeline.java
+
+java-failover: java/target/installed
+	java -cp 'java/target/dependency/*' java/Failover.java
 
 python-producer python-consumer: python-%: python/.venv/installed
 	python/.venv/bin/python python/$*.py

@@ -6,9 +6,12 @@ import importlib.metadata
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
+import tempfile
 import threading
+import warnings
 from collections.abc import Mapping
 from typing import Any
 
@@ -35,17 +38,27 @@ class Cluster:
     ) -> None:
         command = [_binary(), "sandbox", f"--nodes={nodes}"]
         command += [f"--topic={name}:{partitions}" for name, partitions in (topics or {}).items()]
-        command += [f"--override={key}={value}" for key, value in (config or {}).items()]
         command += ["--schema-registry"] if schema_registry else []
         self._lock = threading.Lock()
         self._pending = 1
-        # In its own session the sandbox survives a kill of this process group, and can remove its files.
-        pipe = subprocess.PIPE
-        self._process = subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0, start_new_session=True)
+        # Other users could read the passwords in arguments.
+        with tempfile.TemporaryFile() as file:
+            file.write("".join(f"{_escape(key)}={_escape(value)}\n" for key, value in (config or {}).items()).encode())
+            file.flush()
+            command += [f"--config=/dev/fd/{file.fileno()}"] if config else []
+            # In its own session the sandbox survives a kill of this process group, and can remove its files.
+            pipe = subprocess.PIPE
+            self._process = subprocess.Popen(
+                command, stdin=pipe, stdout=pipe, stderr=pipe, bufsize=0, start_new_session=True, pass_fds=[file.fileno()]
+            )
         try:
             ready = self._response()
+            for warning in ready.get("warnings", []):
+                warnings.warn(warning, stacklevel=2)
         except BaseException:
-            self.close()
+            # A sandbox that is ended during its start prints the logs of its nodes.
+            self._process.terminate()
+            print(self._process.communicate()[1].decode(errors="replace"), end="", file=sys.stderr)
             raise
         self.bootstrap_servers: str = ready["bootstrap_servers"]
         self.schema_registry_url: str | None = ready["schema_registry_url"]
@@ -57,7 +70,8 @@ class Cluster:
 
     def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
         try:
-            if error and issubclass(error, Exception):
+            # `pytest.fail` and pytest's timeouts raise no `Exception`.
+            if error and not issubclass(error, (KeyboardInterrupt, GeneratorExit)):
                 print(self.log_tails(), file=sys.stderr)
         finally:
             self.close()
@@ -71,7 +85,7 @@ class Cluster:
         self._call("stop", node)
 
     def start(self, node: int) -> None:
-        """Starts the node on its old port and data. Returns when it serves, or at once if no majority of the nodes runs."""
+        """Starts the node on its old port and data. Returns when it is in sync, or at once if no majority of the nodes runs."""
         self._call("start", node)
 
     def freeze(self, node: int) -> None:
@@ -79,7 +93,7 @@ class Cluster:
         self._call("freeze", node)
 
     def thaw(self, node: int) -> None:
-        """Resumes a frozen node."""
+        """Resumes a frozen node, and waits as `start` does."""
         self._call("thaw", node)
 
     def leader(self, topic: str, partition: int) -> int:
@@ -132,4 +146,12 @@ def _binary() -> str:
     if named := os.environ.get("SORDINI_BINARY"):
         return named
     files = (path for wheel in importlib.metadata.distributions(name="sordini") for path in wheel.files or [])
-    return next((str(path.locate()) for path in files if path.name == "sordini"), "sordini")
+    recorded = [pathlib.Path(str(path.locate())) for path in files if path.name == "sordini"]
+    # `pip install --target` moves it beside the package, and does not record that.
+    moved = pathlib.Path(__file__).parent.parent / "bin" / "sordini"
+    return next((str(path) for path in [moved, *recorded] if path.is_file()), "sordini")
+
+
+def _escape(text: object) -> str:
+    """A key or a value as a properties file has it."""
+    return re.sub(r"[\\\s=:#!]", lambda found: f"\\u{ord(found[0]):04x}", str(text))

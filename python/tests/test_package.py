@@ -1,5 +1,7 @@
 """The wheel, its fixture and its errors."""
 
+import importlib.metadata
+import os
 import pathlib
 import subprocess
 import sys
@@ -38,6 +40,28 @@ def test_a_failed_test_shows_the_log(pytester, head):
     pytester.runpytest_subprocess().stdout.fnmatch_lines(["node 1: *INFO*"])
 
 
+@pytest.mark.parametrize("body", [
+    "with sordini.Cluster(): pytest.fail()",
+    # The group coordinator waits for a second broker, so the start does not end.
+    "signal.alarm(3); sordini.Cluster(config={'offsets.topic.replication.factor': 2})",
+])
+def test_a_timeout_shows_the_log(pytester, body):
+    pytester.makepyfile(f"import pytest, signal, sordini\nsignal.signal(signal.SIGALRM, lambda *_: pytest.fail())\ndef test_it():\n    {body}")
+    pytester.runpytest_subprocess().stdout.fnmatch_lines(["*INFO*Kafka Server started*"])
+
+
+def test_an_unknown_key_gives_a_warning_and_no_process_shows_its_value():
+    with pytest.warns(UserWarning, match=r"retention\.ms"), sordini.Cluster(config={"retention.ms": "s3cret\\ \n"}):
+        assert "s3cret" not in subprocess.check_output(["ps", "-eww", "-o", "args"], text=True)
+
+
+def test_the_binary_is_found_in_a_target_directory(tmp_path):
+    [wheel] = pathlib.Path(__file__).parent.parent.glob("*.whl")
+    subprocess.run([sys.executable, "-m", "pip", "install", "-q", "--no-index", "--target", tmp_path, wheel], check=True)
+    program = "import sordini; sordini.Cluster().close()"
+    subprocess.run([os.path.realpath(sys.executable), "-S", "-c", program], env={"PYTHONPATH": tmp_path}, check=True)
+
+
 def test_a_wrong_setting_raises_the_brokers_message():
     with pytest.raises(sordini.Error, match=r"num\.partitions"):
         sordini.Cluster(config={"num.partitions": "many"})
@@ -53,6 +77,10 @@ def test_a_cluster_serves_after_a_refused_call():
     assert not cluster.dir.exists()
     with pytest.raises(sordini.Error, match="closed"):
         cluster.kill(1)
+
+
+def test_the_wheel_has_a_description():
+    assert "sordini_broker" in importlib.metadata.metadata("sordini")["Description"]
 
 
 def test_auditwheel_agrees_with_the_tag():

@@ -39,6 +39,9 @@ pub(super) struct Response {
     /// The offset of the last metadata record that the node has.
     pub(super) offset: i64,
     pub(super) has_vote: bool,
+    /// The node probes each of its neighbours. The sandbox waits for that.
+    #[serde(default)]
+    is_witness: bool,
     /// Why the call back has failed.
     pub(super) error: Option<String>,
 }
@@ -91,6 +94,7 @@ impl Broker {
             error: called.await.err(),
             node_id: self.node_id(),
             offset: self.image().offset,
+            is_witness: self.probes_all_neighbours(),
             has_vote: (self.link().own()).is_some_and(|it| it.decisions().part() == Part::Voter),
         })
     }

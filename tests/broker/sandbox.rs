@@ -1,8 +1,13 @@
 //! `sordini sandbox`. `python/tests` has the cases with real clients.
 
 use std::{
+    fs,
     io::{BufRead, BufReader, Lines, Write},
-    net::{SocketAddr, TcpStream},
+    net::{Ipv4Addr, SocketAddr, TcpStream},
+    os::unix::{
+        fs::PermissionsExt,
+        process::{CommandExt, ExitStatusExt},
+    },
     path::Path,
     process::{Child, ChildStdout, Command, Stdio},
 };
@@ -17,6 +22,7 @@ use tempfile::{TempDir, tempdir};
 
 use crate::common::{
     Client,
+    ports::free_address,
     roaming::{Bootstrap, Producer, Reader, are_in_sync},
     wait::until,
 };
@@ -72,11 +78,8 @@ fn records_survive_each_fault_and_a_second_sandbox_in_their_directory() {
     ];
     let mut sandbox = Sandbox::start(&words);
     for (fault, cure) in [("kill", "start"), ("stop", "start"), ("freeze", "thaw")] {
-        until(|| {
-            sandbox
-                .addresses()
-                .all(|it| are_in_sync(&mut Client::connect(it)))
-        });
+        let is_in_sync = |it| are_in_sync(&mut Client::connect(it));
+        assert!(sandbox.addresses().all(is_in_sync), "before {fault}");
         let leader = sandbox.call("leader t 0")["leader"].take();
         assert_eq!(sandbox.call(&format!("{fault} {leader}")), json!({}));
         let next = sandbox.call("leader t 0");
@@ -150,6 +153,182 @@ fn a_frozen_node_ends_with_its_sandbox() {
             signal != Some(Signal::SIGKILL)
         );
     }
+}
+
+#[test]
+fn a_command_kills_a_leader_and_gets_a_registry_url_that_is_one_url() {
+    let script = r#"set -e; leader=$("$0" sandbox --control 'leader t 0' | tr -dc 0-9); "$0" sandbox --control "kill $leader"
+                    "$0" sandbox --control 'leader t 0' | grep -vc $leader; "$0" sandbox --control "kill $leader" 2>&1 | grep -c down
+                    echo $SCHEMA_REGISTRY_URL $SCHEMA_REGISTRY_URLS | tr -dc ' ,'"#;
+    let words = [
+        "--nodes=3",
+        "--topic=t",
+        "--schema-registry",
+        "--",
+        "sh",
+        "-c",
+        script,
+        PROGRAM,
+    ];
+    assert_eq!(run(&words), (0, "{}\n1\n1\n ,,".to_owned()));
+}
+
+#[test]
+fn each_node_has_its_witnesses_when_a_start_returns() {
+    let mut sandbox = Sandbox::start(&["--nodes=3", "--topic=t"]);
+    let dir = Path::new(sandbox.ready["dir"].as_str().unwrap()).to_owned();
+    let logs = || {
+        String::from_iter(
+            (1..=3)
+                .map(|id| fs::read_to_string(dir.join(format!("node-{id}/server.log"))).unwrap()),
+        )
+    };
+    assert!(6 <= logs().matches("is a witness of").count());
+    let leader = sandbox.call("leader t 0")["leader"].take();
+    sandbox.call(&format!("kill {leader}"));
+    let before = logs().matches("is a witness of").count();
+    sandbox.call(&format!("start {leader}"));
+    assert!(before + 4 <= logs().matches("is a witness of").count());
+}
+
+#[test]
+fn a_key_without_effect_gives_one_warning() {
+    let (code, output) = run(&["--nodes=3", "--override=retention.ms=1000", "--", "true"]);
+    assert!(
+        code == 0 && output.starts_with("warning: unknown configuration key retention.ms, ignored"),
+        "{output}"
+    );
+    assert_eq!(output.lines().count(), 1, "{output}");
+}
+
+#[test]
+fn producers_are_refused_only_below_four_mebibytes_of_free_space() {
+    let script = r#""$0" configs -b "$KAFKA_BOOTSTRAP_SERVERS" --broker 1 --describe --all | grep -o 'reserve.bytes=[0-9]*' | head -n 1"#;
+    assert_eq!(
+        run(&["--", "sh", "-c", script, PROGRAM]),
+        (0, "reserve.bytes=4194304\n".to_owned())
+    );
+}
+
+#[test]
+fn a_sandbox_without_input_serves_until_an_interrupt_kills_it() {
+    for words in [&[][..], &["--", "sh", "-c", "echo; exec tail -f /dev/null"]] {
+        let temporary = tempdir().unwrap();
+        let mut command = command(words, temporary.path());
+        let mut child = command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .process_group(0)
+            .spawn()
+            .unwrap();
+        let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
+        if let Ok(ready) = output.next().unwrap().unwrap().parse::<Value>() {
+            let mut control = Command::new(PROGRAM);
+            control.args(["sandbox", "--control", "stop 1"]);
+            assert!(
+                control
+                    .env("SORDINI_SANDBOX", ready["control_socket"].as_str().unwrap())
+                    .output()
+                    .unwrap()
+                    .status
+                    .success()
+            );
+        }
+        kill(Pid::from_raw(child.id().cast_signed()), Signal::SIGINT).unwrap();
+        assert_eq!(child.wait().unwrap().signal(), Some(Signal::SIGINT as i32));
+        assert!(is_empty(temporary.path()));
+    }
+}
+
+#[test]
+fn clients_need_a_password_and_an_acl_and_other_users_see_no_password() {
+    let console = format!(
+        "--override=sordini.console.listener={}",
+        free_address(Ipv4Addr::LOCALHOST)
+    );
+    let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+    let dir = tempdir().unwrap();
+    let file = dir.path().join("settings");
+    let settings = format!(
+        "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT\nsasl.enabled.mechanisms=PLAIN\nsuper.users=User:admin\n\
+         listener.name.plaintext.plain.sasl.jaas.config={plain} user_admin=\"s3cret\" user_alice=\"s3cret\";\n\
+         authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+    );
+    fs::write(&file, settings).unwrap();
+    let mut sandbox = Sandbox::start(&[
+        "--nodes=3",
+        "--topic=t",
+        "--schema-registry",
+        &console,
+        "--config",
+        file.to_str().unwrap(),
+    ]);
+    assert_eq!(sandbox.ready["warnings"], json!([]));
+    for (user, password, topics) in [
+        ("admin", "s3cret", Some("t\n")),
+        ("alice", "s3cret", Some("")),
+        ("admin", "wrong", None),
+    ] {
+        let login = format!("{plain} username=\"{user}\" password=\"{password}\";");
+        fs::write(
+            &file,
+            format!(
+                "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.jaas.config={login}"
+            ),
+        )
+        .unwrap();
+        let mut list = Command::new(PROGRAM);
+        list.args([
+            "topics",
+            "--list",
+            "--topic=t",
+            "-b",
+            sandbox.ready["bootstrap_servers"].as_str().unwrap(),
+        ]);
+        let output = list.arg("--command-config").arg(&file).output().unwrap();
+        let listed = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(
+            output.status.success().then_some(listed.trim()),
+            topics.map(str::trim),
+            "{user}"
+        );
+    }
+    let nodes = fs::read_to_string(format!("/proc/{0}/task/{0}/children", sandbox.child.id()))
+        .unwrap_or_default();
+    for pid in nodes.split_whitespace() {
+        assert!(
+            !fs::read_to_string(format!("/proc/{pid}/cmdline"))
+                .unwrap()
+                .contains("s3cret")
+        );
+    }
+    let mode = fs::metadata(sandbox.ready["dir"].as_str().unwrap())
+        .unwrap()
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o777, 0o700);
+    assert_eq!(sandbox.call("kill 1"), json!({}));
+    assert_eq!(sandbox.call("start 1"), json!({}));
+}
+
+#[test]
+fn an_authorizer_alone_denies_anonymous_clients() {
+    let script = r#""$0" topics -b "$KAFKA_BOOTSTRAP_SERVERS" --create --topic a"#;
+    let authorizer =
+        "--override=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    let (code, output) = run(&[
+        "--schema-registry",
+        authorizer,
+        "--",
+        "sh",
+        "-c",
+        script,
+        PROGRAM,
+    ]);
+    assert!(
+        code == 1 && output.contains("Authorization failed"),
+        "{output}"
+    );
 }
 
 struct Sandbox {

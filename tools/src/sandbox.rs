@@ -6,6 +6,8 @@ mod cluster;
 mod control;
 mod node;
 mod ready;
+mod settings;
+mod socket;
 
 use std::{
     ffi::OsString,
@@ -25,7 +27,7 @@ use nix::{
 };
 use tokio::signal::unix::{self, SignalKind};
 
-use self::cluster::Cluster;
+use self::{cluster::Cluster, socket::Socket};
 use crate::{Failure, console::Console, signals};
 
 #[derive(Debug, Args)]
@@ -40,6 +42,9 @@ pub struct Options {
     /// Set a key on all nodes; may be repeated
     #[arg(long = "override", value_name = "key=value")]
     overrides: Vec<String>,
+    /// Set the keys of this properties file on all nodes. Unlike --override, it hides passwords from other users
+    #[arg(long, value_name = "file")]
+    config: Option<PathBuf>,
     /// Serve the schema registry
     #[arg(long)]
     schema_registry: bool,
@@ -49,57 +54,102 @@ pub struct Options {
     /// Keep the data and the logs in this directory, in place of a temporary one
     #[arg(long, value_name = "directory")]
     dir: Option<PathBuf>,
-    /// Run this with KAFKA_BOOTSTRAP_SERVERS and SCHEMA_REGISTRY_URL, and exit with its code
+    /// Start nothing, and send a line such as 'kill 1' to the sandbox whose socket SORDINI_SANDBOX names
+    #[arg(long, value_name = "line", exclusive = true)]
+    control: Option<String>,
+    /// Run this with KAFKA_BOOTSTRAP_SERVERS, SCHEMA_REGISTRY_URL and SORDINI_SANDBOX, and exit with its code
     #[arg(last = true)]
     command: Vec<OsString>,
 }
 
 /// The signals that end the sandbox.
-struct Signals(Vec<(Signal, unix::Signal)>);
+struct Signals {
+    streams: Vec<(Signal, unix::Signal)>,
+    last: Option<Signal>,
+}
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    match run_cluster(&options, console).await {
+    if let Some(line) = &options.control {
+        return socket::call(line, console).await;
+    }
+    let mut signals = Signals::new().map_err(Failure::refused)?;
+    match run_cluster(&options, &mut signals, console).await {
         // It may quote a node's log.
         Err(Failure::Refused(why)) => {
             why.lines().for_each(|line| console.error(line));
             Err(Failure::Said(1))
         }
+        Err(Failure::Said(code)) => {
+            signals.end_if_interrupted(code);
+            Err(Failure::Said(code))
+        }
         outcome => outcome,
     }
 }
 
-async fn run_cluster(options: &Options, console: &mut Console) -> Result<(), Failure> {
-    let mut signals = Signals::new().map_err(Failure::refused)?;
+async fn run_cluster(
+    options: &Options,
+    signals: &mut Signals,
+    console: &mut Console,
+) -> Result<(), Failure> {
     let mut cluster = Cluster::new(options)?;
-    let Some((program, arguments)) = options.command.split_first() else {
-        return signals
-            .interrupt(control::serve(&mut cluster, &options.topics, console))
-            .await;
-    };
-    signals
-        .interrupt(cluster.start_all(&options.topics))
-        .await?;
-
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .env("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers());
-    match cluster.schema_registry_url() {
-        Some(url) => command.env("SCHEMA_REGISTRY_URL", url),
-        // A test must not register its schemas with another cluster's registry.
-        None => command.env_remove("SCHEMA_REGISTRY_URL"),
-    };
-    let code = run_command(command, &mut signals)
-        .await
-        .unwrap_or_else(|err| {
-            console.error(&format!("cannot run {}: {err}", program.display()));
-            // The codes of a shell.
-            if err.kind() == io::ErrorKind::NotFound {
-                127
-            } else {
-                126
+    let mut socket = Socket::bind()?;
+    let outcome = match options.command.split_first() {
+        None => {
+            let serving = control::serve(&mut cluster, &options.topics, &mut socket, console);
+            signals.interrupt(serving).await
+        }
+        Some((program, arguments)) => {
+            let mut command = Command::new(program);
+            command.args(arguments).env(socket::VARIABLE, socket.path());
+            let starting = cluster.start_all(&options.topics, console);
+            match signals.interrupt(starting).await {
+                Ok(()) => serve_command(command, &mut cluster, &mut socket, signals, console).await,
+                failure => failure,
             }
-        });
+        }
+    };
+    if signals.last == Some(Signal::SIGTERM) && !cluster.has_started() {
+        // The caller's timeout has probably expired.
+        let logs = cluster.log_tails();
+        logs.lines().for_each(|line| console.error(line));
+    }
+    outcome
+}
+
+/// Runs the command, and responds to the lines that it sends.
+async fn serve_command(
+    mut command: Command,
+    cluster: &mut Cluster,
+    socket: &mut Socket,
+    signals: &mut Signals,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    command.env("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers());
+    let urls = cluster.schema_registry_urls();
+    match urls.first() {
+        Some(url) => command
+            .env("SCHEMA_REGISTRY_URL", url)
+            .env("SCHEMA_REGISTRY_URLS", urls.join(",")),
+        // A test must not register its schemas with another cluster's registry.
+        None => command
+            .env_remove("SCHEMA_REGISTRY_URL")
+            .env_remove("SCHEMA_REGISTRY_URLS"),
+    };
+    let program = command.get_program().to_owned();
+    let exit = tokio::select! {
+        exit = run_command(command, signals) => exit,
+        never = control::serve_socket(cluster, socket) => match never {},
+    };
+    let code = exit.unwrap_or_else(|err| {
+        console.error(&format!("cannot run {}: {err}", program.display()));
+        // The codes of a shell.
+        if err.kind() == io::ErrorKind::NotFound {
+            127
+        } else {
+            126
+        }
+    });
     // The node's log is about to be removed.
     if let Err(Failure::Refused(why)) = cluster.check_nodes() {
         why.lines().for_each(|line| console.error(line));
@@ -117,11 +167,13 @@ async fn run_command(mut command: Command, signals: &mut Signals) -> io::Result<
             return Ok(code.and_then(|it| it.try_into().ok()).unwrap_or(1));
         }
         tokio::select! {
-            _ = exits.recv() => (),
+            // A signal that has ended the command must be noted before that exit.
+            biased;
             // The terminal sends Ctrl-C to the command too, and a second one would interrupt its cleanup.
             signal = signals.next() => if !matches!(signal, Signal::SIGINT | Signal::SIGQUIT) || !is_in_foreground() {
                 kill(Pid::from_raw(child.id().cast_signed()), signal)?;
             },
+            _ = exits.recv() => (),
         }
     }
 }
@@ -145,12 +197,25 @@ impl Signals {
         let listen = |it| Ok((it, unix::signal(SignalKind::from_raw(it as i32))?));
         let all = wanted.into_iter().map(listen).collect::<io::Result<_>>()?;
         signals::leave_to_tool();
-        Ok(Self(all))
+        Ok(Self {
+            streams: all,
+            last: None,
+        })
     }
 
     async fn next(&mut self) -> Signal {
-        let (_, at, _) = select_all(self.0.iter_mut().map(|it| Box::pin(it.1.recv()))).await;
-        self.0[at].0
+        let (_, at, _) = select_all(self.streams.iter_mut().map(|it| Box::pin(it.1.recv()))).await;
+        *self.last.insert(self.streams[at].0)
+    }
+
+    /// A shell leaves its loop only if Ctrl-C has killed the program. An exit code tells it that the program has handled the key.
+    fn end_if_interrupted(&self, code: u8) {
+        if self.last == Some(Signal::SIGINT) && code == 128 + Signal::SIGINT as u8 {
+            // SAFETY: no handler is installed that could run at a bad moment.
+            let restored = unsafe { signal::signal(Signal::SIGINT, SigHandler::SigDfl) };
+            // If this fails, the exit code has to do.
+            let _ = restored.and_then(|_| signal::raise(Signal::SIGINT));
+        }
     }
 
     /// Does the work, unless a signal comes first.

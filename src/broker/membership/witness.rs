@@ -4,7 +4,13 @@
 //! A probe is an ApiVersions request on a dedicated connection. Only a missing response is evidence. A connection that fails or closes is
 //! not, because a firewall or wrong credentials look the same.
 
-use std::{collections::BTreeMap, convert::Infallible, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    convert::Infallible,
+    pin::pin,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use controller::decisions::witnesses::{
@@ -24,7 +30,7 @@ use tokio::{
 use tracing::{debug, info, warn};
 
 use crate::request::NodeClient;
-use crate::{broker::Broker, host::Contact};
+use crate::{broker::Broker, host::Contact, process::lock};
 
 const LOG: &str = "sordini::broker::witness";
 
@@ -45,6 +51,8 @@ pub(super) struct Witness {
     is_wanted: watch::Sender<bool>,
     /// By the id of the neighbour.
     reports: watch::Sender<BTreeMap<i32, Report>>,
+    /// The neighbours to which a connection is open.
+    connected: Mutex<Vec<Neighbour>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +64,9 @@ struct Neighbour {
 
 /// Withdraws the report on a neighbour when its probe completes, fails or is cancelled.
 struct Reporting<'a>(&'a Witness, &'a Neighbour);
+
+/// Lists a neighbour in [`Witness::connected`] until it is dropped.
+struct Connected<'a>(&'a Witness, &'a Neighbour);
 
 impl Broker {
     /// Probes this broker's neighbours for as long as it is polled.
@@ -96,6 +107,12 @@ impl Broker {
         }
     }
 
+    pub(crate) fn probes_all_neighbours(&self) -> bool {
+        let neighbours = self.neighbours();
+        let connected = lock(&self.membership.witness.connected);
+        neighbours.iter().all(|it| connected.contains(it))
+    }
+
     fn neighbours(&self) -> Vec<Neighbour> {
         let (image, listener) = (
             self.image(),
@@ -121,6 +138,7 @@ impl Witness {
             caller: security.caller(&NodeClient::Witness.client_id(node_id)),
             is_wanted: watch::Sender::default(),
             reports: watch::Sender::default(),
+            connected: Mutex::default(),
         }
     }
 
@@ -171,6 +189,7 @@ impl Witness {
 
     /// Probes on one connection. Returns `Ok` if the connection closes between two probes, or its SASL session is about to expire.
     async fn probe_on(&self, mut peer: Peer, neighbour: &Neighbour) -> Result<(), Error> {
+        let _connected = Connected::new(self, neighbour);
         let mut pause = PROBE_INTERVAL;
         loop {
             sleep(pause).await;
@@ -210,6 +229,22 @@ impl Witness {
                     "a broker does not respond to this witness, which reports it to the active controller"
                 );
             }
+        }
+    }
+}
+
+impl<'a> Connected<'a> {
+    fn new(witness: &'a Witness, neighbour: &'a Neighbour) -> Self {
+        lock(&witness.connected).push(neighbour.clone());
+        Self(witness, neighbour)
+    }
+}
+
+impl Drop for Connected<'_> {
+    fn drop(&mut self) {
+        let mut connected = lock(&self.0.connected);
+        if let Some(at) = connected.iter().position(|it| it == self.1) {
+            connected.swap_remove(at);
         }
     }
 }

@@ -1,8 +1,12 @@
 //! The nodes of a sandbox. Each operation on them returns when it has taken effect.
 
 use std::{
-    collections::BTreeMap,
-    path::{self, PathBuf},
+    collections::BTreeSet,
+    env,
+    fs::Permissions,
+    io,
+    os::unix::fs::PermissionsExt,
+    path::{self, Path, PathBuf},
     time::Duration,
 };
 
@@ -15,8 +19,9 @@ use super::{
     Options,
     node::{Node, Port, State},
     ready::{self, NotReady},
+    settings::{self, Overrides},
 };
-use crate::{Failure, joined, refuse, usage};
+use crate::{Failure, console::Console, joined, refuse};
 
 /// Longer than a broker's session, and than a controlled shutdown without a quorum.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -29,6 +34,8 @@ pub(super) struct Cluster {
     nodes: Vec<Node>,
     dir: PathBuf,
     _temporary: Option<TempDir>,
+    /// What the nodes have said of their settings. `None` until all have started.
+    warnings: Option<BTreeSet<String>>,
 }
 
 impl Cluster {
@@ -37,7 +44,7 @@ impl Cluster {
         let (dir, temporary) = match &options.dir {
             Some(dir) => (path::absolute(dir).map_err(Failure::refused)?, None),
             None => {
-                let dir = TempDir::with_prefix("sordini-sandbox-")
+                let dir = private_dir_in(&env::temp_dir())
                     .or_else(|err| refuse(format!("cannot create a temporary directory: {err}")))?;
                 (dir.path().to_owned(), Some(dir))
             }
@@ -52,6 +59,8 @@ impl Cluster {
                 dir.display()
             ));
         }
+        let overrides = Overrides::read(options)?;
+        let password = uuid::Uuid::new_v4().to_string();
         let (mut nodes, mut port) = (Vec::new(), options.port);
         for id in 1..=options.nodes {
             let mut node = Node::new(id, dir_of(id), port.take().unwrap_or(0))?;
@@ -59,6 +68,9 @@ impl Cluster {
                 .schema_registry
                 .then(|| Port::reserve(0))
                 .transpose()?;
+            if overrides.ask_for_security() {
+                node.internal = Some((Port::reserve(0)?, password.clone()));
+            }
             nodes.push(node);
         }
         let voters = joined(
@@ -68,12 +80,13 @@ impl Cluster {
             ",",
         );
         for node in &mut nodes {
-            node.settings = settings(node, &voters, options)?;
+            node.settings = settings::of_node(node, &voters, options.nodes, &overrides)?;
         }
         Ok(Self {
             nodes,
             dir,
             _temporary: temporary,
+            warnings: None,
         })
     }
 
@@ -81,13 +94,18 @@ impl Cluster {
         joined(self.nodes.iter().map(|it| it.broker.address), ",")
     }
 
-    /// The URLs of all nodes, with commas between them.
-    pub(super) fn schema_registry_url(&self) -> Option<String> {
-        let urls = self
-            .nodes
-            .iter()
-            .map(|it| Some(format!("http://{}", it.registry.as_ref()?.address)));
-        Some(urls.collect::<Option<Vec<_>>>()?.join(","))
+    pub(super) fn schema_registry_urls(&self) -> Vec<String> {
+        let ports = self.nodes.iter().filter_map(|it| it.registry.as_ref());
+        ports.map(|it| format!("http://{}", it.address)).collect()
+    }
+
+    pub(super) fn has_started(&self) -> bool {
+        self.warnings.is_some()
+    }
+
+    pub(super) fn log_tails(&self) -> String {
+        let tail = |it: &&Node| format!("node {}:\n{}", it.id, it.log_tail());
+        joined(self.running().iter().map(tail), "\n")
     }
 
     pub(super) fn describe(&self) -> Value {
@@ -95,16 +113,22 @@ impl Cluster {
             .nodes
             .iter()
             .map(|it| json!({"id": it.id, "address": it.broker.address}));
+        let urls = self.schema_registry_urls();
         json!({
             "bootstrap_servers": self.bootstrap_servers(),
-            "schema_registry_url": self.schema_registry_url(),
+            "schema_registry_url": (!urls.is_empty()).then(|| urls.join(",")),
+            "warnings": self.warnings,
             "dir": self.dir.to_string_lossy(),
             "nodes": Vec::from_iter(nodes),
         })
     }
 
-    /// Returns when all nodes serve, the topics have leaders, and the coordinators have loaded.
-    pub(super) async fn start_all(&mut self, topics: &[(String, i32)]) -> Result<(), Failure> {
+    /// Returns when the topics have leaders, the coordinators have loaded, and the cluster is ready for a fault. Prints the warnings.
+    pub(super) async fn start_all(
+        &mut self,
+        topics: &[(String, i32)],
+        console: &mut Console,
+    ) -> Result<(), Failure> {
         self.nodes.iter_mut().try_for_each(Node::start)?;
         self.until(async |it| ready::brokers(&it.running()).await)
             .await?;
@@ -114,17 +138,29 @@ impl Cluster {
             self.until(async |it| ready::services(&it.nodes[at], topics).await)
                 .await?;
         }
+        self.settle().await?;
+        let warnings = self.nodes.iter().flat_map(Node::warnings).collect();
+        for warning in self.warnings.insert(warnings).iter() {
+            console.error(&format!("warning: {warning}"));
+        }
         Ok(())
     }
 
-    /// No node can serve without a majority, so the start that completes one waits for the earlier nodes too.
     pub(super) async fn start(&mut self, id: i32) -> Result<(), Failure> {
         self.node(id)?.start()?;
+        self.settle().await
+    }
+
+    /// Waits until the running nodes are ready for a fault. None can serve without a majority, so that is not waited for.
+    pub(super) async fn settle(&mut self) -> Result<(), Failure> {
         if 2 * self.running().len() <= self.nodes.len() {
             return Ok(());
         }
-        self.until(async |it| ready::brokers(&it.running()).await)
-            .await
+        self.until(async |it| {
+            ready::brokers(&it.running()).await?;
+            ready::for_fault(&it.running()).await
+        })
+        .await
     }
 
     /// Sends the signals to a node, and waits for their effect.
@@ -180,12 +216,7 @@ impl Cluster {
                 Ok(value) => return Ok(value),
                 Err(NotReady::Fatal(why)) => return refuse(why),
                 Err(NotReady::Retriable(why)) if TIMEOUT < began.elapsed() => {
-                    let logs = joined(
-                        self.running()
-                            .iter()
-                            .map(|it| format!("node {}:\n{}", it.id, it.log_tail())),
-                        "\n",
-                    );
+                    let logs = self.log_tails();
                     return refuse(format!("timed out after {TIMEOUT:?}: {why}\n{logs}"));
                 }
                 Err(NotReady::Retriable(_)) => {
@@ -196,62 +227,10 @@ impl Cluster {
     }
 }
 
-fn settings(
-    node: &Node,
-    voters: &str,
-    options: &Options,
-) -> Result<BTreeMap<String, String>, Failure> {
-    let (broker, controller) = (node.broker.address, node.controller.address);
-    let registry = node.registry.as_ref().map(|it| it.address.to_string());
-    let fixed = [
-        ("process.roles", "broker,controller"),
-        ("node.id", &node.id.to_string()),
-        ("controller.quorum.voters", voters),
-        ("controller.listener.names", "CONTROLLER"),
-        (
-            "listeners",
-            &format!("PLAINTEXT://{broker},CONTROLLER://{controller}"),
-        ),
-        ("advertised.listeners", &format!("PLAINTEXT://{broker}")),
-        ("sordini.registry.listener", &registry.unwrap_or_default()),
-        ("log.dirs", "data"),
-        ("metadata.log.dir", "data"),
-    ];
-    let replicas = options.nodes.min(3).to_string();
-    let min_isr = if options.nodes < 3 { "1" } else { "2" };
-    let mut all = BTreeMap::from([
-        ("group.initial.rebalance.delay.ms", "0"),
-        ("default.replication.factor", &replicas),
-        ("offsets.topic.num.partitions", "1"),
-        ("offsets.topic.replication.factor", &replicas),
-        ("transaction.state.log.num.partitions", "1"),
-        ("transaction.state.log.replication.factor", &replicas),
-        ("transaction.state.log.min.isr", min_isr),
-        ("share.coordinator.state.topic.num.partitions", "1"),
-        (
-            "share.coordinator.state.topic.replication.factor",
-            &replicas,
-        ),
-        ("share.coordinator.state.topic.min.isr", min_isr),
-        ("sordini.console.listener", ""),
-        ("sordini.metrics.listener", ""),
-    ]);
-    for pair in &options.overrides {
-        // The word is not shown, because it may hold a password.
-        let Some((key, value)) = pair.split_once('=') else {
-            return usage("key=value is expected after each --override");
-        };
-        all.insert(key.trim(), value);
-    }
-    for (key, value) in fixed {
-        if all.insert(key, value).is_some() {
-            return usage(format!(
-                "{key} cannot be overridden, because the sandbox sets it for each node"
-            ));
-        }
-    }
-    Ok(all
-        .into_iter()
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect())
+/// A temporary directory that other users cannot enter, whatever the umask is.
+pub(super) fn private_dir_in(parent: &Path) -> io::Result<TempDir> {
+    tempfile::Builder::new()
+        .prefix("sordini-sandbox-")
+        .permissions(Permissions::from_mode(0o700))
+        .tempdir_in(parent)
 }

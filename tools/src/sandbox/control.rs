@@ -1,49 +1,62 @@
 //! The lines by which a test controls a sandbox.
 
 use std::{
-    io::{self, BufRead},
+    convert::Infallible,
+    fs,
+    io::{self, BufRead, IsTerminal},
+    os::unix::fs::FileTypeExt,
     thread,
 };
 
 use nix::{
     errno::Errno,
     libc,
-    sys::signal::Signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM},
+    sys::signal::{
+        self, SigHandler,
+        Signal::{SIGCONT, SIGKILL, SIGSTOP, SIGTERM, SIGTTIN},
+    },
 };
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{cluster::Cluster, node::State};
+use super::{cluster::Cluster, node::State, socket::Socket};
 use crate::{Failure, console::Console, refuse};
 
 pub(super) const HELP: &str = "\
-Without a command, the sandbox prints its addresses as a line of JSON, and runs until the end of its input. It responds to these lines:
+Without a command, the sandbox prints its addresses as a line of JSON. It runs until its input ends, or until a signal if it has no input.
+It responds to these lines, from its input or from --control:
   kill ID, stop ID        when SIGKILL or SIGTERM has ended the node
-  start ID                when the node serves again, on its old port and data
-  freeze ID, thaw ID      when SIGSTOP or SIGCONT has taken effect
+  start ID, thaw ID       when the node serves again, and the cluster is ready for the next fault
+  freeze ID               when SIGSTOP has taken effect
   leader TOPIC PARTITION  when the partition has a running leader";
 
-/// Starts the cluster, and responds to each line of the input.
+/// Starts the cluster, and responds to each line of the input and of the socket.
 pub(super) async fn serve(
     cluster: &mut Cluster,
     topics: &[(String, i32)],
+    socket: &mut Socket,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let (mut lines, caller_gone) = read_input();
-    let mut print = |value: Value| {
+    let print = |console: &mut Console, value: Value| {
         console.bytes(format!("{value}\n").as_bytes())?;
         console.flush()
     };
     let serving = async {
-        cluster.start_all(topics).await?;
-        print(cluster.describe())?;
-        while let Some(line) = lines.recv().await {
-            match respond(cluster, &String::from_utf8_lossy(&line)).await {
-                Err(Failure::Refused(why)) => print(json!({"error": why}))?,
-                response => print(response?)?,
+        cluster.start_all(topics, console).await?;
+        let mut description = cluster.describe();
+        description["control_socket"] = socket.path().to_string_lossy().into();
+        print(console, description)?;
+        loop {
+            tokio::select! {
+                line = lines.recv() => match line {
+                    Some(line) => print(console, respond(cluster, &String::from_utf8_lossy(&line)).await)?,
+                    None => return Ok(()),
+                },
+                // The caller may have gone.
+                (line, caller) = socket.next() => drop(caller.send(respond(cluster, &line).await)),
             }
         }
-        Ok(())
     };
     tokio::select! {
         outcome = serving => outcome,
@@ -51,7 +64,23 @@ pub(super) async fn serve(
     }
 }
 
-async fn respond(cluster: &mut Cluster, line: &str) -> Result<Value, Failure> {
+pub(super) async fn serve_socket(cluster: &mut Cluster, socket: &mut Socket) -> Infallible {
+    loop {
+        let (line, caller) = socket.next().await;
+        // The caller may have gone.
+        drop(caller.send(respond(cluster, &line).await));
+    }
+}
+
+async fn respond(cluster: &mut Cluster, line: &str) -> Value {
+    match execute(cluster, line).await {
+        Ok(response) => response,
+        Err(Failure::Refused(why)) => json!({"error": why}),
+        Err(other) => json!({"error": format!("{other:?}")}),
+    }
+}
+
+async fn execute(cluster: &mut Cluster, line: &str) -> Result<Value, Failure> {
     let number = |word: &str| {
         word.parse()
             .or_else(|_| refuse(format!("{word} is not a number")))
@@ -72,7 +101,8 @@ async fn respond(cluster: &mut Cluster, line: &str) -> Result<Value, Failure> {
         ["thaw", id] => {
             cluster
                 .signal(number(id)?, &[SIGCONT], State::Running)
-                .await?
+                .await?;
+            cluster.settle().await?
         }
         ["start", id] => cluster.start(number(id)?).await?,
         ["leader", topic, partition] => {
@@ -92,9 +122,11 @@ async fn respond(cluster: &mut Cluster, line: &str) -> Result<Value, Failure> {
 fn read_input() -> (mpsc::Receiver<Vec<u8>>, oneshot::Receiver<()>) {
     let ((sender, lines), (caller, caller_gone)) = (mpsc::channel(1024), oneshot::channel());
     thread::spawn(move || {
-        let mut input = io::stdin().lock().split(b'\n').map_while(Result::ok);
-        // Sending fails only if the sandbox is ending.
-        let _ = input.try_for_each(move |line| sender.blocking_send(line));
+        if !forward_input(&sender) {
+            // The channels stay open, so only a signal ends the sandbox.
+            return std::mem::forget((sender, caller));
+        }
+        drop(sender);
         // Errors and hangups are reported although no event is requested.
         let mut output = libc::pollfd {
             fd: libc::STDOUT_FILENO,
@@ -106,4 +138,22 @@ fn read_input() -> (mpsc::Receiver<Vec<u8>>, oneshot::Receiver<()>) {
         drop(caller);
     });
     (lines, caller_gone)
+}
+
+/// Returns false if there is no input that could end. A job in the background has `/dev/null`, or a terminal that it may not read.
+fn forward_input(lines: &mpsc::Sender<Vec<u8>>) -> bool {
+    let is_device = fs::metadata("/dev/stdin").is_ok_and(|it| it.file_type().is_char_device());
+    if is_device && !io::stdin().is_terminal() {
+        return false;
+    }
+    // SAFETY: no handler is installed that could run at a bad moment. A read in the background then fails, and stops nothing.
+    let _ = unsafe { signal::signal(SIGTTIN, SigHandler::SigIgn) };
+    for line in io::stdin().lock().split(b'\n') {
+        match line {
+            // Sending fails only if the sandbox is ending.
+            Ok(line) => drop(lines.blocking_send(line)),
+            Err(_) => return !is_device,
+        }
+    }
+    true
 }

@@ -1,12 +1,14 @@
 //! One node of a sandbox, as a child process.
 
 use std::{
-    collections::BTreeMap,
     env,
-    fs::{self, File},
-    io::{self, Read, Seek, SeekFrom},
+    fs::{self, DirBuilder, File},
+    io::{self, Read, Seek, SeekFrom, Write},
     net::{Ipv4Addr, SocketAddr},
-    os::unix::process::CommandExt,
+    os::unix::{
+        fs::{DirBuilderExt, OpenOptionsExt},
+        process::CommandExt,
+    },
     path::PathBuf,
     process::{Command, Stdio},
 };
@@ -18,23 +20,29 @@ use nix::{
     },
     unistd::Pid,
 };
+use regex::Regex;
 use tokio::net::TcpSocket;
 
 use crate::{Failure, refuse};
 
 const LOG_FILE: &str = "server.log";
+const SETTINGS_FILE: &str = "server.properties";
+
+/// What precedes a warning about the settings in the log.
+const WARNINGS: [&str; 2] = [" WARN sordini: ", " WARN sordini::broker::start: "];
 
 /// How much of the log's end an error quotes.
 const LOG_TAIL_BYTES: u64 = 4096;
 
 /// Variables that begin like this belong to the application or its service, and would configure a node.
-const FOREIGN_VARIABLES: [&str; 7] = [
+const FOREIGN_VARIABLES: [&str; 8] = [
     "KAFKA_",
     "CLUSTER_ID",
     "NOTIFY_SOCKET",
     "RUST_LOG",
     "SORDINI_DEFAULT_",
     "SORDINI_IMAGE",
+    "SORDINI_LOG_FORMAT",
     "SORDINI_SERVICE",
 ];
 
@@ -45,7 +53,12 @@ pub(super) struct Node {
     pub(super) broker: Port,
     pub(super) controller: Port,
     pub(super) registry: Option<Port>,
-    pub(super) settings: BTreeMap<String, String>,
+    /// In a secured sandbox: the listener for the nodes and the sandbox, and their password.
+    pub(super) internal: Option<(Port, String)>,
+    /// The content of its `server.properties`.
+    pub(super) settings: String,
+    /// Where this sandbox's part of the log begins.
+    log_start: u64,
     /// Read once, because the system reports no usable path after the file has been replaced.
     program: PathBuf,
     /// The process has not been reaped, so no other one has its id.
@@ -74,11 +87,13 @@ impl Node {
     pub(super) fn new(id: i32, dir: PathBuf, port: u16) -> Result<Self, Failure> {
         Ok(Self {
             id,
+            log_start: fs::metadata(dir.join(LOG_FILE)).map_or(0, |it| it.len()),
             dir,
             broker: Port::reserve(port)?,
             controller: Port::reserve(0)?,
             registry: None,
-            settings: BTreeMap::new(),
+            internal: None,
+            settings: String::new(),
             program: env::current_exe().map_err(Failure::refused)?,
             process: None,
             state: State::Down,
@@ -89,6 +104,14 @@ impl Node {
     /// As of the last [`Self::check`].
     pub(super) fn state(&self) -> State {
         self.state
+    }
+
+    /// Where the sandbox sends its own requests.
+    pub(super) fn admin_address(&self) -> SocketAddr {
+        self.internal
+            .as_ref()
+            .map_or(&self.broker, |(port, _)| port)
+            .address
     }
 
     pub(super) fn start(&mut self) -> Result<(), Failure> {
@@ -132,8 +155,20 @@ impl Node {
     }
 
     pub(super) fn log_tail(&self) -> String {
-        self.read_log_tail()
+        self.read_log(|size| size.saturating_sub(LOG_TAIL_BYTES))
             .unwrap_or_else(|err| format!("cannot read its log: {err}"))
+    }
+
+    /// What the node has logged about its settings.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let log = self.read_log(|_| self.log_start).unwrap_or_default();
+        // The user has not written that file.
+        let origin = Regex::new(r" \(server\.properties:\d+\)").expect("a valid expression");
+        let warning = |line: &str| {
+            let (_, text) = WARNINGS.iter().find_map(|it| line.split_once(it))?;
+            Some(origin.replace_all(text, "").into_owned())
+        };
+        log.lines().filter_map(warning).collect()
     }
 
     fn note_exit(&mut self, how: &str) -> Result<(), Failure> {
@@ -145,7 +180,16 @@ impl Node {
     }
 
     fn spawn(&self) -> io::Result<Pid> {
-        fs::create_dir_all(&self.dir)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.dir)?;
+        // Other users could read the passwords in arguments.
+        let mut settings = File::options();
+        settings.create(true).write(true).truncate(true).mode(0o600);
+        settings
+            .open(self.dir.join(SETTINGS_FILE))?
+            .write_all(self.settings.as_bytes())?;
         let log = File::options()
             .create(true)
             .append(true)
@@ -160,11 +204,7 @@ impl Node {
             }
         }
         command
-            .args(
-                self.settings
-                    .iter()
-                    .map(|(key, value)| format!("--override={key}={value}")),
-            )
+            .arg(SETTINGS_FILE)
             .current_dir(&self.dir)
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
@@ -175,11 +215,10 @@ impl Node {
         Ok(Pid::from_raw(child.id().cast_signed()))
     }
 
-    fn read_log_tail(&self) -> io::Result<String> {
+    /// `start` gives the position for the log's size.
+    fn read_log(&self, start: impl FnOnce(u64) -> u64) -> io::Result<String> {
         let (mut log, mut tail) = (File::open(self.dir.join(LOG_FILE))?, Vec::new());
-        log.seek(SeekFrom::Start(
-            log.metadata()?.len().saturating_sub(LOG_TAIL_BYTES),
-        ))?;
+        log.seek(SeekFrom::Start(start(log.metadata()?.len())))?;
         log.read_to_end(&mut tail)?;
         Ok(String::from_utf8_lossy(&tail).trim_end().to_owned())
     }

@@ -2,14 +2,19 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use client::{Client, Settings, refused, registry::Registry, topic_name};
-use kafka_protocol::messages::{
-    CreateTopicsRequest, FindCoordinatorRequest, ListGroupsRequest, ListTransactionsRequest,
-    create_topics_request::CreatableTopic,
+use client::{
+    Client, Settings, refused,
+    registry::{self, Registry},
+    topic_name,
 };
-use protocol::error::ErrorCode;
+use kafka_protocol::messages::{
+    CreateTopicsRequest, DescribeClusterRequest, FindCoordinatorRequest, ListGroupsRequest,
+    ListTransactionsRequest, create_topics_request::CreatableTopic,
+};
+use protocol::{error::ErrorCode, extensions::tag};
+use serde_json::Value;
 
-use super::node::Node;
+use super::{node::Node, settings::jaas};
 
 /// A key type and a key for the group, the transaction and the share coordinator.
 const COORDINATORS: [(i8, &str); 3] = [
@@ -27,8 +32,38 @@ pub(super) enum NotReady {
 pub(super) async fn brokers(nodes: &[&Node]) -> Result<(), NotReady> {
     for node in nodes {
         let brokers = connect(node).await?.brokers().await?;
-        let is_listed = |it: &&Node| brokers.get(&it.id) == Some(&it.broker.address.to_string());
+        let is_listed = |it: &&Node| brokers.get(&it.id) == Some(&it.admin_address().to_string());
         require(nodes.iter().all(is_listed), "a broker is fenced")?;
+    }
+    Ok(())
+}
+
+/// Each of the nodes votes, probes its neighbours, and is in the ISR wherever one of them leads. A failover is then fast, and loses nothing.
+pub(super) async fn for_fault(nodes: &[&Node]) -> Result<(), NotReady> {
+    let runs = |id: i32| nodes.iter().any(|it| it.id == id);
+    for node in nodes {
+        let mut client = connect(node).await?;
+        let topics = client.metadata(None).await?.topics;
+        let partitions = topics.iter().flat_map(|it| &it.partitions);
+        for partition in partitions.filter(|it| runs(it.leader_id.0)) {
+            let mut running = partition.replica_nodes.iter().filter(|it| runs(it.0));
+            require(
+                running.all(|it| partition.isr_nodes.contains(it)),
+                "a replica is not in sync",
+            )?;
+        }
+        let request = DescribeClusterRequest::default()
+            .with_unknown_tagged_field(tag::CALL_BACK, "{}".into());
+        let fields = client.any(2, &request).await?.unknown_tagged_fields;
+        let state = fields
+            .get(&tag::CALL_BACK)
+            .and_then(|it| serde_json::from_slice::<Value>(it).ok());
+        let state = state.unwrap_or_default();
+        require(state["has_vote"] == true, "a controller has no vote yet")?;
+        require(
+            state["is_witness"] == true,
+            "a broker does not probe its neighbours yet",
+        )?;
     }
     Ok(())
 }
@@ -80,9 +115,15 @@ pub(super) async fn services(node: &Node, topics: &[(String, i32)]) -> Result<()
         None,
     )?;
     if let Some(port) = &node.registry {
-        Registry::new(&format!("http://{}", port.address), &[], false)?
-            .subjects(false)
-            .await?;
+        let mut registry = Registry::new(&format!("http://{}", port.address), &[], false)?;
+        match registry.subjects(false).await.map_err(client::Error::from) {
+            // It serves, and wants credentials.
+            Err(client::Error::Registry(registry::Error::Refused {
+                code: 401 | 403 | 40100..40400,
+                ..
+            })) => (),
+            subjects => drop(subjects?),
+        }
     }
     Ok(())
 }
@@ -134,7 +175,12 @@ async fn connect(node: &Node) -> Result<Client, client::Error> {
     let mut settings = Settings::new("sordini-sandbox");
     settings.request_timeout = Duration::from_secs(10);
     settings.waits = false;
-    Client::connect(&node.broker.address.to_string(), settings, |_| ()).await
+    if let Some((_, password)) = &node.internal {
+        settings.set("security.protocol", "SASL_PLAINTEXT")?;
+        settings.set("sasl.mechanism", "PLAIN")?;
+        settings.set("sasl.jaas.config", &jaas(password))?;
+    }
+    Client::connect(&node.admin_address().to_string(), settings, |_| ()).await
 }
 
 impl<E: Into<client::Error>> From<E> for NotReady {
