@@ -18,6 +18,7 @@ pub struct JaasFile {
     path: PathBuf,
     /// Or why the file cannot be read, which matters only if one of its entries is needed.
     contexts: Result<BTreeMap<String, Vec<Entry>>, String>,
+    pub(super) zookeeper: Option<Entry>,
 }
 
 impl JaasFile {
@@ -30,6 +31,8 @@ impl JaasFile {
     pub(super) fn read(path: &str, property: impl Fn(&str) -> Option<String>) -> Self {
         let path = PathBuf::from(path.trim_start_matches("file:"));
         let text = text_file::read_properties(&path).map_err(|err| err.to_string());
+        let zookeeper = text.as_deref().ok().and_then(jaas::zookeeper_entry);
+        let zookeeper = zookeeper.and_then(|mut it| it.expand(&property).is_ok().then_some(it));
         let contexts = text.and_then(|text| {
             let mut contexts = jaas::parse_file(&text).map_err(|err| err.to_string())?;
             for entry in contexts.values_mut().flatten() {
@@ -37,7 +40,11 @@ impl JaasFile {
             }
             Ok(contexts)
         });
-        Self { path, contexts }
+        Self {
+            path,
+            contexts,
+            zookeeper,
+        }
     }
 
     /// A listener's own context goes before that of all. Fails with a sentence that names the file.

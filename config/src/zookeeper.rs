@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
+use security::sasl::Secret;
 use storage::{directory, disk};
 
 use crate::{
@@ -12,6 +13,7 @@ use crate::{
 
 const CONNECT: &str = "zookeeper.connect";
 const TIMEOUT: &str = "zookeeper.connection.timeout.ms";
+const SET_ACL: &str = "zookeeper.set.acl";
 const OFFSETS: &str = "offsets.topic.replication.factor";
 
 /// Apache Kafka's defaults.
@@ -26,8 +28,12 @@ pub struct ZooKeeper {
     /// Empty, or a path without a slash at its end.
     pub chroot: String,
     pub connection_timeout: Duration,
-    /// The settings ask for TLS or for ACLs on znodes, which the client lacks.
+    /// The settings ask for TLS, or for ACLs on znodes without a password. The client has neither TLS nor Kerberos.
     pub is_secured: bool,
+    /// The user and the password for DIGEST-MD5.
+    pub credentials: Option<(String, Secret)>,
+    /// Only that user may use the znodes that this broker creates.
+    pub sets_acl: bool,
     /// No setting gives this broker an id.
     pub generates_id: bool,
     /// A key whose value one broker cannot meet.
@@ -36,6 +42,10 @@ pub struct ZooKeeper {
     pub expects_several: bool,
     /// All servers are on loopback, and no timeout is set. Testcontainers names such a server, and expects the image to have it.
     pub may_be_embedded: bool,
+    /// A server is named neither by the address of a machine nor by this broker's name. If that name resolves, the ZooKeeper exists.
+    pub names_service: bool,
+    /// The names that other brokers would have beside this one's, such as `kafka2` beside `kafka1`.
+    pub sibling_hosts: Vec<String>,
     /// This machine's name.
     pub own_host: String,
 }
@@ -116,19 +126,47 @@ impl ZooKeeper {
         let is_later_broker = (2..10).contains(&config.node_id);
         let needs_several = key_above_one(settings)
             .or((is_later_broker && value(OFFSETS).is_empty()).then_some(OFFSETS));
+        let hosts = Vec::from_iter(servers.iter().filter_map(|it| Some(host_and_port(it)?.0)));
+        let may_be_embedded = timeout_ms.is_none() && hosts.iter().all(|it| is_loopback(it));
+        let advertised = config
+            .advertised_listeners
+            .iter()
+            .filter(|_| !may_be_embedded);
+        let own_host = dns_lookup::get_hostname().unwrap_or_default();
+        let is_own = |host: &str| {
+            host == own_host || config.advertised_listeners.iter().any(|it| it.host == host)
+        };
+        // The keys `zookeeper.user`, `zookeeper.password` and `zookeeper.protocol` come from Bitnami's variables.
+        let of_variables = Some(value("zookeeper.user")).filter(|it| !it.is_empty());
+        let of_variables =
+            of_variables.map(|it| (it.to_owned(), Secret::new(value("zookeeper.password"))));
+        let of_file = settings
+            .jaas_file
+            .as_ref()
+            .and_then(|it| it.zookeeper.as_ref()?.credentials());
+        let credentials = of_file
+            .map(|(user, password)| (user.to_owned(), password.clone()))
+            .or(of_variables);
+        if credentials.is_some() {
+            for key in ["zookeeper.user", "zookeeper.password", SET_ACL] {
+                read.mark_used(key);
+            }
+        }
         Some(Self {
             chroot: chroot.trim_end_matches('/').to_owned(),
             connection_timeout: milliseconds(timeout_ms.unwrap_or(TIMEOUT_MS)),
             is_secured: is_on("zookeeper.ssl.client.enable")
-                || is_on("zookeeper.set.acl")
-                // Bitnami's variable.
+                || is_on(SET_ACL) && credentials.is_none()
                 || value("zookeeper.protocol").contains("SSL"),
+            credentials,
+            sets_acl: is_on(SET_ACL),
             generates_id: settings.is_built_in("node.id"),
             needs_several,
             expects_several: is_later_broker || needs_several.is_some(),
-            may_be_embedded: timeout_ms.is_none()
-                && (servers.iter().filter_map(|it| host_and_port(it))).all(|it| is_loopback(&it.0)),
-            own_host: dns_lookup::get_hostname().unwrap_or_default(),
+            may_be_embedded,
+            names_service: hosts.iter().any(|it| is_service_name(it) && !is_own(it)),
+            sibling_hosts: advertised.flat_map(|it| siblings(&it.host)).collect(),
+            own_host,
             servers,
         })
     }
@@ -157,6 +195,27 @@ impl Quorum {
 /// Whether a host name or an address stands for the loopback interface.
 pub fn is_loopback(host: &str) -> bool {
     host == "localhost" || host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
+}
+
+/// Names like `host.docker.internal` stand for the machine that runs the containers.
+fn is_service_name(host: &str) -> bool {
+    host != "localhost" && !host.ends_with(".internal") && host.parse::<IpAddr>().is_err()
+}
+
+/// The host's name with the number before and the one after that in its first label.
+fn siblings(host: &str) -> Vec<String> {
+    let (label, domain) = host.split_at(host.find('.').unwrap_or(host.len()));
+    let stem = label.trim_end_matches(|c: char| c.is_ascii_digit());
+    let digits = &label[stem.len()..];
+    let Some(number) = digits.parse::<u8>().ok().filter(|_| is_service_name(host)) else {
+        return Vec::new();
+    };
+    let others = [number.checked_sub(1), number.checked_add(1)]
+        .into_iter()
+        .flatten();
+    others
+        .map(|it| format!("{stem}{it:0width$}{domain}", width = digits.len()))
+        .collect()
 }
 
 /// With ZooKeeper, `broker.id=-1` asks for a generated id.
@@ -208,5 +267,26 @@ fn with_port(server: String) -> String {
     match host_and_port(&server) {
         Some(_) => server,
         None => format!("{server}:{PORT}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_numbered_name_has_siblings() {
+        assert_eq!(siblings("kafka1"), ["kafka0", "kafka2"]);
+        assert_eq!(siblings("kafka-00.example.com"), ["kafka-01.example.com"]);
+        for host in [
+            "kafka",
+            "10.0.0.1",
+            "::1",
+            "localhost",
+            "k8s.example2.com",
+            "",
+        ] {
+            assert_eq!(siblings(host), [""; 0], "{host}");
+        }
     }
 }

@@ -1,8 +1,10 @@
-//! A ZooKeeper client that reads and writes persistent znodes. It has no watches, pings, TLS or SASL.
+//! A ZooKeeper client that reads and writes persistent znodes. It has no watches, pings, TLS or Kerberos.
 //!
 //! Numbers are big-endian. A frame, a string and a buffer begin with their length, as an int32.
 
-use std::{io, time::Duration};
+mod digest;
+
+use std::{io, net::SocketAddr, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes, TryGetError};
 use tokio::{io::AsyncReadExt, time::timeout};
@@ -26,16 +28,34 @@ const CREATE: i32 = 1;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
 const GET_CHILDREN: i32 = 8;
+const SASL: i32 = 102;
 
-const CONNECTION_LOSS: i32 = -4;
 const NO_NODE: i32 = -101;
 const BAD_VERSION: i32 = -103;
 const NODE_EXISTS: i32 = -110;
-const SESSION_EXPIRED: i32 = -112;
+
+/// The errors that last until somebody changes a setting. Any other may come from a server that is starting, busy or read-only.
+const REFUSALS: [(i32, &str); 7] = [
+    (-8, "it does not allow this path"),
+    (-102, "the ACL of a znode does not admit this broker"),
+    (-108, "the path leads through an ephemeral znode"),
+    (
+        -114,
+        "zookeeper.set.acl needs a user and a password that it accepts",
+    ),
+    (-115, "it does not accept this broker's password"),
+    (
+        -124,
+        "it requires authentication, and this broker has no password that it accepts",
+    ),
+    (-125, "its quota is exceeded"),
+];
 
 /// A session with one server. It cannot be used after an error.
 pub struct Session {
     stream: Stream,
+    /// The scheme and the id of those who may use the znodes that it creates.
+    acl: [&'static str; 2],
 }
 
 /// The number of changes that a znode had when it was read.
@@ -50,8 +70,8 @@ pub enum Error {
     /// A server that is still starting refuses connections, or closes them.
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("it refuses a request with the error code {0}, and may require authentication")]
-    Refused(i32),
+    #[error("{0}")]
+    Refused(&'static str),
 }
 
 impl Session {
@@ -66,6 +86,20 @@ impl Session {
             }
         }
         Err(failure)
+    }
+
+    /// Authenticates by SASL's DIGEST-MD5.
+    pub async fn authenticate(&mut self, user: &str, password: &str) -> Result<(), Error> {
+        let challenge = self.call(SASL, "", &[]).await?.ok_or_else(malformed)?;
+        let challenge = String::from_utf8_lossy(&challenge);
+        let response = digest::response(&challenge, user, password);
+        let response = response.ok_or(Error::Refused("it does not offer DIGEST-MD5"))?;
+        self.call(SASL, &response, &[]).await.map(drop)
+    }
+
+    /// From now on, only the authenticated user may use the znodes that this session creates.
+    pub fn keep_private(&mut self) {
+        self.acl = ["auth", ""];
     }
 
     /// `None` if the znode does not exist.
@@ -112,12 +146,14 @@ impl Session {
     }
 
     async fn open(server: &str) -> Result<Self, Error> {
-        let resolved = timeout(LOOKUP_TIMEOUT, lookup::addresses_of(server)).await;
-        let resolved =
-            resolved.unwrap_or_else(|_| Err("its name does not resolve in time".to_owned()));
-        resolved.map_err(Error::Unresolved)?;
-        let stream = Stream::connect(server, &Security::default()).await;
-        let stream = stream.map_err(io::Error::other)?;
+        let mut connected = Err(io::ErrorKind::AddrNotAvailable.into());
+        for address in resolve(server).await.map_err(Error::Unresolved)? {
+            if connected.is_err() {
+                let stream = Stream::connect(&address.to_string(), &Security::default()).await;
+                connected = stream.map_err(io::Error::other);
+            }
+        }
+        let stream = connected?;
         let mut request = Vec::new();
         request.put_i32(0); // protocol version
         request.put_i64(0); // last transaction seen
@@ -125,7 +161,10 @@ impl Session {
         request.put_i64(0); // session id
         request.extend(sized(&[0; 16])); // password
         request.put_u8(0); // not read-only
-        let mut session = Self { stream };
+        let mut session = Self {
+            stream,
+            acl: ["world", "anyone"],
+        };
         session.exchange(&request).await?;
         Ok(session)
     }
@@ -134,7 +173,7 @@ impl Session {
         let mut fields = sized(data);
         fields.put_i32(1); // one ACL
         fields.put_i32(31); // all permissions
-        fields.extend([sized(b"world"), sized(b"anyone")].concat());
+        fields.extend(self.acl.map(|it| sized(it.as_bytes())).concat());
         fields.put_i32(0); // persistent
         Ok(self.call(CREATE, path, &fields).await?.is_some())
     }
@@ -156,16 +195,23 @@ impl Session {
         match response.try_get_i32()? {
             0 => Ok(Some(response)),
             NO_NODE | BAD_VERSION | NODE_EXISTS => Ok(None),
-            CONNECTION_LOSS | SESSION_EXPIRED => {
-                Err(io::Error::other("the session has ended").into())
-            }
-            code => Err(Error::Refused(code)),
+            code => match REFUSALS.iter().find(|(it, _)| *it == code) {
+                Some((_, why)) => Err(Error::Refused(why)),
+                None => Err(io::Error::other(format!(
+                    "it cannot serve a request now (error {code})"
+                ))
+                .into()),
+            },
         }
     }
 
     async fn exchange(&mut self, request: &[u8]) -> Result<Bytes, Error> {
         self.stream.send(&sized(request)).await?;
-        let size = self.stream.read_u32().await? as usize;
+        let size = self.stream.read_u32().await.map_err(|err| {
+            io::Error::other(format!(
+                "it closes the connection, as while it starts or is read-only: {err}"
+            ))
+        })? as usize;
         if FRAME_MAX < size {
             return Err(malformed());
         }
@@ -178,6 +224,16 @@ impl Session {
 impl From<TryGetError> for Error {
     fn from(_: TryGetError) -> Self {
         malformed()
+    }
+}
+
+/// The shared lookup may have begun before the server's container existed, so a new one runs beside it.
+async fn resolve(server: &str) -> Result<Vec<SocketAddr>, String> {
+    tokio::select! {
+        shared = timeout(LOOKUP_TIMEOUT, lookup::addresses_of(server)) => {
+            shared.unwrap_or_else(|_| Err("its name does not resolve in time".to_owned()))
+        }
+        Ok(new) = tokio::net::lookup_host(server) => Ok(new.collect()),
     }
 }
 

@@ -1,7 +1,10 @@
 //! The health of a node, as probes and `kafka_server_kafkaserver_brokerstate` show it from the first moment of a start.
 
 use std::{
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
@@ -28,6 +31,8 @@ pub(super) struct Health {
     rollout: LastResult,
     restart: LastResult,
     log_throttle: LogThrottle,
+    /// A running broker of another cluster has the same ZooKeeper.
+    is_split: AtomicBool,
 }
 
 #[derive(Default)]
@@ -64,10 +69,19 @@ impl Health {
         }
     }
 
+    pub(super) fn set_split(&self, is_split: bool) {
+        self.is_split.store(is_split, Relaxed);
+    }
+
     /// The error says why the probe fails.
     pub(super) async fn check(self: Arc<Self>, probe: Probe) -> Result<(), String> {
         let broker = self.broker()?;
         broker.readiness()?;
+        if self.is_split.load(Relaxed) {
+            return Err(
+                "a broker with the same zookeeper.connect belongs to another cluster".to_owned(),
+            );
+        }
         match probe {
             Probe::Ready => Ok(()),
             Probe::Restart => self.restart.or_else(broker.check_restart()).await,

@@ -204,8 +204,9 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         let home = metadata_dir::open(&disk, &config, &cluster_id, &directories, now)?;
         let endpoints = open.endpoints(&config.advertised_controller_listeners);
         if let Some(member) = &member {
-            let (home, voters, stopping) = ((&*disk, &*home), voters.clone(), stopping.subscribe());
-            announcing = Some(member.announce(home, &cluster_id, &endpoints, voters, stopping)?);
+            let (home, shown) = ((&*disk, &*home), (voters.clone(), Arc::clone(&health)));
+            let stopping = stopping.subscribe();
+            announcing = Some(member.announce(home, &cluster_id, &endpoints, shown, stopping)?);
         }
         let setup = controller_config(
             &config,

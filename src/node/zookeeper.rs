@@ -15,7 +15,8 @@ mod membership;
 mod store;
 
 use std::{
-    net::{Ipv4Addr, SocketAddr},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 
@@ -26,6 +27,7 @@ use config::{
 };
 use controller::quorum::{formatted::has_had_other_voters, voters::Voters};
 use network::task;
+use nix::{ifaddrs::getifaddrs, sys::socket::SockaddrStorage};
 use protocol::address::host_and_port;
 use storage::{
     directory::{self, Directory},
@@ -41,7 +43,10 @@ use self::{
     discovery::{History, NewNode, accepts, refusal},
     membership::Membership,
 };
-use super::start::{StartError, has_metadata, stored_cluster_id};
+use super::{
+    health::Health,
+    start::{StartError, has_metadata, stored_cluster_id},
+};
 use crate::{broker::Broker, server::is_own_address};
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -70,11 +75,22 @@ impl Member {
         let Some(zookeeper) = config.zookeeper().cloned() else {
             return Ok(None);
         };
-        if zookeeper.is_secured {
-            let why = "the settings ask for TLS or ACLs there, which are not supported";
-            return discovery::start_alone(&zookeeper, why).map(|()| None);
-        }
         let home = config.metadata_log_dir.clone();
+        if zookeeper.is_secured {
+            let why = "the settings ask for TLS there, or for ACLs without a password, which is not supported";
+            let is_new = !has_metadata(disk, &home)?;
+            let sign = match is_new || zookeeper.needs_several.is_some() {
+                true => discovery::sign_of_others(zookeeper.clone()).await,
+                false => None,
+            };
+            discovery::start_alone(&zookeeper, why, sign)?;
+            if is_new {
+                config.cluster_id = config
+                    .chosen_cluster_id()
+                    .or(Some(new_cluster_id(disk, config)?));
+            }
+            return Ok(None);
+        }
         let node_id = match zookeeper.generates_id {
             true => (config.all_dirs()).find_map(|dir| directory::node_id(disk, dir)),
             false => Some(config.node_id),
@@ -111,7 +127,7 @@ impl Member {
         (disk, home): (&dyn Disk, &Directory),
         cluster_id: &str,
         endpoints: &[Endpoint],
-        voters: Voters,
+        (voters, health): (Voters, Arc<Health>),
         mut stopping: watch::Receiver<bool>,
     ) -> Result<JoinHandle<()>, StartError> {
         let membership = self.membership.as_ref();
@@ -126,7 +142,8 @@ impl Member {
             }),
             ..self.entry.clone()
         };
-        let announcing = announcing::run(self.zookeeper.clone(), self.node_id, entry, voters);
+        let announcing =
+            announcing::run(self.zookeeper.clone(), self.node_id, entry, voters, health);
         Ok(task::spawn(async move {
             tokio::select! {
                 never = announcing => match never {},
@@ -205,7 +222,7 @@ impl Member {
         let membership = self.membership.as_ref();
         let has_had_peers = membership.is_some_and(|it| !it.bootstrap_servers.is_empty())
             || has_had_other_voters(disk, &config.metadata_log_dir)?;
-        let cluster_id = stored_cluster_id(disk, config)?.or(config.chosen_cluster_id());
+        let cluster_id = new_cluster_id(disk, config)?;
         let own_ports = config.listeners.iter().map(|it| it.port);
         let new = NewNode {
             id: node_id,
@@ -215,21 +232,30 @@ impl Member {
                 .collect(),
             history: match has_had_peers {
                 true => History::Member(membership.map(|it| it.incarnation)),
-                // Not the image's id: if a second cluster begins by accident, the nodes of the two must refuse each other.
                 false => History::Alone(Cluster {
-                    id: cluster_id.unwrap_or_else(|| encode_uuid(new_directory_id())),
+                    id: cluster_id.clone(),
                     incarnation: Uuid::new_v4(),
                 }),
             },
         };
-        if let Some(found) = discovery::run(&self.zookeeper, new).await? {
-            config.cluster_id = config.chosen_cluster_id().or(Some(found.cluster_id));
+        let found = discovery::run(&self.zookeeper, new).await?;
+        let cluster_id = found
+            .as_ref()
+            .map_or(cluster_id, |it| it.cluster_id.clone());
+        config.cluster_id = config.chosen_cluster_id().or(Some(cluster_id));
+        if let Some(found) = found {
             self.node_id = found.node_id;
             self.membership = Some(found.membership);
             self.discovered = found.brokers;
         }
         Ok(())
     }
+}
+
+/// The id of a cluster that this node begins. It is not the image's, so that clients and nodes notice a second cluster.
+fn new_cluster_id(disk: &dyn Disk, config: &Config) -> Result<String, StartError> {
+    let known = stored_cluster_id(disk, config)?.or(config.chosen_cluster_id());
+    Ok(known.unwrap_or_else(|| encode_uuid(new_directory_id())))
 }
 
 /// The host at which other nodes reach this controller. Many files advertise the Docker host, which does not publish its port.
@@ -253,8 +279,29 @@ async fn controller_host(config: &Config, zookeeper: &ZooKeeper) -> String {
     // On Docker's default network, only the container itself can resolve its name.
     let lookup = tokio::net::lookup_host((&*zookeeper.own_host, 0));
     let found = timeout(LOOKUP_TIMEOUT, lookup).await.into_iter();
-    let own = found.flatten().flatten().min_by_key(SocketAddr::is_ipv6);
-    own.map_or_else(|| "localhost".to_owned(), |it| it.ip().to_string())
+    let named = found.flatten().flatten().min_by_key(SocketAddr::is_ipv6);
+    let interfaces = interface_addresses();
+    let own = match named.map(|it| it.ip()) {
+        // Some files give every container the address of the Docker host as its name.
+        Some(ip) if !ip.is_loopback() && !interfaces.contains(&ip) => interfaces
+            .into_iter()
+            .find(|it| it.is_ipv4() && !it.is_loopback())
+            .or(Some(ip)),
+        named => named,
+    };
+    own.map_or_else(|| "localhost".to_owned(), |it| it.to_string())
+}
+
+fn interface_addresses() -> Vec<IpAddr> {
+    let addresses = getifaddrs()
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.address);
+    let ip = |it: SockaddrStorage| {
+        let v4 = it.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
+        v4.or_else(|| Some(it.as_sockaddr_in6()?.ip().into()))
+    };
+    addresses.filter_map(ip).collect()
 }
 
 fn inter_broker<'a>(config: &Config, listeners: &'a [Listener]) -> Option<&'a Listener> {

@@ -11,6 +11,7 @@ use network::zookeeper::{Error, Session};
 use tempfile::TempDir;
 
 use crate::common::{
+    http::Http,
     nodes::{Nodes, brokers, have_voters_caught_up, quorum_request, store},
     ports::free_address,
     roaming::{Producer, Reader, are_in_sync},
@@ -23,6 +24,7 @@ const TOPIC: &str = "orders";
 const ALL: [i32; 3] = [1, 2, 3];
 const SHORT_TIMEOUT: &str = "zookeeper.connection.timeout.ms=500";
 const UNREPLICATED: &str = "offsets.topic.replication.factor=1";
+const IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 const OTHER_CLUSTER: &str = "belong to another cluster";
 
 #[test]
@@ -367,6 +369,7 @@ fn without_a_usable_zookeeper_one_broker_starts_alone_and_one_of_several_exits()
         site.start(&[1], settings);
         site.start(&[2], &[settings, &[SHORT_TIMEOUT]].concat());
         assert_eq!(brokers(&mut site.nodes.client(1)), [1]);
+        assert_ne!(site.cluster_id(1), IMAGE_CLUSTER_ID);
         assert_eq!(site.nodes.ended(2), 3);
         site.until_all_log(&[1, 2], why);
         assert!(
@@ -376,7 +379,7 @@ fn without_a_usable_zookeeper_one_broker_starts_alone_and_one_of_several_exits()
     };
     check(
         &mut site,
-        &["zookeeper.ssl.client.enable=true"],
+        &["zookeeper.ssl.client.enable=true", UNREPLICATED],
         "ask for TLS",
     );
     // The resolver refuses this name without a query.
@@ -387,16 +390,79 @@ fn without_a_usable_zookeeper_one_broker_starts_alone_and_one_of_several_exits()
     );
 
     site.zookeeper.create("/sordini", "{\"brokers\":");
-    check(&mut site, &[], "is not a list of brokers");
+    check(&mut site, &[UNREPLICATED], "is not a list of brokers");
 
+    site.zookeeper.require_sasl();
+    check(&mut site, &[UNREPLICATED], "it requires authentication");
+    let wrong = [
+        UNREPLICATED,
+        "zookeeper.user=kafka",
+        "zookeeper.password=wrong",
+    ];
+    check(&mut site, &wrong, "it requires authentication");
+}
+
+#[test]
+fn the_other_brokers_join_the_first_although_zookeeper_is_later_than_their_timeout() {
+    let Some(mut site) = Site::new() else { return };
+    for timeout in [SHORT_TIMEOUT, "zookeeper.connection.timeout.ms="] {
+        site.zookeeper.stop();
+        site.nodes = nodes();
+        site.start(&ALL, &[timeout, UNREPLICATED]);
+        assert_eq!(brokers(&mut site.nodes.client(1)), [1]);
+        site.nodes.create(TOPIC, 1);
+        site.until_all_log(&[2, 3], "waits for ZooKeeper");
+        site.zookeeper.start_empty();
+        site.until_cluster(&ALL);
+        site.until_all_log(&[2, 3], "this broker joins");
+    }
+}
+
+#[test]
+fn brokers_authenticate_at_a_zookeeper_that_requires_sasl_or_does_not_know_them() {
+    let Some(mut site) = Site::new() else { return };
+    site.start(&[1], &["zookeeper.user=kafka", "zookeeper.password=unused"]);
+    site.until_all_log(&[1], "ZooKeeper lists this broker");
+
+    site.nodes = nodes();
+    site.zookeeper.require_sasl();
+    site.chroot = "/private".to_owned();
+    site.nodes
+        .environment
+        .push(("KAFKA_OPTS", site.zookeeper.jaas_option().leak()));
+    site.start(&ALL, &[UNREPLICATED, "zookeeper.set.acl=true"]);
+    site.until_cluster(&ALL);
+}
+
+#[test]
+fn brokers_of_two_clusters_are_not_ready_while_both_run() {
+    let Some(mut site) = Site::new() else { return };
+    site.nodes.has_ids = false;
     site.zookeeper.stop();
-    check(&mut site, &[SHORT_TIMEOUT], "refused");
-    check(&mut site, &["zookeeper.connection.timeout.ms="], "refused");
-
-    let required = "enforce.auth.enabled=true\nenforce.auth.schemes=digest\n";
-    fs::write(site.zookeeper.dir.path().join("extra.cfg"), required).expect("a file");
+    let probes = [1, 2].map(|id| {
+        let address = site.nodes.free_address(id);
+        site.start(
+            &[id],
+            &[
+                SHORT_TIMEOUT,
+                &format!("sordini.metrics.listener={address}"),
+            ],
+        );
+        move || Http::new(address).get("/health/ready").status
+    });
+    assert_ne!(site.cluster_id(1), site.cluster_id(2));
     site.zookeeper.start();
-    check(&mut site, &[], "may require authentication");
+    until(|| probes.iter().all(|it| it() == 503));
+    site.kill(&[2]);
+    until(|| probes[0]() == 200);
+}
+
+#[test]
+fn a_broker_names_the_variables_for_accounts_that_are_in_zookeeper() {
+    let Some(mut site) = Site::new() else { return };
+    site.zookeeper.create("/config/users/alice", "{}");
+    site.start(&[1], &[]);
+    site.until_all_log(&[1], "KAFKA_CLIENT_USERS");
 }
 
 struct Site {
@@ -511,7 +577,7 @@ impl Site {
 fn nodes() -> Nodes {
     let mut nodes = Nodes::new();
     nodes.environment = vec![
-        ("CLUSTER_ID", "5L6g3nShT-eMCtK--X86sw"),
+        ("CLUSTER_ID", IMAGE_CLUSTER_ID),
         ("KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "1"),
     ];
     nodes
@@ -545,8 +611,31 @@ impl ZooKeeper {
             .arg("run")
             .arg(self.dir.path())
             .arg(self.address.port().to_string());
+        if self.dir.path().join("jaas.conf").exists() {
+            command.env("JAVA_TOOL_OPTIONS", self.jaas_option());
+        }
         self.process = Some(command.stderr(Stdio::null()).spawn().expect("it runs"));
         self.call(async |_| Ok(()));
+    }
+
+    /// Restarts it with one account, whose password the file of [`Self::jaas_option`] has.
+    fn require_sasl(&mut self) {
+        self.stop();
+        let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+        let jaas = format!(
+            "Server {{ {module} user_kafka=\"secret\"; }}; Client {{ {module} username=\"kafka\" password=\"secret\"; }};"
+        );
+        fs::write(self.dir.path().join("jaas.conf"), jaas).expect("a file");
+        let required = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsessionRequireClientSASLAuth=true\n";
+        fs::write(self.dir.path().join("extra.cfg"), required).expect("a file");
+        self.start();
+    }
+
+    fn jaas_option(&self) -> String {
+        format!(
+            "-Djava.security.auth.login.config={}/jaas.conf",
+            self.dir.path().display()
+        )
     }
 
     fn start_empty(&mut self) {

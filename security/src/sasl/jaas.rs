@@ -131,6 +131,17 @@ pub fn parse(text: &str) -> Result<Entry, Error> {
     }
 }
 
+/// The module with a password for ZooKeeper. It has the options of [`Module::Plain`].
+const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+
+/// The user and the password for ZooKeeper in a JAAS file.
+#[doc(hidden)]
+pub fn zookeeper_entry(text: &str) -> Option<Entry> {
+    let contexts = parse_file(&text.replace(DIGEST_MODULE, MODULES[0].0));
+    let mut entries = contexts.ok()?.remove("Client")?.into_iter();
+    entries.find(|it| it.credentials().is_some())
+}
+
 /// Reads a JAAS file: contexts by name, each with its modules. Contexts that Kafka's brokers do not use may have modules that
 /// are not known here, as that of a ZooKeeper client does.
 pub fn parse_file(text: &str) -> Result<BTreeMap<String, Vec<Entry>>, Error> {

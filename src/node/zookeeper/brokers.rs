@@ -37,7 +37,7 @@ pub(super) struct Entry {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Cluster {
     pub(super) id: String,
-    /// Tells clusters with the same id apart. All that began without ZooKeeper have the image's.
+    /// Tells clusters with the same id apart. Those that 0.4.0 began without ZooKeeper have the image's.
     pub(super) incarnation: Uuid,
 }
 

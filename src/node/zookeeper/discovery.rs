@@ -1,13 +1,22 @@
 //! How a node without metadata finds its cluster: it reads the list, probes the brokers, decides, and writes its entry, until it may start.
 //!
-//! If ZooKeeper never responds, the node starts alone, unless its settings need several brokers. Once it has seen the list, it waits.
+//! A single broker must start without its ZooKeeper, and cannot know that it is single. So a broker with no sign of others may begin a
+//! cluster alone, and [announces](super::announcing) it when ZooKeeper appears. All others wait, and then join it.
+//!
+//! | ZooKeeper | no sign of others | a sign of others |
+//! |---|---|---|
+//! | its name does not resolve | starts alone | waits for the timeout, and starts alone if its settings allow that |
+//! | its name resolves, and it is silent | waits for five minutes, and starts alone | waits |
+//! | it is silent at a machine's address | waits for the timeout, and starts alone | waits |
+//! | it refuses this broker | starts alone | exits |
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use config::zookeeper::ZooKeeper;
 use futures_util::future::join_all;
 use network::{
     stream::{Security, Stream},
+    task,
     zookeeper::Error::{Io, Unresolved},
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -32,6 +41,12 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The first cluster in a list begins no sooner after the first read. A new ZooKeeper has not heard from all brokers yet: one
 /// that connected while ZooKeeper was starting tries again only after two seconds.
 const BEGIN_DELAY: Duration = Duration::from_millis(2500);
+
+/// These brokers wait twice as long if they are not alone in the list, because broker 0 or 1 may run already.
+const LATER_IDS: Range<i32> = 2..10;
+
+/// A name may resolve although its ZooKeeper is gone for good, as that of an empty service in Kubernetes does.
+const SILENCE_MAX: Duration = Duration::from_secs(300);
 
 /// ZooKeeper ends the session of a killed broker up to one tick after its timeout.
 const TICK: Duration = Duration::from_secs(3);
@@ -83,6 +98,11 @@ enum Round {
 /// `None` if the node starts alone.
 pub(super) async fn run(zookeeper: &ZooKeeper, node: NewNode) -> Result<Option<Found>, StartError> {
     let began = Instant::now();
+    // When ZooKeeper's name has last resolved.
+    let mut resolved_at = began;
+    // Its lookups run beside that of ZooKeeper, so that a single broker starts no later.
+    let mut search = Some(task::spawn(sign_of_others(zookeeper.clone())));
+    let mut sign = None;
     let mut discovery = Discovery {
         zookeeper,
         node,
@@ -108,10 +128,29 @@ pub(super) async fn run(zookeeper: &ZooKeeper, node: NewNode) -> Result<Option<F
                 format!("the end of a conflict: {why}")
             }
             Ok(Round::Conflict(why)) => return Err(refusal(why)),
-            Err(err) if discovery.gives_up(&err, began.elapsed()) => {
-                return start_alone(zookeeper, &err.to_string()).map(|()| None);
+            Err(err) => {
+                if let Some(search) = search.take() {
+                    sign = search.await.ok().flatten();
+                }
+                if !matches!(err, Error::Session(Unresolved(_))) {
+                    resolved_at = Instant::now();
+                }
+                if sign.is_none()
+                    && PROBE_TIMEOUT * 2 < began.elapsed()
+                    && discovery.gives_up(&err, false, began, resolved_at)
+                {
+                    // Other containers may have started meanwhile.
+                    sign = sign_of_others(zookeeper.clone()).await;
+                }
+                if discovery.gives_up(&err, sign.is_some(), began, resolved_at) {
+                    let is_absent = matches!(err, Error::Session(Unresolved(_)));
+                    let sign = sign.filter(|_| !is_absent || zookeeper.needs_several.is_some());
+                    return start_alone(zookeeper, &err.to_string(), sign).map(|()| None);
+                }
+                format!(
+                    "ZooKeeper at {servers}: {err}. If this is the only broker, remove zookeeper.connect"
+                )
             }
-            Err(err) => format!("ZooKeeper at {servers}: {err}"),
         };
         if warn_at <= Instant::now() {
             warn!("this broker has no metadata, and waits for {awaited}");
@@ -131,14 +170,38 @@ pub(super) fn same_id(id: i32, address: &str) -> String {
     )
 }
 
-/// Warns that ZooKeeper cannot be used, or fails if one broker is not enough.
-pub(super) fn start_alone(zookeeper: &ZooKeeper, why: &str) -> Result<(), StartError> {
+/// What suggests that this broker is one of several, as a clause.
+pub(super) async fn sign_of_others(zookeeper: ZooKeeper) -> Option<String> {
+    if let Some(key) = zookeeper.needs_several {
+        return Some(format!("{key} needs several brokers"));
+    }
+    if zookeeper.expects_several {
+        return Some("its id is from 2 to 9".to_owned());
+    }
+    let exists = |host: String| async move {
+        let found = timeout(PROBE_TIMEOUT, tokio::net::lookup_host((host.clone(), 0))).await;
+        matches!(found, Ok(Ok(_))).then(|| format!("there is a host {host}"))
+    };
+    let found = join_all(zookeeper.sibling_hosts.into_iter().map(exists)).await;
+    found.into_iter().flatten().next()
+}
+
+/// Warns that ZooKeeper cannot be used, or fails if there is a `sign` of other brokers.
+pub(super) fn start_alone(
+    zookeeper: &ZooKeeper,
+    why: &str,
+    sign: Option<String>,
+) -> Result<(), StartError> {
     let servers = zookeeper.servers.join(",");
     let unusable = format!("ZooKeeper at {servers} (zookeeper.connect) cannot be used: {why}");
-    if let Some(key) = zookeeper.needs_several {
+    if let Some(sign) = sign {
+        let if_single = match zookeeper.needs_several {
+            Some(key) => format!("set {key} to 1"),
+            None => "remove zookeeper.connect".to_owned(),
+        };
         return Err(refusal(format!(
-            "{key} needs several brokers, and {unusable}. Start ZooKeeper first, or give each broker KAFKA_CONTROLLER_QUORUM_VOTERS as \
-             docs/zookeeper.md shows. If this is the only broker, set {key} to 1"
+            "{unusable}. This broker does not start alone, because {sign}. Remove that cause, or give each broker \
+             KAFKA_CONTROLLER_QUORUM_VOTERS as docs/zookeeper.md shows. If this is the only broker, {if_single}"
         )));
     }
     warn!("this broker is a cluster of its own, because {unusable}");
@@ -177,7 +240,13 @@ impl Discovery<'_> {
         }
         let decision = brokers.decide(&own, &running, self.generated_ids(&brokers));
         // A node that was killed while it began a cluster has that id on its disk. It must not let another node go first.
-        let may_begin = listed.members().next().is_some() || BEGIN_DELAY <= self.waited();
+        let is_later = LATER_IDS.contains(&id) && !brokers.entries.is_empty();
+        let delay = if is_later {
+            2 * BEGIN_DELAY
+        } else {
+            BEGIN_DELAY
+        };
+        let may_begin = listed.members().next().is_some() || delay <= self.waited();
         own.cluster = match (&decision, &self.node.history) {
             (Decision::Join(cluster), _) => Some(cluster.clone()),
             (Decision::Begin, History::Alone(new)) if may_begin => Some(new.clone()),
@@ -241,16 +310,21 @@ impl Discovery<'_> {
         0
     }
 
-    fn gives_up(&self, err: &Error, waited: Duration) -> bool {
+    /// The table at the head of this file.
+    fn gives_up(&self, err: &Error, has_sign: bool, began: Instant, resolved_at: Instant) -> bool {
         let zookeeper = self.zookeeper;
-        let may_be_starting = match err {
-            Error::Session(Unresolved(_)) => zookeeper.expects_several,
-            Error::Session(Io(_)) => zookeeper.expects_several || !zookeeper.may_be_embedded,
-            _ => false,
-        };
+        let is_overdue = |since: Instant| zookeeper.connection_timeout <= since.elapsed();
         let knows_others = self.has_entry || !self.clusters.0.is_empty();
-        let must_wait = knows_others || matches!(self.node.history, History::Member(_));
-        !must_wait && (!may_be_starting || zookeeper.connection_timeout <= waited)
+        match err {
+            _ if knows_others || matches!(self.node.history, History::Member(_)) => false,
+            Error::Session(Unresolved(_)) => !has_sign || is_overdue(resolved_at),
+            Error::Session(Io(_)) if has_sign => false,
+            Error::Session(Io(_)) if zookeeper.names_service => {
+                is_overdue(began) && SILENCE_MAX <= began.elapsed()
+            }
+            Error::Session(Io(_)) => zookeeper.may_be_embedded || is_overdue(began),
+            _ => true,
+        }
     }
 }
 

@@ -24,8 +24,21 @@ pub(super) enum Error {
 
 impl Store {
     pub(super) async fn connect(zookeeper: &ZooKeeper) -> Result<Self, Error> {
+        let mut session = Session::connect(&zookeeper.servers).await?;
+        if let Some((user, password)) = &zookeeper.credentials {
+            match session.authenticate(user, password.reveal()).await {
+                // Many files have a password that their ZooKeeper does not ask for. One that does will refuse the next request.
+                Err(zookeeper::Error::Refused(_)) => {
+                    session = Session::connect(&zookeeper.servers).await?
+                }
+                outcome => outcome?,
+            }
+        }
+        if zookeeper.sets_acl {
+            session.keep_private();
+        }
         Ok(Self {
-            session: Session::connect(&zookeeper.servers).await?,
+            session,
             chroot: zookeeper.chroot.clone(),
             version: None,
         })
@@ -54,6 +67,15 @@ impl Store {
     pub(super) async fn has_apache_kafka(&mut self) -> Result<bool, Error> {
         let path = format!("{}/brokers/ids", self.chroot);
         Ok(self.session.has_children(&path).await?)
+    }
+
+    /// Whether Apache Kafka's tools have stored users, as `kafka-configs --zookeeper` does for SCRAM.
+    pub(super) async fn has_users(&mut self) -> Result<bool, Error> {
+        let path = format!("{}/config/users", self.chroot);
+        match self.session.has_children(&path).await {
+            Err(zookeeper::Error::Refused(_)) => Ok(false),
+            found => Ok(found?),
+        }
     }
 
     fn path(&self) -> String {
