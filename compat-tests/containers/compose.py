@@ -3,15 +3,19 @@
 import json
 import os
 import pathlib
+import random
 import shutil
+from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 from hosts import ROOT, Failure, attempt, holds, run, same
 
-from .engine import IMAGE, docker, kcat, wait_for
+from .engine import IMAGE, Container, docker, kcat, wait_for
 
 FILES = ROOT / "compat-tests/compose"
+# The address of Docker's default bridge, in the engine's own namespace.
+DOCKER_HOST = "172.17.0.1"
 REPLACED = (IMAGE, "apache/kafka", "confluentinc/cp-kafka", "confluentinc/confluent-local", "bitnami/kafka", "debezium/kafka",
             "strimzi/kafka", "wurstmeister/kafka")
 
@@ -72,6 +76,62 @@ def secured(file: pathlib.Path, directory: str, protocol: str, mechanism: str) -
     servers = single(file, directory, *settings, "sasl.password=alice-secret")
     options = [f"-X{setting}" for setting in (*settings, "sasl.password=wrong", "broker.address.family=v4")]
     holds(attempt("kcat", "-b", servers, *options, "-t", "orders", "-P", input="refused\n").stderr, "Authentication failed")
+
+
+def mounted_config() -> None:
+    """A key store that is mounted in /bitnami/kafka/config is found in /opt/bitnami/kafka/config."""
+    make_secrets()
+    broker = Container("-v", f"{os.getcwd()}/secrets:/bitnami/kafka/config/certs:ro", "-p", "9092:9092", "-eKAFKA_CFG_LISTENERS=SSL://:9092",
+                       "-eKAFKA_CFG_ADVERTISED_LISTENERS=SSL://localhost:9092", "-eKAFKA_CFG_INTER_BROKER_LISTENER_NAME=SSL",
+                       "-eKAFKA_CFG_SSL_KEYSTORE_LOCATION=/opt/bitnami/kafka/config/certs/kafka.keystore.jks",
+                       "-eKAFKA_CFG_SSL_KEYSTORE_PASSWORD=store-secret").serving()
+    holds(kcat("-L", "-Xsecurity.protocol=SSL", "-Xssl.ca.location=secrets/ca.pem"), "1 brokers")
+    same(broker.stop(), 0)
+
+
+def any_order(count: int, first_id: int = 1) -> None:
+    """Three brokers and their ZooKeeper start in random orders, without `depends_on`. Each start gives one cluster."""
+    def change(number: int, service: dict[str, Any]) -> None:
+        service["environment"] |= {"KAFKA_BROKER_ID": str(first_id + number), "KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR": "1"}
+    servers = load_independent(change)
+    for _ in range(count):
+        compose("create")
+        order = random.sample(["zookeeper", "kafka1", "kafka2", "kafka3"], 4)
+        for name in order:
+            docker("start", f"test-{name}-1")
+        try:
+            wait_for(partial(are_one_cluster, servers))
+        except Failure as failure:
+            raise Failure(f"in the order {order}: {failure}") from None
+        compose("down", "--volumes", "--timeout", "0")
+
+
+def hostname_of_docker_host() -> None:
+    """Brokers on ZooKeeper form a cluster although each has the Docker host's address as its name, and advertises it."""
+    def change(number: int, service: dict[str, Any]) -> None:
+        port = 9092 + number
+        service["hostname"] = DOCKER_HOST
+        service["environment"]["KAFKA_ADVERTISED_LISTENERS"] = f"PLAINTEXT://{DOCKER_HOST}:{port}"
+    servers = load_independent(change)
+    compose("up", "--detach")
+    wait_for(partial(are_one_cluster, servers))
+
+
+def load_independent(change: Callable[[int, dict[str, Any]], None]) -> str:
+    """As `load`, for the three brokers on ZooKeeper, each without `depends_on` and changed. Returns their addresses."""
+    services = load(FILES / "zookeeper-cluster.yml")
+    for number, service in enumerate(services.values()):
+        del service["depends_on"]
+        change(number, service)
+    project = json.loads(pathlib.Path("compose.yaml").read_text())
+    project["services"] |= services
+    pathlib.Path("compose.yaml").write_text(json.dumps(project))
+    return addresses(services)
+
+
+def are_one_cluster(servers: str) -> None:
+    for server in servers.split(","):
+        holds(kcat("-L", "-m", "1", servers=server), "3 brokers")
 
 
 def missing_jaas_file() -> None:
