@@ -81,6 +81,53 @@ pub(crate) fn has_broker_to_fill(model: &Model<'_>) -> bool {
     !ids.is_empty() && measures().any(|it| field.trial(model, it).iter().any(fills))
 }
 
+/// Why the planned moves leave two brokers with numbers of replicas beyond the tolerance, if they do.
+pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
+    let field = Field::of(model, Scope::From(Kind::Bytes));
+    let count = |broker: &usize| model.brokers[*broker].load.replicas;
+    let from = field.members.iter().copied().max_by_key(count)?;
+    let to = field.members.iter().copied().min_by_key(count)?;
+    let counts = field.of_replicas.last()?;
+    if !field.exceeds(model, counts, counts.gap_to_begin()) {
+        return None;
+    }
+    let is_candidate = |at: &usize| {
+        let replicas = &model.partitions[*at].replicas;
+        replicas.contains(&from) && !replicas.contains(&to) && field.may_move(model, *at)
+    };
+    let candidates = Vec::from_iter((0..model.partitions.len()).filter(is_candidate));
+    let (source, target) = (&model.brokers[from], &model.brokers[to]);
+    let why = if candidates.is_empty() {
+        "the partitions that could move are excluded, not in sync, or were moved a short while ago"
+            .to_owned()
+    } else if !candidates
+        .iter()
+        .any(|at| model.fits(*at, to, target_bytes))
+    {
+        let percent = model.settings.disk_max_percent;
+        format!(
+            "broker {} has no room. It takes replicas until its disks are {}% full, just below sordini.balancer.disk.max.percent={percent}",
+            target.id,
+            target_bytes(100, model.settings)
+        )
+    } else if !candidates
+        .iter()
+        .any(|at| field.allows(model, Role::Replica, *at, from, to))
+    {
+        "a move would leave a partition in fewer racks, or away from sordini.leader.racks"
+            .to_owned()
+    } else {
+        "a move would make the bytes or the write rates less even, which count for more".to_owned()
+    };
+    Some(format!(
+        "Broker {} keeps {} replicas and broker {} keeps {}, because {why}.",
+        source.id,
+        count(&from),
+        target.id,
+        count(&to)
+    ))
+}
+
 impl Field {
     fn of(model: &Model<'_>, scope: Scope) -> Self {
         let members: Vec<usize> = (0..model.brokers.len())

@@ -10,7 +10,7 @@ use cluster::ClusterImage;
 
 use crate::{
     Actions, Key, Mode, Move, Reason, Settings, checks,
-    even::Kind,
+    even::{self, Kind},
     load::Reports,
     model::{Broker, Model},
     obstacles::{Cause, Goal},
@@ -236,7 +236,11 @@ impl Balancer {
             outcome.balanced.is_some() && has_moves || tasks.is_balance_requested,
             moves_max,
         );
-        // They block nothing, so a round leaves them out of the log and the metric.
+        // The next ones block nothing, so a round leaves them out of the log and the metric.
+        if matches!(call, Call::Plan { .. } | Call::Execute) && !model.obstacles.blocks(Goal::Even)
+        {
+            status.obstacles.extend(even::why_counts_differ(&model));
+        }
         let strays = input
             .reports
             .iter()

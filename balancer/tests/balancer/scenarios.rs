@@ -94,6 +94,24 @@ fn a_rolling_restart_and_a_load_that_wavers_move_nothing() {
 }
 
 #[test]
+fn a_plan_says_why_the_numbers_of_replicas_stay_uneven() {
+    for (disk_bytes, why) in [(31 * GIB, "has no room"), (1024 * GIB, "less even")] {
+        let mut cluster = Cluster::new(&[]);
+        (1..=2).for_each(|id| cluster.add_broker(id, "", disk_bytes));
+        cluster.add_topic("small", (0..24).map(|_| (vec![1], GIB)));
+        cluster.add_topic("large", [(vec![2], 24 * GIB)]);
+        let plan = cluster.plan();
+        assert!(
+            plan.obstacles
+                .iter()
+                .any(|it| it.starts_with("Broker 1 keeps") && it.contains(why)),
+            "{plan:?}"
+        );
+    }
+    assert_eq!(loaded(4).plan().obstacles, [""; 0]);
+}
+
+#[test]
 fn an_old_report_does_not_repeat_moves() {
     let mut cluster = loaded(4);
     let old = cluster.reports();
