@@ -204,6 +204,13 @@ fn tell(err: &clap::Error) -> ExitCode {
             io::stderr(),
             "As in Apache Kafka 4, --bootstrap-server with a broker's address replaces {old}."
         );
+        if old == "--zookeeper" && first == "configs" {
+            let _ = writeln!(
+                io::stderr(),
+                "For SCRAM accounts that must exist before the first client, give the brokers KAFKA_CLIENT_USERS=alice,bob and \
+                 KAFKA_CLIENT_PASSWORDS=secret1,secret2 before their first start."
+            );
+        }
     }
     let code = match err.exit_code() {
         0 => 0,

@@ -120,4 +120,8 @@ pub mod socket {
             std::future::pending().await
         }
     }
+
+    pub fn send_to_abstract(_: &str, _: &[u8]) -> std::io::Result<()> {
+        Err(std::io::ErrorKind::Unsupported.into())
+    }
 }

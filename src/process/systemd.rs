@@ -73,7 +73,16 @@ pub(crate) fn enter(step: Step) {
 }
 
 fn notify(states: &[NotifyState<'_>]) {
-    if let Err(err) = sd_notify::notify(states) {
+    let socket = env::var("NOTIFY_SOCKET").unwrap_or_default();
+    let sent = match socket.strip_prefix('@') {
+        // `sd_notify` would take this name for a path.
+        Some(name) => {
+            let lines = Vec::from_iter(states.iter().map(ToString::to_string));
+            platform::socket::send_to_abstract(name, lines.join("\n").as_bytes())
+        }
+        None => sd_notify::notify(states),
+    };
+    if let Err(err) = sent {
         warn!(target: LOG, "cannot notify systemd at NOTIFY_SOCKET: {err}");
     }
 }

@@ -186,8 +186,9 @@ impl Error {
 fn why_unreadable(version: &str) -> &'static str {
     match version {
         "0" => {
-            "which brokers with ZooKeeper write: only version 1 can be read, which Apache Kafka \
-             3.9 or earlier leaves when it has moved the cluster to KRaft"
+            "which brokers with ZooKeeper write, and which cannot be opened here. To keep the records, go back to the old image or \
+             program, and migrate the cluster to KRaft with Apache Kafka 3.9 first. To start empty, which loses all old records, \
+             give the node a new directory: `docker compose up -d --renew-anon-volumes` does that unless the file names a volume"
         }
         _ => "only version 1 can be read: a newer broker has written it",
     }

@@ -378,6 +378,40 @@ fn systemd_learns_when_the_node_is_ready_and_when_it_stops() {
     assert!(receives("STOPPING=1"));
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn systemd_is_notified_at_an_abstract_socket() {
+    use std::os::{linux::net::SocketAddrExt, unix::net::SocketAddr};
+    let dir = tempfile::tempdir().unwrap();
+    let name = dir.path().to_str().unwrap();
+    let systemd = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name).unwrap()).unwrap();
+    systemd
+        .set_read_timeout(Some(Duration::from_secs(20)))
+        .unwrap();
+    let mut broker = broker_in(dir.path());
+    broker.env("NOTIFY_SOCKET", format!("@{name}"));
+    let mut broker = broker.stdout(Stdio::null()).spawn().unwrap();
+    let mut message = [0; 1024];
+    let mut messages = std::iter::from_fn(|| {
+        let size = systemd.recv(&mut message).ok()?;
+        Some(message[..size].starts_with(b"READY=1"))
+    });
+    let is_ready = messages.any(|it| it);
+    send(&broker, Signal::SIGTERM);
+    broker.wait().unwrap();
+    assert!(is_ready);
+}
+
+#[test]
+fn a_tool_that_would_add_accounts_to_zookeeper_names_the_variables() {
+    let mut tool = Command::new(env!("CARGO_BIN_EXE_sordini"));
+    let output = tool
+        .args(["configs", "--zookeeper", "zookeeper:2181", "--alter"])
+        .output()
+        .unwrap();
+    assert!(text(&output.stderr).contains("KAFKA_CLIENT_USERS"));
+}
+
 /// A terminal that closes sends SIGHUP, and takes what the broker would write to with it.
 #[test]
 fn a_broker_whose_terminal_closes_stops_in_good_order() {
@@ -615,7 +649,14 @@ fn a_directory_that_cannot_be_used_is_said_why() {
         (
             "of a broker with ZooKeeper",
             "version=0\nbroker.id=1\n".to_owned(),
-            vec!["version 0".to_owned(), "ZooKeeper".to_owned()],
+            [
+                "version 0",
+                "ZooKeeper",
+                "To keep the records",
+                "loses all old records",
+            ]
+            .map(str::to_owned)
+            .into(),
         ),
         (
             "of one that says no version",

@@ -14,3 +14,15 @@ pub async fn closed(socket: &TcpStream) {
         std::future::pending().await
     }
 }
+
+/// Sends a datagram to a Unix socket that has a name and no file.
+pub fn send_to_abstract(name: &str, message: &[u8]) -> std::io::Result<()> {
+    use std::os::{
+        linux::net::SocketAddrExt,
+        unix::net::{SocketAddr, UnixDatagram},
+    };
+    let address = SocketAddr::from_abstract_name(name)?;
+    UnixDatagram::unbound()?
+        .send_to_addr(message, &address)
+        .map(drop)
+}
