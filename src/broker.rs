@@ -88,6 +88,8 @@ pub struct Broker {
     /// Throttles messages about clients' faults. It is separate, so that a flood of those cannot hide the broker's own.
     clients_faults: LogThrottle,
     refusals: Mutex<Refusals>,
+    /// A sentence for each advertised address that does not lead to this broker.
+    pub(crate) address_warnings: Mutex<Vec<String>>,
 }
 
 impl Deref for Broker {

@@ -9,7 +9,12 @@ pub(crate) mod monitoring;
 mod origin;
 pub(crate) mod registry;
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use ::console::node::Visitor;
 use axum::Router;
@@ -29,9 +34,12 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use crate::metrics::Metrics;
+use crate::{metrics::Metrics, process::log_throttle::LogThrottle};
 
 const LOG: &str = "sordini::metrics::endpoint";
+
+/// The addresses of Kafka clients that have connected here.
+static MISTAKES: LazyLock<LogThrottle> = LazyLock::new(LogThrottle::default);
 
 /// For the TLS handshake and the head of the first request.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -203,6 +211,17 @@ async fn serve(
     requested: watch::Sender<Option<Instant>>,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
+    // A request of Kafka's protocol begins with its size, and no request of HTTP or TLS with a zero.
+    let mut first = [1];
+    socket.peek(&mut first).await?;
+    if first == [0] && MISTAKES.should_log(&address.ip().to_string()) {
+        tracing::info!(
+            target: LOG,
+            peer = %address,
+            port = socket.local_addr()?.port(),
+            "a Kafka client has reached a port for HTTP by mistake: check its bootstrap servers, and advertised.listeners"
+        );
+    }
     let (principal, stream) = match tls {
         None => (Ok(Principal::anonymous()), Stream::Plain(socket)),
         Some(tls) => {

@@ -5,6 +5,7 @@
 //! stop    nothing new accepted -> in-flight requests -> connections cut -> controller -> logs closed, clean shutdown marked
 //! ```
 
+mod addresses;
 mod background;
 mod collectors;
 mod console;

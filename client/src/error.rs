@@ -142,6 +142,7 @@ impl fmt::Display for Error {
                         ". Is a broker running, and is this the address of its listener?"
                     }
                     peer::Error::Address { .. } => ". Is the host's name right?",
+                    peer::Error::NotKafka { reason, .. } if reason.contains("HTTP") => "",
                     peer::Error::NotKafka { .. } | peer::Error::Closed { .. } => {
                         ". Does its listener have another protocol than these tools were told (security.protocol in --command-config)?"
                     }
@@ -160,7 +161,15 @@ impl fmt::Display for Error {
                 write!(f, "broker {node} cannot be reached: ")?;
                 with_cause(f, source)
             }
-            Self::Peer(err) => with_cause(f, err),
+            Self::Peer(err) => {
+                with_cause(f, err)?;
+                f.write_str(match err {
+                    peer::Error::Unserved { request: protocol::ApiKey::Metadata, served: None, .. } => {
+                        ". This is the port of a controller, and --bootstrap-server needs that of a broker"
+                    }
+                    _ => "",
+                })
+            }
             Self::NoBroker(node) => write!(f, "the cluster has no broker {node}"),
             Self::Refused(refusal) => refusal.fmt(f),
             Self::Setting(what) => f.write_str(what),

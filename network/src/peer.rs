@@ -397,7 +397,7 @@ impl Peer {
             let next = self
                 .inbox
                 .next(RESPONSE_MAX)
-                .map_err(|err: TooLarge| self.not_kafka(err.to_string()))?;
+                .map_err(|err| self.not_kafka(other_protocol(err)))?;
             if let Some(frame) = next {
                 self.used_at = Instant::now();
                 return Ok(frame);
@@ -496,6 +496,19 @@ fn silent(address: &str, waited: Duration) -> Error {
     Error::Silent {
         address: address.to_owned(),
         waited,
+    }
+}
+
+/// What a peer has sent, by the bytes that were taken for the size of its response.
+fn other_protocol(err: TooLarge) -> String {
+    match &u32::try_from(err.size).unwrap_or_default().to_be_bytes() {
+        b"HTTP" => {
+            "it speaks HTTP, as the ports of the metrics, the console and the schema registry do"
+                .to_owned()
+        }
+        // An alert record.
+        [0x15, 3, ..] => "it expects TLS".to_owned(),
+        _ => format!("it announces a response of {} bytes", err.size),
     }
 }
 

@@ -27,6 +27,11 @@ const GROWTH_MAX: usize = 1 << 20;
 /// After so many frames in a row that need less than a quarter of it, an inbox gives its memory back.
 const SMALL_ONES_MAX: u8 = 64;
 
+/// What a peer has sent whose first bytes are those of the PROXY protocol.
+#[doc(hidden)]
+pub const PROXY_PROTOCOL: &str =
+    "the PROXY protocol, which brokers do not speak: turn it off in the load balancer";
+
 /// A frame announces more bytes than are allowed (`socket.request.max.bytes`). There is no way to
 /// skip it, so the connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +64,8 @@ impl TooLarge {
             b"GET " | b"HEAD" | b"POST" | b"PUT " | b"DELE" | b"OPTI" | b"PATC" | b"CONN" => {
                 Some("an HTTP request")
             }
+            // The two versions of its header.
+            b"PROX" | b"\r\n\r\n" => Some(PROXY_PROTOCOL),
             _ => None,
         }
     }
@@ -307,6 +314,8 @@ mod tests {
             (*b"\x16\x03\x03\x00", "TLS"),
             (*b"GET ", "HTTP"),
             (*b"POST", "HTTP"),
+            (*b"PROX", "PROXY"),
+            (*b"\r\n\r\n", "PROXY"),
         ] {
             let refused = inbox_with(&prefix).next(100 << 20).unwrap_err();
             assert!(refused.to_string().contains(word), "{refused}");

@@ -64,6 +64,7 @@ pub(crate) async fn handle(
             reports::refusals::Refusals => refusals::handle,
             reports::history::Sampling => history::sampling,
             reports::last_state::LastStates => events::last_states,
+            reports::status::AddressWarnings => status::address_warnings,
             reports::status::FullDirectories => status::full_directories,
             reports::status::Status => status::handle,
             reports::status::HungDirectories => status::hung_directories,

@@ -110,6 +110,7 @@ impl Broker {
             cleaner: Cleaner::default(),
             clients_faults: LogThrottle::default(),
             refusals: Mutex::default(),
+            address_warnings: Mutex::default(),
             probes: Default::default(),
         }))
     }

@@ -58,6 +58,7 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         broker.spawn_until_stop(|broker| async move { handovers::run(&broker).await }),
         broker.spawn_until_stop(|broker| async move { broker.disks().measure_load().await }),
         broker.spawn_until_stop(|broker| async move { broker.disks().watch_strays().await }),
+        broker.spawn_until_stop(super::addresses::watch),
         broker.spawn_until_stop(tier),
         broker.spawn_until_stop(keep_history),
         broker.spawn_until_stop(|broker| async move {

@@ -67,9 +67,14 @@ impl Mount<'_> {
     }
 }
 
-/// A warning if the user has given the container volumes, and `dir` is in none of them. The Dockerfile sets `SORDINI_IMAGE`.
+/// The Dockerfile sets this variable.
+pub(crate) fn is_in_image() -> bool {
+    std::env::var_os("SORDINI_IMAGE").is_some()
+}
+
+/// A warning if the user has given the container volumes, and `dir` is in none of them.
 pub fn warning_of_volumes(dir: &Path) -> Option<String> {
-    std::env::var_os("SORDINI_IMAGE")?;
+    is_in_image().then_some(())?;
     let mountinfo = platform::process::kernel_file("/proc/self/mountinfo")?;
     let volumes = missed_volumes(&mountinfo, &nearest(dir))?;
     Some(format!(

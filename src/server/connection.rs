@@ -511,7 +511,10 @@ impl Connection {
             count_software(&self.broker, &self.activity, body, &self.software_token);
         }
         if !self.role.serves(api_key) {
-            let reason = format!("{api_key:?} is not served on a listener of controllers");
+            let reason = format!(
+                "{api_key:?} is not served on a listener of controllers. A client has reached the controller's port by mistake: check \
+                 its bootstrap servers, the published ports and advertised.listeners"
+            );
             self.activity.record_invalid_request(&reason);
             return Err(Close::Protocol(reason));
         }

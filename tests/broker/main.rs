@@ -38,6 +38,7 @@ mod listeners;
 mod lost_logs;
 mod metrics;
 mod migrate;
+mod mistakes;
 mod nearest;
 mod odd_requests;
 mod produce_fetch;

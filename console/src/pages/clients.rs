@@ -68,7 +68,7 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
     clients.sort_by_cached_key(|it| {
         let (level, rates) = (it.troubles().next().map(|it| it.level), it.rates());
         let bytes = (rates.bytes_in + rates.bytes_out).to_bits();
-        Reverse((level, !it.is_broker(), !it.connections.is_empty(), bytes))
+        Reverse((level, !it.connections.is_empty(), bytes))
     });
     let findings = ui::findings(troubles(&cx, &clients));
     let empty = ui::empty(
@@ -154,13 +154,6 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
 }
 
 impl Client {
-    /// By the client ids that brokers give their own connections. Any client may use them, so this decides only the order.
-    fn is_broker(&self) -> bool {
-        self.id.starts_with("sordini-broker-")
-            || self.id.starts_with("sordini-witness-")
-            || self.id.starts_with("broker-") && self.id.contains("-fetcher-")
-    }
-
     /// A badge for each kind of trouble, or else for the first finding of the client's page.
     fn state(&self) -> Markup {
         let mut causes: Vec<&Cause> = Vec::new();

@@ -89,6 +89,16 @@ impl Query for HungDirectories {
     type Report = Vec<String>;
 }
 
+/// A sentence for each advertised address that does not lead to the broker. Needs DESCRIBE on the cluster.
+#[doc(hidden)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct AddressWarnings;
+
+impl Query for AddressWarnings {
+    const NAME: &'static str = "address-warnings";
+    type Report = Vec<String>;
+}
+
 /// The scrub of each of the broker's directories. Needs DESCRIBE on the cluster.
 #[doc(hidden)]
 #[derive(Debug, Clone, Serialize, Deserialize)]

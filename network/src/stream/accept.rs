@@ -2,6 +2,7 @@
 
 use std::{cell::Cell, future::poll_fn, io, pin::pin, sync::LazyLock, time::Duration};
 
+use protocol::frame::PROXY_PROTOCOL;
 use security::tls;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -41,12 +42,16 @@ static THREADS: LazyLock<Option<Runtime>> = LazyLock::new(|| {
 
 pub(super) async fn accept(socket: TcpStream, tls: &tls::Server) -> Result<Stream, Failure> {
     let deadline = Instant::now() + HANDSHAKE_MAX;
-    let speaks_tls = timeout_at(deadline, speaks_tls(&socket)).await;
-    if !speaks_tls.map_err(too_late)?.map_err(Failure::Io)? {
+    let first = timeout_at(deadline, first_bytes(&socket)).await;
+    let first = first.map_err(too_late)?.map_err(Failure::Io)?;
+    if first[0] != HANDSHAKE {
         // A client without TLS would take an alert for the length of a response. The Java client allocates those 350 MB, and
         // fails with an OutOfMemoryError.
         let _ = timeout(FAREWELL_MAX, farewell(socket)).await;
-        return Err(Failure::Handshake(tls::NO_TLS.to_owned()));
+        return Err(Failure::Handshake(match &first {
+            b"PROX" | b"\r\n\r\n" => format!("{}, but {PROXY_PROTOCOL}", tls::NO_TLS),
+            _ => tls::NO_TLS.to_owned(),
+        }));
     }
     let accepting = TlsAcceptor::from(tls.config()).accept_with(Ahead::new(socket), |session| {
         session.set_buffer_limit(Some(TLS_WRITE_MAX));
@@ -70,11 +75,11 @@ fn too_late(_: Elapsed) -> Failure {
     Failure::Handshake(format!("it was not done in {seconds} seconds"))
 }
 
-/// Waits for the client's first byte, and leaves it where it is. A client that says nothing and goes is no stranger.
-async fn speaks_tls(socket: &TcpStream) -> io::Result<bool> {
-    let mut first = [HANDSHAKE];
+/// Waits for the client's first bytes, and leaves them where they are. A client that says nothing and goes is no stranger.
+async fn first_bytes(socket: &TcpStream) -> io::Result<[u8; 4]> {
+    let mut first = [HANDSHAKE; 4];
     socket.peek(&mut first).await?;
-    Ok(first == [HANDSHAKE])
+    Ok(first)
 }
 
 /// The client has been told why. It would not hear it if the connection were closed while something of its own is unread.

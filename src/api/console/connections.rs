@@ -40,6 +40,7 @@ fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
     let activities = broker.connections.activities();
     let connections = activities
         .iter()
+        .filter(|it| !it.is_node())
         .filter_map(|it| it.report(topic_name, now));
     let mut connections: Vec<Connection> = connections.filter(is_wanted).collect();
     connections.sort_by(|a, b| {

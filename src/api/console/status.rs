@@ -5,7 +5,8 @@ use std::sync::Arc;
 use console::reports::{
     Refusal,
     status::{
-        Affected, Directory, FullDirectories, HungDirectories, NodeStatus, Scrubs, Space, Status,
+        AddressWarnings, Affected, Directory, FullDirectories, HungDirectories, NodeStatus, Scrubs,
+        Space, Status,
     },
 };
 use network::clock;
@@ -57,6 +58,15 @@ pub(super) async fn hung_directories(
     Ok(hung
         .map(|it| it.path().to_string_lossy().into_owned())
         .collect())
+}
+
+pub(super) async fn address_warnings(
+    broker: &Arc<Broker>,
+    ctx: &Context,
+    _: AddressWarnings,
+) -> Result<Vec<String>, Refusal> {
+    describe_cluster(ctx)?;
+    Ok(crate::process::lock(&broker.address_warnings).clone())
 }
 
 pub(super) async fn scrubs(

@@ -61,6 +61,7 @@ pub(super) const MODULES: &[&str] = &[
     "sordini::jwks",
     "sordini::logging",
     "sordini::metrics::endpoint",
+    "sordini::node::addresses",
     "sordini::node::health",
     "sordini::node::start::formatting",
     "sordini::node::zookeeper",

@@ -1,7 +1,7 @@
 //! The connections of other nodes. A node's own work is never charged or refused as a client's:
 //!
 //! - Its connections do not count against the limits, and their send buffers are left to the kernel.
-//! - Its requests are not charged to quotas.
+//! - Its requests are not charged to quotas, and the console does not list it among the clients.
 //! - It needs no permission besides CLUSTER_ACTION for the requests that clients send too.
 
 use protocol::ApiKey;
@@ -48,6 +48,7 @@ impl Connection {
         let broker = &self.broker;
         if node.is_some() {
             self.admission.accept_node(broker, self.peer);
+            self.activity.set_node();
             return Ok(());
         }
         if !self

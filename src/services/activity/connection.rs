@@ -51,6 +51,8 @@ pub(crate) struct Activity {
     topics: [TopicSlot; TOPICS_MAX],
     /// A batch was refused here for a partition that this broker did not have, so no partition knows of that refusal.
     pub(crate) has_missed_partition: AtomicBool,
+    /// The connection is another node's. Nodes provoke errors on purpose, and are no clients of the cluster.
+    is_node: AtomicBool,
     state: Mutex<State>,
 }
 
@@ -97,6 +99,7 @@ impl Activity {
             served: Default::default(),
             topics: Default::default(),
             has_missed_partition: AtomicBool::new(false),
+            is_node: AtomicBool::new(false),
             state: Mutex::new(State {
                 principal: Principal::anonymous(),
                 client_id: Box::default(),
@@ -116,6 +119,14 @@ impl Activity {
         } = &mut *lock(&self.state);
         *samples = [samples[1], (now, self.totals())];
         *served = [served[1], self.served()];
+    }
+
+    pub(crate) fn set_node(&self) {
+        self.is_node.store(true, Relaxed);
+    }
+
+    pub(crate) fn is_node(&self) -> bool {
+        self.is_node.load(Relaxed)
     }
 
     pub(crate) fn set_principal(&self, principal: &Principal) {

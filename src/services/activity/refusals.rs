@@ -145,6 +145,9 @@ impl Activity {
     }
 
     fn record_refused(&self, key: impl Hash, describe: impl FnOnce(Client) -> Refused, now: i64) {
+        if self.is_node() {
+            return;
+        }
         self.with_client(key, |events, key, client| {
             lock(&events.refusals).record(key, || describe(client()), now);
         });

@@ -47,6 +47,13 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
     let mut findings = Vec::from_iter(absence.or_else(|| of_voter(survey, id)));
     if let Some(broker) = broker {
         findings.extend(last_words(id, broker, survey.now));
+        let warning = |why| {
+            finding(
+                Level::Warning,
+                html! { (node(id)) " warns that " (why) "." },
+            )
+        };
+        findings.extend(broker.address_warnings.iter().map(warning));
         findings.extend(broker.hung_directories.iter().map(|path| hang(id, path)));
         findings.extend(
             broker

@@ -22,7 +22,10 @@ use crate::{
         Refusal,
         history::{History, Line, Lines, Subject},
         last_state::{LastState, LastStates},
-        status::{APACHE_KAFKA, FullDirectories, HungDirectories, NodeStatus, Scrubs, Status},
+        status::{
+            APACHE_KAFKA, AddressWarnings, FullDirectories, HungDirectories, NodeStatus, Scrubs,
+            Status,
+        },
     },
 };
 
@@ -53,6 +56,7 @@ pub(crate) struct Broker {
     pub(crate) last_state: Option<LastState>,
     pub(crate) full_directories: Vec<String>,
     pub(crate) hung_directories: Vec<String>,
+    pub(crate) address_warnings: Vec<String>,
     pub(crate) scrubs: Vec<client::scrub::Status>,
     /// It has not said whether a directory is full, or whether one hangs.
     pub(crate) lacks_directories: bool,
@@ -91,16 +95,18 @@ impl Survey {
         let history = History {
             subject: Subject::Node,
         };
-        let (statuses, full, hung, scrubs, histories, quorum, last_states) = tokio::join!(
+        let (statuses, full, hung, addresses, scrubs, histories, quorum, last_states) = tokio::join!(
             cx.query_all(&Status),
             cx.query_all(&FullDirectories),
             cx.query_all(&HungDirectories),
+            cx.query_all(&AddressWarnings),
             cx.query_all(&Scrubs),
             cx.query_all(&history),
             Quorum::describe(cx),
             last_states(cx)
         );
         let (image, config, access) = (cx.image(), cx.config(), cx.access());
+        let mut addresses = BTreeMap::from_iter(addresses.reports);
         let mut statuses_by_id = BTreeMap::from_iter(statuses.reports);
         let mut refusals = BTreeMap::from_iter(statuses.missing);
         let mut full = BTreeMap::from_iter(full.reports);
@@ -127,6 +133,7 @@ impl Survey {
                 lacks_directories: !(full.contains_key(id) && hung.contains_key(id)),
                 status: statuses_by_id.remove(id),
                 hung_directories: hung.remove(id).unwrap_or_default(),
+                address_warnings: addresses.remove(id).unwrap_or_default(),
                 scrubs: scrubs.remove(id).unwrap_or_default(),
                 lines,
                 full_directories: full.remove(id).unwrap_or_default(),

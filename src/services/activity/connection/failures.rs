@@ -19,7 +19,7 @@ impl Activity {
         let code = err.code();
         self.set_last_error(ApiKey::Produce, code.code(), now);
         // A denial is an event of its own.
-        if err.is_ordinary() || matches!(err, Error::Forbidden(_)) {
+        if err.is_ordinary() || matches!(err, Error::Forbidden(_)) || self.is_node() {
             return;
         }
         self.record(("batch", topic, code.code()), |client| Kind::RefusedBatch {
@@ -34,6 +34,7 @@ impl Activity {
     /// never get further than Metadata. Other codes than those of a missing topic or leader are ignored.
     pub(crate) fn record_unavailable(&self, (topic, partition): (&str, i32), code: ErrorCode) {
         let message = match code {
+            _ if self.is_node() => return,
             ErrorCode::UnknownTopicOrPartition => "it did not exist",
             ErrorCode::InvalidTopicException => "its name is not valid",
             ErrorCode::LeaderNotAvailable => "it had no leader",
