@@ -49,14 +49,14 @@ RUN groupadd --gid 1000 appuser \
         /var/lib/kafka /var/lib/kafka/data /var/log/kafka /tmp/kafka-logs /tmp/kraft-combined-logs \
         /bitnami /bitnami/kafka /bitnami/kafka/config /bitnami/kafka/data /kafka /kafka/data
 
-COPY --chown=appuser:root docker/start /etc/kafka/docker
-COPY --chown=appuser:root docker/start /etc/confluent/docker
-COPY --chown=appuser:root docker/server.properties /opt/kafka/config/server.properties
-COPY docker/defaults.sh docker/server.properties /usr/share/sordini/
-COPY docker/bin /opt/kafka/bin
-COPY docker/bitnami /opt/bitnami/scripts/kafka
-COPY docker/cacert-entrypoint.sh /__cacert_entrypoint.sh
-COPY docker/debezium-entrypoint.sh /docker-entrypoint.sh
+COPY --chown=appuser:root packaging/docker/start /etc/kafka/docker
+COPY --chown=appuser:root packaging/docker/start /etc/confluent/docker
+COPY --chown=appuser:root packaging/docker/server.properties /opt/kafka/config/server.properties
+COPY packaging/docker/defaults.sh packaging/docker/server.properties /usr/share/sordini/
+COPY packaging/docker/bin /opt/kafka/bin
+COPY packaging/docker/bitnami /opt/bitnami/scripts/kafka
+COPY packaging/docker/cacert-entrypoint.sh /__cacert_entrypoint.sh
+COPY packaging/docker/debezium-entrypoint.sh /docker-entrypoint.sh
 ENV PATH=$PATH:/opt/kafka/bin:/opt/busybox KAFKA_HOME=/opt/kafka SORDINI_IMAGE=1
 # The same files under the names of the other images, and of Apache Kafka 3. The working directory is / as in apache/kafka, but
 # Strimzi's and Debezium's commands start in Kafka's own directory. So / has its bin/*.sh and config.

@@ -73,8 +73,8 @@ lint: tiered-prerequisites ## Check formatting, clippy, go vet and licences
 	@# The setting takes the place of the build script that compiles librdkafka, which only linking needs.
 	cargo clippy --config "target.$$(rustc --print host-tuple).rdkafka.rustc-link-lib=[]" --locked -p sordini-bench --all-targets -- -D warnings
 	@scripts/prerequisites go
-	cd bench/load && unformatted=$$(gofmt -d .) && test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
-	cd bench/load && go vet .
+	cd crates/bench/load && unformatted=$$(gofmt -d .) && test -z "$$unformatted" || { echo "$$unformatted"; exit 1; }
+	cd crates/bench/load && go vet .
 	@if command -v cargo-deny >/dev/null; then cargo deny check; \
 	else echo "cargo-deny is not installed (cargo install cargo-deny). make test checks the licences too."; fi
 
@@ -82,12 +82,12 @@ verify: ## Run the slow checks that a release needs, or some of them (ARGS="dist
 	@scripts/prerequisites python
 	@scripts/verify $(ARGS)
 
-docs: $(MKDOCS)/installed ## Build the manual as a site in ./site/html, or serve it on 127.0.0.1:8000 (ARGS=serve)
-	$(MKDOCS)/bin/mkdocs $(or $(ARGS),build) --config-file site/mkdocs.yml
+docs: $(MKDOCS)/installed ## Build the manual as a site in ./target/site, or serve it on 127.0.0.1:8000 (ARGS=serve)
+	$(MKDOCS)/bin/mkdocs $(or $(ARGS),build) --config-file docs/site/mkdocs.yml
 
 fmt: ## Format the code
 	cargo fmt --all
-	@if command -v gofmt >/dev/null; then gofmt -w bench/load; fi
+	@if command -v gofmt >/dev/null; then gofmt -w crates/bench/load; fi
 
 simulate: ## Simulate clusters under faults with new seeds for MINUTES (10), or repeat one SEED and print its logs
 	@scripts/prerequisites
@@ -139,7 +139,7 @@ packaged-binary:
 	scripts/with-version scripts/portable $(ARCH) \
 		$(if $(filter pgo,$(PROFILE)),scripts/pgo $(SHIPPED),cargo build $(SHIPPED) --profile $(PROFILE) --target $(ARCH)-unknown-linux-gnu --bin sordini)
 
-$(MKDOCS)/installed: site/requirements.txt
+$(MKDOCS)/installed: docs/site/requirements.txt
 	python3 -m venv --clear $(MKDOCS)
 	$(MKDOCS)/bin/pip install --quiet --disable-pip-version-check --no-compile --requirement $<
 	touch $@

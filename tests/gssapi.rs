@@ -1,7 +1,7 @@
 //! Logging in by Kerberos over the wire, in a realm of the test's own. CONTRIBUTING.md says what this needs.
 
 mod common;
-#[path = "../security/tests/gssapi/realm.rs"]
+#[path = "../crates/security/tests/gssapi/realm.rs"]
 mod realm;
 
 use common::{Client, TestBroker, batch};

@@ -98,7 +98,7 @@ fn sources(dir: &str) -> Vec<PathBuf> {
     files.into_iter().filter(|path| !is_test(path)).collect()
 }
 
-/// The directories of the crates below `src/`.
+/// The crates below `src/`.
 const CRATES: [&str; 16] = [
     "platform",
     "protocol",
@@ -118,11 +118,19 @@ const CRATES: [&str; 16] = [
     "console",
 ];
 
+/// The directory of a crate. Those on the path of a record stay at the top.
+fn crate_dir(name: &str) -> String {
+    match name {
+        "." | "protocol" | "storage" | "replication" => name.to_owned(),
+        _ => format!("crates/{name}"),
+    }
+}
+
 /// The files of all crates that end up in the program.
 fn all_sources() -> Vec<PathBuf> {
     let crates = CRATES
         .iter()
-        .flat_map(|name| sources(&format!("{name}/src")));
+        .flat_map(|name| sources(&format!("{}/src", crate_dir(name))));
     crates.chain(sources("src")).collect()
 }
 
@@ -228,6 +236,7 @@ fn loggers(path: &Path) -> Vec<String> {
     const MACROS: [&str; 5] = ["trace!(", "debug!(", "info!(", "warn!(", "error!("];
     let text = code(path);
     let module = name(&path.with_extension(""))
+        .replacen("crates/", "", 1)
         .replacen("replication/src", "sordini_replication", 1)
         .replacen("/src", "", 1)
         .replacen("src", "sordini", 1)
@@ -281,9 +290,9 @@ fn only_the_edges_touch_sockets_and_files() {
         let (text, name) = (code(&path), name(&path));
         let may_connect = name.starts_with("src/server/")
             || name == "src/http.rs"
-            || name.starts_with("platform/")
-            || name.starts_with("network/src/peer")
-            || name.starts_with("network/src/stream");
+            || name.starts_with("crates/platform/")
+            || name.starts_with("crates/network/src/peer")
+            || name.starts_with("crates/network/src/stream");
         for word in sockets.iter().filter(|_| !may_connect) {
             // An example in a head comment is no code of the program.
             let mut lines = text.lines().filter(|line| !line.starts_with("//!"));
@@ -307,7 +316,7 @@ fn only_the_platform_crate_depends_on_linux() {
         let names_kernel_file = text.contains("\"/proc/") || text.contains("\"/sys/");
         let depends =
             text.contains("target_os") || names_kernel_file && !text.contains("kernel_file");
-        assert!(!depends || name.starts_with("platform/"), "{name}");
+        assert!(!depends || name.starts_with("crates/platform/"), "{name}");
     }
 }
 
@@ -319,7 +328,7 @@ fn plain_cargo_test_covers_every_crate() {
         .find(|it| it.starts_with("default-members"));
     for name in CRATES.into_iter().chain(["."]) {
         assert!(
-            members.is_some_and(|it| it.contains(&format!("\"{name}\""))),
+            members.is_some_and(|it| it.contains(&format!("\"{}\"", crate_dir(name)))),
             "{name}"
         );
     }
@@ -331,8 +340,8 @@ fn is_pure(path: &Path) -> bool {
     let text = read(path);
     let mut head = text.lines().take_while(|line| line.len() > 3);
     name.starts_with("protocol/")
-        || name.starts_with("coordinator/")
-        || name.starts_with("controller/src/decisions")
+        || name.starts_with("crates/coordinator/")
+        || name.starts_with("crates/controller/src/decisions")
         || head.any(|line| line.contains("(pure)") || line.contains(" Pure."))
 }
 
@@ -368,7 +377,7 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
 /// `network::task` says why.
 #[test]
 fn the_node_the_controller_and_replication_start_tasks_behind_trait_objects() {
-    for path in ["src", "controller/src", "replication/src"]
+    for path in ["src", "crates/controller/src", "replication/src"]
         .into_iter()
         .flat_map(sources)
     {
@@ -382,9 +391,9 @@ fn the_node_the_controller_and_replication_start_tasks_behind_trait_objects() {
 /// With `doctest = false`, such an example would never run.
 #[test]
 fn a_crate_without_doc_tests_has_no_example_in_rust() {
-    let skips = |it: &&str| read(&root().join(it).join("Cargo.toml")).contains("doctest = false");
+    let skips = |it: &&str| read(&root().join(crate_dir(it)).join("Cargo.toml")).contains("doctest = false");
     for dir in CRATES.into_iter().filter(skips) {
-        for path in files_under(&format!("{dir}/src")) {
+        for path in files_under(&format!("{}/src", crate_dir(dir))) {
             let text = read(&path);
             let fences = text.lines().filter_map(|line| {
                 let line = line.trim_start();
@@ -401,7 +410,7 @@ fn a_crate_without_doc_tests_has_no_example_in_rust() {
 /// With it, a name or a record could become markup.
 #[test]
 fn the_console_escapes_all_text() {
-    for path in sources("console/src") {
+    for path in sources("crates/console/src") {
         let text = code(&path);
         // `render_to` writes into a template's buffer directly.
         for word in ["PreEscaped", "render_to"] {
@@ -413,7 +422,7 @@ fn the_console_escapes_all_text() {
 /// The file is `dist/uPlot.esm.js` of the npm package `uplot@1.6.32`.
 #[test]
 fn uplot_is_as_its_authors_released_it() {
-    let text = read(&root().join("console/assets/uplot/uPlot.esm.js"));
+    let text = read(&root().join("crates/console/assets/uplot/uPlot.esm.js"));
     let sum = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, text.as_bytes());
     assert_eq!(
         format!("{sum:?}"),
@@ -425,7 +434,7 @@ fn uplot_is_as_its_authors_released_it() {
 const LINES_MAX: usize = 700;
 
 /// A table of keys is one thing.
-const LONGER: [&str; 1] = ["config/src/table.rs"];
+const LONGER: [&str; 1] = ["crates/config/src/table.rs"];
 
 #[test]
 fn no_file_has_outgrown_its_reader() {
@@ -443,7 +452,7 @@ fn a_module_is_a_file_of_its_name_beside_its_directory() {
     let dirs = CRATES
         .iter()
         .chain(&["bench"])
-        .map(|name| format!("{name}/src"));
+        .map(|name| format!("{}/src", crate_dir(name)));
     for path in dirs
         .flat_map(|dir| files_under(&dir))
         .chain(files_under("src"))
@@ -634,7 +643,7 @@ fn the_paths_in_the_pages_for_contributors_exist() {
         let text = read(&root().join(page));
         for word in text.split(|c: char| !is_in_word(c) && !"/.-".contains(c)) {
             let top = word.split_once('/').map_or("", |(top, _)| top);
-            if CRATES.contains(&top) || ["src", "tests"].contains(&top) {
+            if CRATES.contains(&top) || ["src", "tests", "crates", "packaging"].contains(&top) {
                 let path = root().join(word.trim_end_matches('.'));
                 assert!(path.exists(), "{page}: there is no {word}");
                 count += 1;
@@ -714,7 +723,7 @@ fn the_image_is_built_from_everything_that_the_manifest_names() {
         .skip(1)
         .filter_map(|it| it.split('"').nth(1));
     for path in members
-        .map(str::to_owned)
+        .map(|it| it.trim_end_matches("/*").to_owned())
         .chain(tests.map(|it| format!("tests/{it}.rs")))
     {
         assert!(

@@ -15,7 +15,7 @@ TOPICS = "kafka-topics.sh --bootstrap-server localhost:9092"
 def of_apache_kafka() -> None:
     """A volume that Apache Kafka has written opens for user 1000 without any variable, and `migrate revert` reads it."""
     volume = pathlib.Path("volume").resolve()
-    sample = (ROOT / "docker/server.properties").read_text()
+    sample = (ROOT / "packaging/docker/server.properties").read_text()
     pathlib.Path("kafka.properties").write_text(sample.replace("/tmp/kraft-combined-logs", str(volume)))
     with open("kafka.log", "w") as log:
         kafka = subprocess.Popen([ROOT / "compat-tests/kafka/broker", "kafka.properties"], stdout=log, stderr=log,

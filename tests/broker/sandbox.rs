@@ -1,4 +1,4 @@
-//! `sordini sandbox`. `python/tests` has the cases with real clients.
+//! `sordini sandbox`. `packaging/python/tests` has the cases with real clients.
 
 use std::{
     fs,

@@ -416,7 +416,7 @@ fn keys_are_read_from_a_file_too() {
 fn an_encrypted_issuer_must_be_one_that_the_login_module_trusts() {
     let store = |name: &str| {
         format!(
-            "{}/security/tests/stores/{name}",
+            "{}/crates/security/tests/stores/{name}",
             env!("CARGO_MANIFEST_DIR")
         )
     };

@@ -709,7 +709,7 @@ fn beat(epoch: i32, owned: Option<&[heartbeat::TopicPartitions]>) -> ConsumerGro
 
 #[test]
 fn the_images_scripts_run_the_tools_that_health_checks_look_for() {
-    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("docker/bin");
+    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/docker/bin");
     let program = Path::new(env!("CARGO_BIN_EXE_sordini"));
     let path = format!(
         "{}:{}",

@@ -459,7 +459,7 @@ pub(crate) fn fencing(timeouts: &'static [&'static str]) -> &'static [&'static s
 
 /// A file that keytool or openssl has made.
 pub(crate) fn store(name: &str) -> String {
-    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("security/tests/stores");
+    let stores = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/security/tests/stores");
     stores.join(name).display().to_string()
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{CRATES, code, is_in_word, name, read, root, sources};
+use super::{CRATES, code, crate_dir, is_in_word, name, read, root, sources};
 
 /// A crate may use every crate that a path of arrows leads to.
 const CRATE_ARROWS: [&str; 8] = [
@@ -22,7 +22,7 @@ const TESTS_ONLY: (&str, &str) = ("coordinator", "replication");
 /// The arrows between the modules of `src/`. Modules between the same two arrows do not use each other.
 const MODULE_ARROWS: &str = "node -> http, server -> api -> broker -> services -> host -> controller -> request, metrics, process -> version";
 
-/// The arrows between the modules of `controller/`.
+/// The arrows between the modules of `crates/controller/`.
 const CONTROLLER_ARROWS: &str =
     "active -> quorum -> decisions -> metadata -> blocking, wait -> error";
 
@@ -69,7 +69,7 @@ const WITHOUT_TOKIO: [&str; 8] = [
 #[test]
 fn crates_use_only_the_crates_below_them() {
     for user in CRATES {
-        let manifest = read(&root().join(user).join("Cargo.toml"));
+        let manifest = read(&root().join(crate_dir(user)).join("Cargo.toml"));
         let product = manifest
             .split("[dev-dependencies]")
             .next()
@@ -99,7 +99,7 @@ fn crates_use_only_the_crates_below_them() {
     assert_eq!(listed, CRATES.len() + 1, "CRATES lacks a crate");
     // The last one is the simulator, which would replace the product's system calls.
     for user in CRATES.into_iter().chain(["."]) {
-        let manifest = read(&root().join(user).join("Cargo.toml"));
+        let manifest = read(&root().join(crate_dir(user)).join("Cargo.toml"));
         let (_, product) = manifest.split_once("\n[dependencies]").unwrap_or_default();
         let product = product.split("[dev-dependencies]").next();
         assert!(!depends_on(product.unwrap_or_default(), "simulator"));
@@ -115,7 +115,7 @@ fn the_modules_of_the_node_use_only_the_modules_below_them() {
 
 #[test]
 fn the_modules_of_the_controller_use_only_the_modules_below_them() {
-    assert_eq!(upward_imports("controller/src", CONTROLLER_ARROWS), []);
+    assert_eq!(upward_imports("crates/controller/src", CONTROLLER_ARROWS), []);
 }
 
 #[test]

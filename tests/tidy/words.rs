@@ -33,7 +33,7 @@ const RELEASED: &str = "// A released name.";
 #[test]
 fn the_controller_is_written_in_the_words_of_kafka_and_raft() {
     let mut found = Vec::new();
-    for path in files_under("controller") {
+    for path in files_under("crates/controller") {
         if path.ends_with("src/released.rs") {
             continue;
         }

@@ -646,10 +646,10 @@ fn restore_refuses_a_topic_with_records_of_its_own() {
     assert_eq!(cluster.objects().len(), SUFFIXES.len());
 }
 
-/// `tiered/tests/bucket/aiven.rs` describes the objects.
+/// `crates/tiered/tests/bucket/aiven.rs` describes the objects.
 #[test]
 fn the_objects_of_aivens_plug_in_are_restored_and_rebuilt() {
-    let aiven = Path::new(env!("CARGO_MANIFEST_DIR")).join("tiered/tests/bucket/aiven");
+    let aiven = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/tiered/tests/bucket/aiven");
     let cluster = Cluster::one(&[]);
     for (topic, rebuilt) in [
         ("plain", "rebuilt-plain"),

@@ -1,0 +1,142 @@
+//! The load of production, which is the Go program in `crates/bench/load`: keyed producers, many partitions, a group at the tail.
+
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
+};
+
+use crate::{Result, bench, broker::Subject, kafka};
+
+/// The compiled program.
+pub(crate) struct Generator(PathBuf);
+
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shape {
+    /// Records per second.
+    pub(crate) rate: u32,
+    pub(crate) partitions: i32,
+    pub(crate) groups: u32,
+    /// The topic has `flush.messages=1`.
+    pub(crate) synced: bool,
+}
+
+impl Shape {
+    pub(crate) const MODERATE: Shape = Shape {
+        rate: 5_000,
+        partitions: 100,
+        groups: 1,
+        synced: false,
+    };
+    pub(crate) const HEAVY: Shape = Shape {
+        rate: 50_000,
+        ..Shape::MODERATE
+    };
+}
+
+/// What the clients saw in the measured window.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Window {
+    pub(crate) p99_ms: f64,
+    /// Of all nodes together.
+    pub(crate) cores: f64,
+}
+
+/// What the transactional producers achieved in the measured window.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Transacted {
+    /// Transactions per second.
+    pub(crate) rate: f64,
+    /// Of all nodes together.
+    pub(crate) cores: f64,
+}
+
+impl Generator {
+    pub(crate) fn build() -> Result<Generator> {
+        let program = bench::target_dir()?.join("sordini-bench-load");
+        let mut go = Command::new("go");
+        go.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("load"));
+        kafka::run(go.args(["build", "-buildvcs=false", "-o"]).arg(&program))?;
+        Ok(Generator(program))
+    }
+
+    /// Loads the topic of that shape, which has a replica on each node. The window follows a [`warm_up`].
+    /// Fails if a record is lost.
+    pub(crate) fn run(
+        &self,
+        subject: &impl Subject,
+        shape: Shape,
+        window: Duration,
+    ) -> Result<Window> {
+        let mut command = self.command(subject, window);
+        let mut topic = format!("load-{}", shape.partitions);
+        if shape.synced {
+            topic += "-synced";
+            command.arg("-topic-config=flush.messages=1");
+        }
+        let line = kafka::run(command.args([
+            format!("-topic={topic}"),
+            format!("-partitions={}", shape.partitions),
+            format!("-groups={}", shape.groups),
+            format!("-rate={}", shape.rate),
+        ]))?;
+        Ok(Window {
+            p99_ms: field(&line, "p99_ms")?,
+            cores: field(&line, "cores")?,
+        })
+    }
+
+    /// Has each of `producers` commit one transaction after the other. Fails if one is refused, or is missing from the log.
+    pub(crate) fn run_transactions(
+        &self,
+        subject: &impl Subject,
+        producers: u32,
+        window: Duration,
+    ) -> Result<Transacted> {
+        let mut command = self.command(subject, window);
+        let line = kafka::run(command.args([
+            "-topic=transactions",
+            "-partitions=12",
+            &format!("-transactional-producers={producers}"),
+        ]))?;
+        Ok(Transacted {
+            rate: field(&line, "transactions")? / field(&line, "seconds")?,
+            cores: field(&line, "cores")?,
+        })
+    }
+
+    fn command(&self, subject: &impl Subject, window: Duration) -> Command {
+        let nodes = subject.nodes();
+        let pids: Vec<String> = nodes.iter().map(|node| node.pid().to_string()).collect();
+        let mut command = Command::new(&self.0);
+        command.args([
+            format!("-bootstrap-server={}", subject.address()),
+            format!("-replicas={}", nodes.len()),
+            format!("-warm-up={}ms", warm_up(window).as_millis()),
+            format!("-duration={}ms", window.as_millis()),
+            format!("-pids={}", pids.join(",")),
+        ]);
+        command
+    }
+}
+
+/// A value in the program's line of results.
+fn field(line: &str, name: &str) -> Result<f64> {
+    let mut words = line.split_whitespace();
+    let value = words.find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+    Ok(value
+        .ok_or_else(|| format!("no {name} in: {line}"))?
+        .parse()?)
+}
+
+/// How long the load runs before a measured window.
+pub(crate) fn warm_up(window: Duration) -> Duration {
+    (window / 4).min(Duration::from_secs(2))
+}
+
+/// The version of the generator's client library.
+pub(crate) fn franz_go_version() -> &'static str {
+    let mut lines = include_str!("../load/go.mod").lines();
+    let version = lines.find_map(|line| line.trim().strip_prefix("github.com/twmb/franz-go v"));
+    version.unwrap_or_default()
+}

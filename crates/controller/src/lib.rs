@@ -1,0 +1,36 @@
+//! The controller: it decides every change of the cluster's metadata, and replicates it by Raft.
+//!
+//! ```text
+//! request -> decide: image in, records out (pure)             decisions, called by active
+//!         -> commit the batch on a majority of the voters     quorum
+//!         -> append it to the metadata log, replay it into
+//!            the next image, and publish that                 metadata
+//!         -> response
+//! ```
+//!
+//! Only this workspace uses these paths. Released programs reach the controller through the crate `replication`.
+
+#[doc(hidden)]
+pub mod active;
+mod blocking;
+#[doc(hidden)]
+pub mod decisions;
+#[doc(hidden)]
+pub mod error;
+#[doc(hidden)]
+pub mod metadata;
+#[doc(hidden)]
+pub mod quorum;
+mod released;
+mod wait;
+
+#[cfg(test)]
+#[path = "../../../storage/tests/storage/faulty.rs"]
+#[allow(dead_code, reason = "a part of it is used here")]
+mod faulty;
+
+#[cfg(test)]
+mod common {
+    /// When the files of a faulty disk were changed.
+    pub(crate) const NOW: i64 = 0;
+}
