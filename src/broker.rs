@@ -159,8 +159,7 @@ impl Broker {
             self.services.events.record_changes(self, before, image);
             self.services.history.note_fencings(before, image);
         }
-        self.partitions()
-            .keep_deleted_for(self.config().deleted_topic_retention_ms());
+        self.partitions().keep_deleted_for(self.config().deleted_topic_retention_ms());
         self.partitions().apply(image, clock::now());
         // Last, because these work with the partitions.
         if before.is_some_and(|it| it.brokers != image.brokers) {
@@ -198,7 +197,6 @@ impl Broker {
 
     /// Whether to log why a client's connection was closed: not each time, if it reconnects as often as it is closed.
     pub(crate) fn should_log(&self, client: IpAddr, reason: &str) -> bool {
-        self.clients_faults
-            .should_log(&format!("{client}: {reason}"))
+        self.clients_faults.should_log(&format!("{client}: {reason}"))
     }
 }

@@ -120,10 +120,7 @@ pub fn run(start: impl FnOnce(Config) -> Exit) -> ExitCode {
 
 fn parse() -> Result<Arguments, clap::Error> {
     if let Some(node) = parse_start() {
-        return Ok(Arguments {
-            command: None,
-            node,
-        });
+        return Ok(Arguments { command: None, node });
     }
     let mut program = Arguments::command();
     let words = placement::place_options(&program, std::env::args_os().collect());
@@ -149,10 +146,7 @@ fn parse_start() -> Option<Node> {
     }
     let matches = Node::augment_args(clap::Command::new("sordini")).try_get_matches();
     let node = Node::from_arg_matches(&matches.ok()?).ok()?;
-    node.file
-        .as_deref()
-        .is_none_or(Path::is_file)
-        .then_some(node)
+    node.file.as_deref().is_none_or(Path::is_file).then_some(node)
 }
 
 /// The subcommand that a first word resembles, if the word is neither a subcommand nor a file.
@@ -166,10 +160,7 @@ fn suggestion(program: &clap::Command, word: &str) -> Option<String> {
     }
     let names = program.get_subcommands().flat_map(|tool| {
         let names = [Some(tool.get_name().to_owned()), kafka_name(tool)];
-        names
-            .into_iter()
-            .flatten()
-            .map(move |it| (strsim::jaro(name, &it), tool.get_name()))
+        names.into_iter().flatten().map(move |it| (strsim::jaro(name, &it), tool.get_name()))
     });
     let (similarity, best) = names.max_by(|a, b| a.0.total_cmp(&b.0))?;
     (SIMILARITY_MIN <= similarity).then(|| best.to_owned())
@@ -178,13 +169,7 @@ fn suggestion(program: &clap::Command, word: &str) -> Option<String> {
 /// The name of Apache Kafka's script for a tool, without `kafka-` and `.sh`. The tool's help has it.
 fn kafka_name(tool: &clap::Command) -> Option<String> {
     let about = tool.get_about()?.to_string();
-    Some(
-        about
-            .split_once("(kafka-")?
-            .1
-            .strip_suffix(".sh)")?
-            .to_owned(),
-    )
+    Some(about.split_once("(kafka-")?.1.strip_suffix(".sh)")?.to_owned())
 }
 
 /// Says what is wrong with the command line, or what was asked of it. Kafka's tools end with 1 where others end with 2.
@@ -193,9 +178,7 @@ fn tell(err: &clap::Error) -> ExitCode {
     let is_tool = tools::Command::has_subcommand(&first);
     // Nothing is left to tell if the stream is closed.
     let _ = match !is_tool && may_quote_override(err) {
-        true => Arguments::command()
-            .error(err.kind(), MALFORMED_OVERRIDE)
-            .print(),
+        true => Arguments::command().error(err.kind(), MALFORMED_OVERRIDE).print(),
         false => err.print(),
     };
     let word = err.get(ContextKind::InvalidArg).map(ToString::to_string);
@@ -322,7 +305,5 @@ fn print(text: &[u8]) -> Exit {
 }
 
 fn prefixed(word: &str, text: &str) -> String {
-    text.lines()
-        .map(|line| format!("{word}: {}\n", Escaped(line)))
-        .collect()
+    text.lines().map(|line| format!("{word}: {}\n", Escaped(line))).collect()
 }

@@ -146,14 +146,10 @@ impl ActiveController {
             return Err(brokers::duplicate().into());
         }
         let replaced = known.map(|it| it.epoch);
-        let epoch = self
-            .controller
-            .admit_broker(replaced, registration, intact)
-            .await??;
+        let epoch = self.controller.admit_broker(replaced, registration, intact).await??;
         let image = self.image();
         if let Some(broker) = image.brokers.get(&id) {
-            self.sessions()?
-                .begin(broker, image.offset, clock::steady_now());
+            self.sessions()?.begin(broker, image.offset, clock::steady_now());
         }
         info!(broker = id, epoch, "a broker has registered");
         if let Some(topics) = internal_topics::unreplicated(&self.fixed_config, &image) {
@@ -168,9 +164,7 @@ impl ActiveController {
     /// May the process `next` have the id of the broker `known`?
     async fn may_succeed(&self, known: &Broker, next: &Registration) -> Result<bool, Error> {
         let succession = || -> Result<Succession, Error> {
-            Ok(self
-                .sessions()?
-                .succession(known, next, clock::steady_now()))
+            Ok(self.sessions()?.succession(known, next, clock::steady_now()))
         };
         let is_gone = match succession()? {
             Succession::Allowed => return Ok(true),
@@ -240,10 +234,7 @@ impl ActiveController {
             Step::Fence => self.controller.fence_broker(id, epoch).await??,
             Step::Unfence => {
                 self.controller.unfence_broker(id, epoch).await??;
-                info!(
-                    broker = id,
-                    epoch, "a broker has caught up and may serve clients"
-                );
+                info!(broker = id, epoch, "a broker has caught up and may serve clients");
             }
             Step::BeginShutdown => {
                 let controller = &self.controller;
@@ -286,17 +277,10 @@ impl ActiveController {
     /// partitions: nobody can tell them afterwards.
     pub(crate) async fn relieve_own_broker(&self, epoch: i64) -> Result<(), Error> {
         let (id, image) = (self.node_id, self.image());
-        if !image
-            .brokers
-            .values()
-            .any(|it| it.id != id && it.is_active())
-        {
+        if !image.brokers.values().any(|it| it.id != id && it.is_active()) {
             return Ok(());
         }
-        let left_at = self
-            .controller
-            .begin_controlled_shutdown(id, epoch)
-            .await??;
+        let left_at = self.controller.begin_controlled_shutdown(id, epoch).await??;
         while !self.sessions()?.all_know(&self.image(), left_at) {
             tokio::time::sleep(PROBE_PAUSE).await;
         }
@@ -406,11 +390,7 @@ impl ActiveController {
                 self.fence_silent().await;
             }
         };
-        tokio::join!(
-            self.look_after_unheard(),
-            fence_silent,
-            self.fence_reported()
-        );
+        tokio::join!(self.look_after_unheard(), fence_silent, self.fence_reported());
     }
 
     /// Looks at all brokers until their first heartbeats. The connections that told of their end were with the controller that
@@ -458,12 +438,9 @@ impl ActiveController {
     /// Do so many voters refuse connections that no controller can be active?
     pub(crate) async fn has_lost_majority(&self) -> bool {
         let ids: Vec<i32> = self.controller.voters().ids().collect();
-        let addresses = ids
-            .iter()
-            .filter_map(|id| self.controller.voter_address(*id));
-        let mut probes: JoinSet<Connection> = addresses
-            .map(|it| async move { probe::connect(&it).await })
-            .collect();
+        let addresses = ids.iter().filter_map(|id| self.controller.voter_address(*id));
+        let mut probes: JoinSet<Connection> =
+            addresses.map(|it| async move { probe::connect(&it).await }).collect();
         let mut left = ids.len();
         while ids.len() < 2 * left
             && let Some(connection) = probes.join_next().await

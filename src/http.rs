@@ -104,8 +104,7 @@ impl Endpoint {
     /// Serves scrapes until it is dropped. There is no node behind it, so it is always ready.
     pub async fn serve(self, metrics: Arc<Metrics>, access: Access) {
         let routes = monitoring::routes(metrics, access.readers, |_| async { Ok(()) });
-        self.serve_routes(routes, access.tls, Limits::MONITORING)
-            .await;
+        self.serve_routes(routes, access.tls, Limits::MONITORING).await;
     }
 
     /// Serves `routes` until it is dropped. They authenticate their requests themselves.
@@ -122,14 +121,7 @@ impl Endpoint {
             make_room(&mut open, limits.connections);
             let (requested, last_request_at) = watch::channel(None);
             let expired = expired(last_request_at.clone(), limits.request_timeout);
-            let served = serve(
-                socket,
-                address,
-                tls.clone(),
-                routes.clone(),
-                limits,
-                requested,
-            );
+            let served = serve(socket, address, tls.clone(), routes.clone(), limits, requested);
             // A client that goes away or stays silent is not worth a log line.
             let task = tasks.spawn(async move {
                 tokio::select! {
@@ -137,10 +129,7 @@ impl Endpoint {
                     () = expired => (),
                 }
             });
-            open.push(Connection {
-                task,
-                last_request_at,
-            });
+            open.push(Connection { task, last_request_at });
             // The connection reads its request before a crowd behind it can push it out.
             tokio::task::yield_now().await;
         }
@@ -150,10 +139,7 @@ impl Endpoint {
         loop {
             match self.0.accept().await {
                 Ok((socket, peer)) => {
-                    return (
-                        socket,
-                        SocketAddr::new(peer.ip().to_canonical(), peer.port()),
-                    );
+                    return (socket, SocketAddr::new(peer.ip().to_canonical(), peer.port()));
                 }
                 Err(err) => {
                     tracing::warn!(target: LOG, %err, "cannot accept an HTTP connection");
@@ -178,10 +164,7 @@ fn with_permit(body: impl AsRef<[u8]> + Send + 'static, permit: OwnedSemaphorePe
         }
     }
 
-    Bytes::from_owner(Owner {
-        body,
-        _permit: permit,
-    })
+    Bytes::from_owner(Owner { body, _permit: permit })
 }
 
 /// Closes a connection if there is no room for another. `open` has the oldest first.
@@ -229,10 +212,7 @@ async fn serve(
             (tls.principal(stream.certificates()), stream)
         }
     };
-    let (visitor, routes) = (
-        Visitor { address, principal },
-        TowerToHyperService::new(routes),
-    );
+    let (visitor, routes) = (Visitor { address, principal }, TowerToHyperService::new(routes));
     let service = service_fn(|mut request: Request<_>| {
         requested.send_replace(Some(Instant::now()));
         request.extensions_mut().insert(visitor.clone());
@@ -264,12 +244,7 @@ mod tests {
         let token = "Authorization: Bearer t0ken\r\n";
         for (target, header, status, text) in [
             ("GET /metrics", token, 200, "process_threads "),
-            (
-                "GET /metrics?a=b",
-                token,
-                200,
-                "sordini_build_info{version=",
-            ),
+            ("GET /metrics?a=b", token, 200, "sordini_build_info{version="),
             ("GET /", token, 404, "at /metrics\n"),
             ("POST /metrics", token, 405, "only GET"),
             ("HEAD /metrics", token, 405, ""),

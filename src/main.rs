@@ -82,11 +82,7 @@ fn start(config: Config) -> Exit {
 /// The directories that may have the only copy of records or metadata.
 fn data_dirs(config: &Config) -> Vec<PathBuf> {
     let bucket = config.tiering.as_ref().and_then(|it| it.bucket.directory());
-    config
-        .all_dirs()
-        .cloned()
-        .chain(bucket.map(PathBuf::from))
-        .collect()
+    config.all_dirs().cloned().chain(bucket.map(PathBuf::from)).collect()
 }
 
 /// Apache Kafka's default and its sample files keep the logs in `/tmp`.
@@ -212,9 +208,7 @@ fn explain(dirs: &[PathBuf], err: Option<&StartError>) {
     if let Some(err @ (StartError::Certificates(_) | StartError::Keys { .. })) = err {
         // These errors have the file only in their text, which may come from the Kerberos library.
         let text = err.to_string();
-        let files = text
-            .split([' ', ':', ',', '=', '(', ')', '"', '\''])
-            .map(Path::new);
+        let files = text.split([' ', ':', ',', '=', '(', ')', '"', '\'']).map(Path::new);
         let mut missing = files.filter(|it| it.is_absolute() && !it.exists());
         if let Some(why) = missing.find_map(paths::why_hidden) {
             error!("{why}");
@@ -251,11 +245,7 @@ impl Signals {
     }
 
     async fn told_to_stop(self) -> &'static str {
-        let Signals {
-            mut terminate,
-            mut interrupt,
-            hangup,
-        } = self;
+        let Signals { mut terminate, mut interrupt, hangup } = self;
         let hangup = async {
             match hangup {
                 Some(mut hangup) => hangup.recv().await,

@@ -71,10 +71,7 @@ struct Scraper {
 
 impl Default for Scraper {
     fn default() -> Scraper {
-        Scraper {
-            windows: Windows::new(),
-            turned: Instant::now(),
-        }
+        Scraper { windows: Windows::new(), turned: Instant::now() }
     }
 }
 
@@ -181,30 +178,15 @@ mod tests {
         metrics.count("orders", |counts| counts.appended(2, 100));
         metrics.count("orders", |counts| counts.appended(1, 50));
         metrics.count("pays", |counts| counts.appended(1, 7));
-        shows(
-            &metrics,
-            "kafka_server_brokertopicmetrics_bytesin_total{topic=\"orders\"} 150",
-        );
-        shows(
-            &metrics,
-            "kafka_server_brokertopicmetrics_messagesin_total{topic=\"orders\"} 3",
-        );
-        shows(
-            &metrics,
-            "kafka_server_brokertopicmetrics_bytesin_total 157",
-        );
+        shows(&metrics, "kafka_server_brokertopicmetrics_bytesin_total{topic=\"orders\"} 150");
+        shows(&metrics, "kafka_server_brokertopicmetrics_messagesin_total{topic=\"orders\"} 3");
+        shows(&metrics, "kafka_server_brokertopicmetrics_bytesin_total 157");
         metrics.retain_topics(|topic| topic == "orders");
         let text = metrics.render();
         assert!(!text.contains("pays"), "{text}");
-        shows(
-            &metrics,
-            "kafka_server_brokertopicmetrics_bytesin_total 157",
-        );
+        shows(&metrics, "kafka_server_brokertopicmetrics_bytesin_total 157");
         metrics.count("pays", |counts| counts.appended(1, 1));
-        shows(
-            &metrics,
-            "kafka_server_brokertopicmetrics_bytesin_total 158",
-        );
+        shows(&metrics, "kafka_server_brokertopicmetrics_bytesin_total 158");
     }
 
     #[test]
@@ -236,10 +218,7 @@ mod tests {
             &metrics,
             "kafka_network_requestmetrics_localtimems_sum{request=\"FetchConsumer\"} 1",
         );
-        shows(
-            &metrics,
-            "kafka_network_requestmetrics_totaltimems_count{request=\"Fetch\"} 1",
-        );
+        shows(&metrics, "kafka_network_requestmetrics_totaltimems_count{request=\"Fetch\"} 1");
         shows(
             &metrics,
             "kafka_network_requestmetrics_totaltimems{request=\"Fetch\",quantile=\"0.99\"} 491.52",
@@ -263,17 +242,11 @@ mod tests {
             assert!(text.contains(&line), "{text}");
         };
         for minutes in 1..=2 {
-            median(
-                &metrics.render_parts(start + TURN * minutes).concat(),
-                "0.004",
-            );
+            median(&metrics.render_parts(start + TURN * minutes).concat(), "0.004");
         }
         let text = metrics.render_parts(start + TURN * 3).concat();
         median(&text, "NaN");
-        assert!(
-            text.contains("totaltimems_count{request=\"Metadata\"} 1\n"),
-            "{text}"
-        );
+        assert!(text.contains("totaltimems_count{request=\"Metadata\"} 1\n"), "{text}");
     }
 
     #[test]
@@ -284,11 +257,7 @@ mod tests {
         metrics.on_scrape(move |scrape| {
             let size = counter.fetch_add(1, Relaxed) as f64;
             for partition in ["0", "1"] {
-                scrape.gauge(
-                    &list::LOG_SIZE,
-                    &[("topic", "a\"b"), ("partition", partition)],
-                    size,
-                );
+                scrape.gauge(&list::LOG_SIZE, &[("topic", "a\"b"), ("partition", partition)], size);
                 scrape.gauge(
                     &list::LOG_END_OFFSET,
                     &[("topic", "a\"b"), ("partition", partition)],
@@ -369,10 +338,7 @@ mod tests {
         assert!(metrics.render().len() < 8 << 20);
         shows(&metrics, "kafka_log_log_size{topic=\"t\"} 7");
         let left_out = "sordini_metrics_series_left_out";
-        shows(
-            &metrics,
-            &format!("{left_out}{{subject=\"share_groups\"}} 3"),
-        );
+        shows(&metrics, &format!("{left_out}{{subject=\"share_groups\"}} 3"));
         shows(&metrics, &format!("{left_out}{{subject=\"topics\"}} 0"));
     }
 
@@ -396,10 +362,7 @@ mod tests {
         let listener = metrics.listener("TC-0");
         listener.created.fetch_add(3, Relaxed);
         listener.closed.fetch_add(1, Relaxed);
-        shows(
-            &metrics,
-            "kafka_server_socketservermetrics_connection_count{listener=\"TC-0\"} 2",
-        );
+        shows(&metrics, "kafka_server_socketservermetrics_connection_count{listener=\"TC-0\"} 2");
     }
 
     #[test]
@@ -407,31 +370,14 @@ mod tests {
         for (index, metric) in list::ALL.iter().enumerate() {
             assert_eq!(metric.index, index, "{}", metric.name);
             assert!(
-                !list::ALL[..index]
-                    .iter()
-                    .any(|other| other.name == metric.name),
+                !list::ALL[..index].iter().any(|other| other.name == metric.name),
                 "{}",
                 metric.name
             );
-            let ends = [
-                "_total",
-                "timetotal",
-                "_count",
-                "persec",
-                "_read_bytes",
-                "_write_bytes",
-            ];
+            let ends = ["_total", "timetotal", "_count", "persec", "_read_bytes", "_write_bytes"];
             let is_total = ends.iter().any(|end| metric.name.ends_with(end));
-            assert!(
-                metric.kind != list::Kind::Counter || is_total,
-                "{}",
-                metric.name
-            );
-            assert!(
-                !metric.name.starts_with(scrape::CLIENT_PREFIX),
-                "{}",
-                metric.name
-            );
+            assert!(metric.kind != list::Kind::Counter || is_total, "{}", metric.name);
+            assert!(!metric.name.starts_with(scrape::CLIENT_PREFIX), "{}", metric.name);
             // It is written as it is.
             assert!(!metric.meaning.contains(['\\', '\n']), "{}", metric.name);
         }
@@ -440,9 +386,6 @@ mod tests {
     #[track_caller]
     fn shows(metrics: &Metrics, want: &str) {
         let text = metrics.render();
-        assert!(
-            text.lines().any(|line| line == want),
-            "no `{want}` in\n{text}"
-        );
+        assert!(text.lines().any(|line| line == want), "no `{want}` in\n{text}");
     }
 }

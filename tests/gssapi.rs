@@ -100,10 +100,7 @@ fn a_ticket_logs_its_owner_in_and_nobody_else() {
 fn a_broker_does_not_start_without_its_keys() {
     within("a_broker_does_not_start_without_its_keys", |realm| {
         let refused = start(&realm.path("nowhere.keytab")).err().expect("no file");
-        assert!(
-            refused.contains("the listener SASL by Kerberos"),
-            "{refused}"
-        );
+        assert!(refused.contains("the listener SASL by Kerberos"), "{refused}");
         assert!(refused.contains("nowhere.keytab"), "{refused}");
     });
 }

@@ -65,38 +65,18 @@ fn header(key: i16, version: i16) -> Vec<u8> {
 fn what_is_not_a_request_closes_its_connection() {
     let broker = TestBroker::start();
     for size in 0..8 {
-        check(
-            &broker,
-            "a frame without room for a header",
-            &frame(&vec![0; size]),
-        );
+        check(&broker, "a frame without room for a header", &frame(&vec![0; size]));
     }
     check(&broker, "a negative frame size", &(-1i32).to_be_bytes());
     check(&broker, "a frame of 2 GiB", &i32::MAX.to_be_bytes());
-    check(
-        &broker,
-        "one byte more than socket.request.max.bytes",
-        &104_857_601i32.to_be_bytes(),
-    );
+    check(&broker, "one byte more than socket.request.max.bytes", &104_857_601i32.to_be_bytes());
     check(&broker, "an unknown API key", &frame(&header(999, 0)));
     check(&broker, "a negative API key", &frame(&header(-1, 0)));
     check(&broker, "an API of brokers only", &frame(&header(4, 0)));
     check(&broker, "a version that never was", &frame(&header(3, 99)));
-    check(
-        &broker,
-        "an advertised version that is not served",
-        &frame(&header(0, 0)),
-    );
-    check(
-        &broker,
-        "a request that ends early",
-        &frame(&[header(3, 1), vec![0, 0]].concat()),
-    );
-    check(
-        &broker,
-        "text",
-        b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n",
-    );
+    check(&broker, "an advertised version that is not served", &frame(&header(0, 0)));
+    check(&broker, "a request that ends early", &frame(&[header(3, 1), vec![0, 0]].concat()));
+    check(&broker, "text", b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n");
     check(
         &broker,
         "a TLS hello",
@@ -131,9 +111,7 @@ fn a_great_many_replicas_are_not_moved_in_no_time() {
     });
     let topics: Vec<_> = topics.collect();
     let dir = |path: &'static str| {
-        AlterReplicaLogDir::default()
-            .with_path(path.into())
-            .with_topics(topics.clone())
+        AlterReplicaLogDir::default().with_path(path.into()).with_topics(topics.clone())
     };
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir("/a"), dir("/b")]);
     let answer = broker.client().call(2, &request);
@@ -151,13 +129,7 @@ fn what_is_named_again_is_answered_again() {
     find_coordinator(&mut client);
     let described = |answer: DescribeConfigsResponse| {
         let results = answer.results.into_iter();
-        results.map(|it| {
-            (
-                it.resource_name.to_string(),
-                it.error_code,
-                it.configs.len(),
-            )
-        })
+        results.map(|it| (it.resource_name.to_string(), it.error_code, it.configs.len()))
     };
     let told: Vec<_> = described(client.call(4, &describe_configs(2, "t", 3))).collect();
     assert_eq!(told, vec![told[0].clone(); 3]);
@@ -167,10 +139,7 @@ fn what_is_named_again_is_answered_again() {
     assert_eq!(told.groups.len(), 3);
     assert!(told.groups.iter().all(|group| group.error_code == 0));
     let told = client.call(0, &describe_producers(3));
-    assert_eq!(
-        told.topics[0].partitions,
-        vec![told.topics[0].partitions[0].clone(); 3]
-    );
+    assert_eq!(told.topics[0].partitions, vec![told.topics[0].partitions[0].clone(); 3]);
     let told = client.call(9, &fetch_offsets(&["g", "g"], 2));
     assert_eq!(told.groups, vec![told.groups[0].clone(); 2]);
     assert_eq!(told.groups[0].topics.len(), 1);
@@ -248,9 +217,8 @@ fn describe_groups(group: &str, count: usize) -> DescribeGroupsRequest {
 }
 
 fn describe_producers(count: usize) -> DescribeProducersRequest {
-    let topic = TopicRequest::default()
-        .with_name(topic_name("t"))
-        .with_partition_indexes(vec![0; count]);
+    let topic =
+        TopicRequest::default().with_name(topic_name("t")).with_partition_indexes(vec![0; count]);
     DescribeProducersRequest::default().with_topics(vec![topic])
 }
 
@@ -293,18 +261,13 @@ fn a_frame_that_was_only_announced_reserves_nothing() {
     let clients: Vec<Client> = (0..100)
         .map(|_| {
             let mut client = broker.client();
-            client
-                .send_raw(&100_000_000i32.to_be_bytes())
-                .expect("the broker reads");
+            client.send_raw(&100_000_000i32.to_be_bytes()).expect("the broker reads");
             client
         })
         .collect();
     assert_serves(&broker);
     let grown = resident_bytes().saturating_sub(before);
-    assert!(
-        grown < 64 << 20,
-        "100 announcements of 100 MB cost {grown} bytes"
-    );
+    assert!(grown < 64 << 20, "100 announcements of 100 MB cost {grown} bytes");
     drop(clients);
 }
 
@@ -358,11 +321,7 @@ fn requests_of_every_api_made_up_cut_off_and_changed_do_no_harm() {
             let (broker, schemas) = (&broker, &schemas);
             scope.spawn(move || {
                 let mut random = Random::new(4711 + first as u64);
-                for (key, range) in protocol::versions::SERVED
-                    .iter()
-                    .skip(first)
-                    .step_by(CLIENTS)
-                {
+                for (key, range) in protocol::versions::SERVED.iter().skip(first).step_by(CLIENTS) {
                     let key = *key as i16;
                     let schema = schemas.iter().find(|schema| schema.key == key);
                     let schema = schema.expect("every API has a schema");
@@ -399,9 +358,7 @@ fn make_up(broker: &TestBroker, schema: &Schema, version: i16, random: &mut Rand
 
     let cut = random.below(whole.len());
     let mut client = connect();
-    client
-        .send_raw(&frame(&whole[..cut]))
-        .expect("the broker reads");
+    client.send_raw(&frame(&whole[..cut])).expect("the broker reads");
     let end = client.receive_frame().map_err(|err| err.kind());
     let is_gone = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset];
     assert!(
@@ -445,9 +402,7 @@ const EXPIRED: &str = "kafka_server_socketservermetrics_expired_connections_kill
 fn a_client_that_stops_in_the_middle_of_a_request_is_cut_off() {
     let broker = TestBroker::start_with(&[("connections.max.idle.ms", "500")]);
     let mut client = broker.client();
-    client
-        .send_raw(&[0, 0, 0, 100, 0, 3])
-        .expect("the broker reads");
+    client.send_raw(&[0, 0, 0, 100, 0, 3]).expect("the broker reads");
     assert!(client.is_closed());
     assert_eq!(broker.metric(EXPIRED), 1.0);
     assert_serves(&broker);
@@ -488,9 +443,7 @@ fn a_client_that_waits_for_too_long_is_cut_off() {
     broker.client().create_topic("t", 1);
     let mut client = broker.client();
     client.send(12, &endless_fetch());
-    let ended = client
-        .receive_frame()
-        .expect_err("there is nothing to fetch");
+    let ended = client.receive_frame().expect_err("there is nothing to fetch");
     assert_eq!(ended.kind(), ErrorKind::UnexpectedEof, "{ended}");
 }
 
@@ -548,11 +501,7 @@ fn a_broker_that_stops_serves_nobody_any_more() {
     has_begun.recv().expect("it is served");
     broker.stop();
     let (acknowledged, ended) = busy.join().expect("no panic");
-    let ends = [
-        ErrorKind::UnexpectedEof,
-        ErrorKind::ConnectionReset,
-        ErrorKind::BrokenPipe,
-    ];
+    let ends = [ErrorKind::UnexpectedEof, ErrorKind::ConnectionReset, ErrorKind::BrokenPipe];
     assert!(ended.is_some_and(|kind| ends.contains(&kind)), "{ended:?}");
     let ended = waiting.receive_frame().expect_err("it is closed");
     assert!(ends.contains(&ended.kind()), "{ended}");
@@ -609,9 +558,8 @@ fn a_lower_limit_on_connections_holds_for_those_who_come_next() {
         let limit = AlterableConfig::default()
             .with_name("max.connections".to_owned().into())
             .with_value(Some(value.to_owned().into()));
-        let all_brokers = AlterConfigsResource::default()
-            .with_resource_type(4)
-            .with_configs(vec![limit]);
+        let all_brokers =
+            AlterConfigsResource::default().with_resource_type(4).with_configs(vec![limit]);
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![all_brokers]);
         let answer: IncrementalAlterConfigsResponse = first.call(1, &request);
         answer.responses[0].error_code

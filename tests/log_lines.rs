@@ -22,10 +22,8 @@ use kafka_protocol::messages::{
 };
 use protocol::batch::Builder;
 
-const AUTHORIZER: (&str, &str) = (
-    "authorizer.class.name",
-    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-);
+const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 
 #[test]
 fn why_a_connection_is_closed_is_said_in_one_line_with_its_address() {
@@ -63,20 +61,11 @@ fn a_crowd_that_comes_back_as_often_as_it_is_closed_is_told_of_once() {
     for _ in 0..COUNT {
         let mut client = broker.client();
         addresses.insert(client.local_address());
-        client
-            .send_raw(b"GET /metrics HTTP/1.1\r\n\r\n")
-            .expect("the broker reads");
+        client.send_raw(b"GET /metrics HTTP/1.1\r\n\r\n").expect("the broker reads");
         assert!(client.is_closed());
     }
     let of_faults: Vec<String> = addresses.into_iter().flat_map(said_of).collect();
-    assert!(
-        of_faults
-            .iter()
-            .filter(|line| line.contains("HTTP"))
-            .count()
-            == 1,
-        "{of_faults:#?}"
-    );
+    assert!(of_faults.iter().filter(|line| line.contains("HTTP")).count() == 1, "{of_faults:#?}");
 
     let mut first = broker.client();
     while first
@@ -109,9 +98,7 @@ fn a_damaged_batch_is_told_of_once_and_where_to_go_on() {
         client.produce("damaged", 0, batch(&[value]));
     }
     let path = "data/damaged-0/00000000000000000000.log";
-    let file = File::options()
-        .write(true)
-        .open(broker.dir.path().join(path));
+    let file = File::options().write(true).open(broker.dir.path().join(path));
     let position = batch(&["a"]).len() as u64;
     let damaged = file.and_then(|file| file.write_all_at(&[0; 30], position));
     damaged.expect("a log");
@@ -126,10 +113,7 @@ fn a_damaged_batch_is_told_of_once_and_where_to_go_on() {
     let [line] = &said[..] else {
         panic!("{said:#?}");
     };
-    assert!(
-        line.contains("ERROR") && line.contains("offset=1 next_offset=2"),
-        "{line}"
-    );
+    assert!(line.contains("ERROR") && line.contains("offset=1 next_offset=2"), "{line}");
 }
 
 /// Once, the log was cut there without a word about what else was lost.
@@ -143,10 +127,7 @@ fn damage_that_a_start_finds_is_told_of_with_its_offsets() {
         client.produce("kept", 0, batch(&[value]));
     }
     broker.stop();
-    let log = broker
-        .dir
-        .path()
-        .join("data/kept-0/00000000000000000000.log");
+    let log = broker.dir.path().join("data/kept-0/00000000000000000000.log");
     let file = File::options().write(true).open(log);
     let position = batch(&["a"]).len() as u64;
     let damaged = file.and_then(|file| file.write_all_at(&[0; 30], position));
@@ -155,10 +136,7 @@ fn damage_that_a_start_finds_is_told_of_with_its_offsets() {
     let mut said = said_with("kept-0");
     said.retain(|line| !line.contains("is damaged from offset"));
     let errors: Vec<&String> = said.iter().filter(|line| line.contains("ERROR")).collect();
-    assert!(
-        matches!(&*errors, [line] if line.contains("from_offset=1 to_offset=2")),
-        "{said:#?}"
-    );
+    assert!(matches!(&*errors, [line] if line.contains("from_offset=1 to_offset=2")), "{said:#?}");
     for offset in [0, 2] {
         let answer = broker.client().fetch("kept", 0, offset);
         let partition = &answer.responses[0].partitions[0];
@@ -181,9 +159,7 @@ fn a_partition_that_retention_cannot_clear_is_named() {
     client.produce("from-the-future", 0, records);
     let said = || -> Vec<String> {
         let lines = all_lines().into_iter();
-        lines
-            .filter(|line| line.contains("partition=from-the-future-0"))
-            .collect()
+        lines.filter(|line| line.contains("partition=from-the-future-0")).collect()
     };
     let deadline = Instant::now() + Duration::from_secs(60);
     while said().is_empty() {
@@ -205,15 +181,10 @@ fn a_client_whose_connection_is_closed_is_named() {
     let mut client = broker.client();
     let address = client.local_address();
     let _: ApiVersionsResponse = client.call(0, &ApiVersionsRequest::default());
-    client
-        .send_raw(&[0x7f, 0xff, 0xff, 0xff])
-        .expect("the broker reads");
+    client.send_raw(&[0x7f, 0xff, 0xff, 0xff]).expect("the broker reads");
     assert!(client.is_closed());
     let said = said_of(address);
-    assert!(
-        matches!(&*said, [line] if line.contains(r#"client_id="test""#)),
-        "{said:#?}"
-    );
+    assert!(matches!(&*said, [line] if line.contains(r#"client_id="test""#)), "{said:#?}");
 }
 
 #[test]
@@ -223,10 +194,9 @@ fn why_a_batch_is_refused_is_said_once_with_its_partition_and_client() {
     let mut client = broker.client();
     client.create_topic_with("without-keys", 2, &[("cleanup.policy", "compact")]);
     client.create_topic_with("too-large", 1, &[("max.message.bytes", "70")]);
-    for (topic, index, reason) in [
-        ("without-keys", 1, "record 0 has no key"),
-        ("too-large", 0, "max.message.bytes is 70"),
-    ] {
+    for (topic, index, reason) in
+        [("without-keys", 1, "record 0 has no key"), ("too-large", 0, "max.message.bytes is 70")]
+    {
         for _ in 0..100 {
             let answer = client.produce(topic, index, batch(&["value"]));
             let code = answer.responses[0].partition_responses[0].error_code;
@@ -256,11 +226,9 @@ fn a_refused_batch_without_an_answer_is_told_of_with_its_partition() {
     let known = client.call(12, &MetadataRequest::default().with_topics(None));
     let is_it = |topic: &&MetadataResponseTopic| topic.name == Some(topic_name("by-id"));
     let by_id = known.topics.iter().find(is_it).expect("a topic").topic_id;
-    for (version, topic, partition) in [
-        (9, "by-name", "by-name-0"),
-        (13, "", "by-id-0"),
-        (9, "no topic\nand no line", "?-0"),
-    ] {
+    for (version, topic, partition) in
+        [(9, "by-name", "by-name-0"), (13, "", "by-id-0"), (9, "no topic\nand no line", "?-0")]
+    {
         let mut request = produce_request(topic, 0, batch(&["value"])).with_acks(0);
         if topic.is_empty() {
             request.topic_data[0].topic_id = by_id;
@@ -302,11 +270,7 @@ fn it_is_said_who_has_fenced_the_producers_of_a_transactional_id() {
         }
         let said = said_with("payments");
         let last = said.last().expect("it is said");
-        for word in [
-            &*format!("producer_epoch={epoch}"),
-            r#"client_id="test""#,
-            "INFO",
-        ] {
+        for word in [&*format!("producer_epoch={epoch}"), r#"client_id="test""#, "INFO"] {
             assert!(last.contains(word), "{said:#?}");
         }
         assert_eq!(said.len(), usize::try_from(epoch).expect("small") + 1);
@@ -332,10 +296,7 @@ fn what_was_denied_is_said_with_the_rule_that_denies_it() {
 fn a_resource_of_a_request_has_one_short_line_with_a_count() {
     let _alone = listen();
     let broker = TestBroker::start_with(&[AUTHORIZER]);
-    let topics = [
-        ("counted".repeat(4500), 1000),
-        ("counted-too".to_owned(), 3),
-    ];
+    let topics = [("counted".repeat(4500), 1000), ("counted-too".to_owned(), 3)];
     broker.client().call(7, &list_offsets(topics));
     let said = said_with("Topic:LITERAL:counted");
     let sizes: Vec<usize> = said.iter().map(String::len).collect();
@@ -396,9 +357,7 @@ fn listen() -> MutexGuard<'static, ()> {
     static TURN: Mutex<()> = Mutex::new(());
     let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     LINES.get_or_init(|| {
-        let log = tracing_subscriber::fmt()
-            .with_ansi(false)
-            .with_writer(|| Lines);
+        let log = tracing_subscriber::fmt().with_ansi(false).with_writer(|| Lines);
         log.init();
         Mutex::default()
     });
@@ -416,10 +375,7 @@ struct Lines;
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Some(lines) = LINES.get() {
-            lines
-                .lock()
-                .expect("nobody panics")
-                .extend_from_slice(bytes);
+            lines.lock().expect("nobody panics").extend_from_slice(bytes);
         }
         Ok(bytes.len())
     }

@@ -75,11 +75,8 @@ fn a_handshake_that_is_never_finished_takes_little_memory() {
         client
     };
     // The broker closes such a connection when its turn has come, so it has read those before it.
-    let catch_up = || {
-        connect(&[22, 3, 1, 0, 4, 0xff, 0, 0, 0])
-            .receive_frame()
-            .expect_err("no frame")
-    };
+    let catch_up =
+        || connect(&[22, 3, 1, 0, 4, 0xff, 0, 0, 0]).receive_frame().expect_err("no frame");
     catch_up();
     let before = resident_bytes();
     // A record of 16 KiB begins, with a ClientHello of 64 KiB.

@@ -47,10 +47,7 @@ const RELEASES: [&str; 6] = [FIRST, SECOND, THIRD, FOURTH, FIFTH, SIXTH];
 
 /// ACLs can be listed only with an authorizer.
 const AUTHORIZER: [(&str, &str); 2] = [
-    (
-        "authorizer.class.name",
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    ),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS"),
 ];
 
@@ -86,9 +83,7 @@ fn a_directory_whose_broker_was_killed_opens_whole() {
 /// Node 2 was stopped, and the others were killed.
 #[test]
 fn the_directories_of_a_cluster_open_whole() {
-    [SECOND, THIRD, FOURTH, FIFTH, SIXTH]
-        .into_iter()
-        .for_each(check_cluster);
+    [SECOND, THIRD, FOURTH, FIFTH, SIXTH].into_iter().for_each(check_cluster);
 }
 
 fn check_cluster(release: &str) {
@@ -112,9 +107,7 @@ fn check_cluster(release: &str) {
 #[test]
 #[cfg(feature = "tiered")]
 fn remote_segments_and_schemas_open_whole() {
-    [THIRD, FOURTH, FIFTH, SIXTH]
-        .into_iter()
-        .for_each(check_services);
+    [THIRD, FOURTH, FIFTH, SIXTH].into_iter().for_each(check_services);
 }
 
 #[cfg(feature = "tiered")]
@@ -130,10 +123,7 @@ fn check_services(release: &str) {
         "sordini.metrics.listener=".to_owned(),
         "sordini.console.listener=".to_owned(),
         "remote.log.storage.system.enable=true".to_owned(),
-        format!(
-            "rsm.config.storage.root={}",
-            nodes.home(1).join("tier").display()
-        ),
+        format!("rsm.config.storage.root={}", nodes.home(1).join("tier").display()),
     ];
     nodes.start_with(1, settings.into_iter());
     let brokers = [(1, clients)].into();
@@ -142,14 +132,9 @@ fn check_services(release: &str) {
         "consume -b {clients} --topic history --partition 0 --offset 0 --max-messages 3000"
     );
     let history = sordini(&consume.split(' ').collect::<Vec<_>>());
-    assert!(
-        history.lines().eq((1..=3000).map(|it: i32| it.to_string())),
-        "{history}"
-    );
-    let schemas: String = rows(&brokers, "_schemas", 0)
-        .into_iter()
-        .filter_map(|it| it.value)
-        .collect();
+    assert!(history.lines().eq((1..=3000).map(|it: i32| it.to_string())), "{history}");
+    let schemas: String =
+        rows(&brokers, "_schemas", 0).into_iter().filter_map(|it| it.value).collect();
     for expected in ["Order", "message Note", "old-value", "FULL"] {
         assert!(schemas.contains(expected), "{expected}: {schemas}");
     }
@@ -164,10 +149,8 @@ fn the_journal_and_a_deleted_topic_open_whole_after_a_power_cut() {
 fn check_power_cut(release: &str) {
     let dir = tempfile::tempdir().expect("a directory");
     unpack(release, "power-cut.tar.gz", dir.path(), &[]);
-    let for_ever = [
-        ("sordini.deleted.topic.retention.ms", "3153600000000"),
-        ("log.retention.ms", "-1"),
-    ];
+    let for_ever =
+        [("sordini.deleted.topic.retention.ms", "3153600000000"), ("log.retention.ms", "-1")];
     let broker = TestBroker::start_in(dir, &for_ever);
     let undelete = format!("topics -b {} --undelete --topic deleted", broker.address);
     sordini(&undelete.split(' ').collect::<Vec<_>>());
@@ -198,10 +181,7 @@ fn every_api_is_served_in_the_versions_it_was_served_in() {
 #[test]
 fn every_configuration_key_is_known() {
     let shown = sordini(&["config"]);
-    let known: BTreeSet<&str> = shown
-        .lines()
-        .filter_map(|line| line.split('=').next())
-        .collect();
+    let known: BTreeSet<&str> = shown.lines().filter_map(|line| line.split('=').next()).collect();
     for key in lines("config-keys.txt") {
         assert!(known.contains(&*key), "{key}");
     }
@@ -223,10 +203,7 @@ fn every_flag_is_taken() {
 
 #[test]
 fn every_metric_has_its_name() {
-    let names: BTreeSet<&str> = sordini::metrics::list::ALL
-        .iter()
-        .map(|it| it.name)
-        .collect();
+    let names: BTreeSet<&str> = sordini::metrics::list::ALL.iter().map(|it| it.name).collect();
     for name in lines("metrics.txt") {
         assert!(names.contains(&*name), "{name}");
     }
@@ -278,11 +255,8 @@ fn alone(broker: &TestBroker) -> Bootstrap {
 fn check(release: &str, brokers: &Bootstrap) {
     let mut client = Client::connect(brokers[&1]);
     let all = client.call(12, &MetadataRequest::default().with_topics(None));
-    let names: BTreeSet<String> = all
-        .topics
-        .iter()
-        .filter_map(|topic| Some(topic.name.as_ref()?.to_string()))
-        .collect();
+    let names: BTreeSet<String> =
+        all.topics.iter().filter_map(|topic| Some(topic.name.as_ref()?.to_string())).collect();
     let mut expected = vec![
         "__consumer_offsets",
         "__transaction_state",
@@ -337,9 +311,7 @@ fn check(release: &str, brokers: &Bootstrap) {
 
 /// An account with a quota, ACLs, dynamic settings, and a share group that has taken 40 of 100 records.
 fn check_accounts_and_settings(brokers: &Bootstrap) {
-    let jobs = rows(brokers, "jobs", 0)
-        .into_iter()
-        .filter_map(|row| row.value);
+    let jobs = rows(brokers, "jobs", 0).into_iter().filter_map(|row| row.value);
     assert!(jobs.eq((1..=100).map(|job: i32| job.to_string())));
     let alice = "configs --describe --entity-type users --entity-name alice";
     let shown = [
@@ -353,19 +325,13 @@ fn check_accounts_and_settings(brokers: &Bootstrap) {
             "acls --list",
             "name=orders, patternType=LITERAL)`: (principal=User:bob, host=127.0.0.2, operation=WRITE, permissionType=DENY)",
         ),
-        (
-            "configs --describe --entity-type brokers --entity-default",
-            "message.max.bytes=2000000",
-        ),
+        ("configs --describe --entity-type brokers --entity-default", "message.max.bytes=2000000"),
         (
             "configs --describe --entity-type groups --entity-name workers",
             "share.auto.offset.reset=earliest",
         ),
         // The start offset, which is stored only with a snapshot, and the lag.
-        (
-            "share-groups --describe --group workers",
-            "workers jobs 0 0 60",
-        ),
+        ("share-groups --describe --group workers", "workers jobs 0 0 60"),
     ];
     for (command, expected) in shown {
         let command = format!("{command} --bootstrap-server {}", brokers[&1]);
@@ -389,10 +355,7 @@ fn order(codec: &str, at: i32) -> Row {
         timestamp: 1_700_000_000_000 + i64::from(at),
         key: Some(format!("{codec}-{}", at % 7)),
         value: Some(format!("{codec} order {at} é漢")),
-        headers: vec![
-            ("h".to_owned(), header),
-            ("codec".to_owned(), Some(codec.into())),
-        ],
+        headers: vec![("h".to_owned(), header), ("codec".to_owned(), Some(codec.into()))],
     }
 }
 
@@ -454,15 +417,12 @@ fn read(brokers: &Bootstrap, topic: &'static str, partition: i32) -> Vec<Partiti
 
 fn list_offset(brokers: &Bootstrap, topic: &'static str, partition: i32, timestamp: i64) -> i64 {
     let mut leader = Link::new(brokers, Wanted::Leader(topic, partition));
-    let partition = ListOffsetsPartition::default()
-        .with_partition_index(partition)
-        .with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(vec![partition]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_topics(vec![topic]);
+    let partition =
+        ListOffsetsPartition::default().with_partition_index(partition).with_timestamp(timestamp);
+    let topic =
+        ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
+    let request =
+        ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
     let answer = leader.call(7, &request, |it| it.topics[0].partitions[0].error_code);
     answer.topics[0].partitions[0].offset
 }

@@ -128,9 +128,7 @@ fn crate_dir(name: &str) -> String {
 
 /// The files of all crates that end up in the program.
 fn all_sources() -> Vec<PathBuf> {
-    let crates = CRATES
-        .iter()
-        .flat_map(|name| sources(&format!("{}/src", crate_dir(name))));
+    let crates = CRATES.iter().flat_map(|name| sources(&format!("{}/src", crate_dir(name))));
     crates.chain(sources("src")).collect()
 }
 
@@ -153,11 +151,7 @@ fn every_served_key_has_its_file_and_its_line_in_dispatch() {
         let name = format!("{key:?}");
         let name = name.strip_suffix("Key").unwrap_or(&name);
         let file = root().join(format!("src/api/{}.rs", snake(name)));
-        assert!(
-            file.exists(),
-            "{name} is served but {} is missing",
-            file.display()
-        );
+        assert!(file.exists(), "{name} is served but {} is missing", file.display());
         assert!(
             dispatch.contains(&format!("Req::{name}("))
                 || dispatch.contains(&format!("Body::{name}(")),
@@ -176,14 +170,9 @@ fn every_served_key_has_its_file_and_its_line_in_dispatch() {
 #[test]
 fn every_file_in_the_directory_of_apis_has_a_key() {
     let api = root().join("src/api");
-    for path in sources("src/api")
-        .iter()
-        .filter(|it| it.parent() == Some(&api))
-    {
+    for path in sources("src/api").iter().filter(|it| it.parent() == Some(&api)) {
         let head = read(path).lines().next().unwrap_or_default().to_owned();
-        let key = head
-            .strip_prefix("//! ")
-            .and_then(|it| it.split_once(" (key "));
+        let key = head.strip_prefix("//! ").and_then(|it| it.split_once(" (key "));
         let is_named = key.is_some_and(|(name, _)| path.ends_with(snake(name) + ".rs"));
         assert!(
             is_named || path.ends_with("common.rs"),
@@ -247,11 +236,7 @@ fn loggers(path: &Path) -> Vec<String> {
     let lines = MACROS.iter().flat_map(|name| text.match_indices(name));
     let lines = lines.filter(|(at, _)| !text[..*at].ends_with(is_in_word));
     let logger = |(at, name): (usize, &str)| match constant {
-        Some(logger)
-            if text[at + name.len()..]
-                .trim_start()
-                .starts_with("target: LOG") =>
-        {
+        Some(logger) if text[at + name.len()..].trim_start().starts_with("target: LOG") => {
             logger.to_owned()
         }
         _ => module.clone(),
@@ -266,17 +251,12 @@ fn is_in_word(c: char) -> bool {
 /// Clients change the levels of these by name.
 #[test]
 fn every_module_that_logs_has_a_logger() {
-    let mut modules: Vec<String> = all_sources()
-        .iter()
-        .flat_map(|path| loggers(path))
-        .collect();
+    let mut modules: Vec<String> = all_sources().iter().flat_map(|path| loggers(path)).collect();
     modules.sort();
     modules.dedup();
     let list = "src/process/logging/modules.rs";
     let text = read(&root().join(list));
-    let listed = text
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix('"'));
+    let listed = text.lines().filter_map(|line| line.trim().strip_prefix('"'));
     let mut listed: Vec<&str> = listed.filter_map(|line| line.strip_suffix("\",")).collect();
     // Another crate, and a name that clients may set although the audit log goes by Apache Kafka's.
     listed.retain(|module| !["openraft", "sordini::rights::audit"].contains(module));
@@ -299,10 +279,7 @@ fn only_the_edges_touch_sockets_and_files() {
             assert!(lines.all(|line| !line.contains(word)), "{name} uses {word}");
         }
         if name.starts_with("storage/") && name != "storage/src/disk.rs" {
-            assert!(
-                !text.contains("fs::File") && !text.contains("std::fs"),
-                "{name} uses files"
-            );
+            assert!(!text.contains("fs::File") && !text.contains("std::fs"), "{name} uses files");
             assert!(!text.contains("SystemTime::now"), "{name} reads the clock");
         }
     }
@@ -323,9 +300,7 @@ fn only_the_platform_crate_depends_on_linux() {
 #[test]
 fn plain_cargo_test_covers_every_crate() {
     let manifest = read(&root().join("Cargo.toml"));
-    let members = manifest
-        .lines()
-        .find(|it| it.starts_with("default-members"));
+    let members = manifest.lines().find(|it| it.starts_with("default-members"));
     for name in CRATES.into_iter().chain(["."]) {
         assert!(
             members.is_some_and(|it| it.contains(&format!("\"{}\"", crate_dir(name)))),
@@ -354,21 +329,10 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
         }
         count += 1;
         let text = code(&path);
-        for word in [
-            "std::fs",
-            "SystemTime",
-            "Instant",
-            "clock::",
-            "thread::",
-            "tokio",
-            "Mutex",
-            "RwLock",
-        ] {
-            assert!(
-                !text.contains(word),
-                "{} is pure and uses {word}",
-                path.display()
-            );
+        for word in
+            ["std::fs", "SystemTime", "Instant", "clock::", "thread::", "tokio", "Mutex", "RwLock"]
+        {
+            assert!(!text.contains(word), "{} is pure and uses {word}", path.display());
         }
     }
     assert!(70 < count, "{count}");
@@ -377,10 +341,7 @@ fn what_is_pure_neither_waits_nor_asks_for_the_time() {
 /// `network::task` says why.
 #[test]
 fn the_node_the_controller_and_replication_start_tasks_behind_trait_objects() {
-    for path in ["src", "crates/controller/src", "replication/src"]
-        .into_iter()
-        .flat_map(sources)
-    {
+    for path in ["src", "crates/controller/src", "replication/src"].into_iter().flat_map(sources) {
         let text = code(&path);
         for word in ["tokio::spawn(", "tokio::task::spawn_blocking("] {
             assert!(!text.contains(word), "{} uses {word}", name(&path));
@@ -391,14 +352,15 @@ fn the_node_the_controller_and_replication_start_tasks_behind_trait_objects() {
 /// With `doctest = false`, such an example would never run.
 #[test]
 fn a_crate_without_doc_tests_has_no_example_in_rust() {
-    let skips = |it: &&str| read(&root().join(crate_dir(it)).join("Cargo.toml")).contains("doctest = false");
+    let skips = |it: &&str| {
+        read(&root().join(crate_dir(it)).join("Cargo.toml")).contains("doctest = false")
+    };
     for dir in CRATES.into_iter().filter(skips) {
         for path in files_under(&format!("{}/src", crate_dir(dir))) {
             let text = read(&path);
             let fences = text.lines().filter_map(|line| {
                 let line = line.trim_start();
-                line.strip_prefix("/// ```")
-                    .or(line.strip_prefix("//! ```"))
+                line.strip_prefix("/// ```").or(line.strip_prefix("//! ```"))
             });
             for language in fences.step_by(2) {
                 assert_eq!(language, "text", "{}", name(&path));
@@ -449,14 +411,8 @@ fn no_file_has_outgrown_its_reader() {
 
 #[test]
 fn a_module_is_a_file_of_its_name_beside_its_directory() {
-    let dirs = CRATES
-        .iter()
-        .chain(&["bench"])
-        .map(|name| format!("{}/src", crate_dir(name)));
-    for path in dirs
-        .flat_map(|dir| files_under(&dir))
-        .chain(files_under("src"))
-    {
+    let dirs = CRATES.iter().chain(&["bench"]).map(|name| format!("{}/src", crate_dir(name)));
+    for path in dirs.flat_map(|dir| files_under(&dir)).chain(files_under("src")) {
         assert!(
             !path.ends_with("mod.rs"),
             "{}: call it after the module, beside the directory",
@@ -514,11 +470,8 @@ fn n() {}
 
 #[test]
 fn no_test_sleeps_and_no_code_is_left_for_later() {
-    let words = [
-        "to".to_owned() + "do!(",
-        "unimple".to_owned() + "mented!(",
-        "FIX".to_owned() + "ME",
-    ];
+    let words =
+        ["to".to_owned() + "do!(", "unimple".to_owned() + "mented!(", "FIX".to_owned() + "ME"];
     for dir in CRATES.iter().chain(&["src", "tests", "bench", "simulator"]) {
         for path in files_under(dir) {
             let text = read(&path);
@@ -527,21 +480,14 @@ fn no_test_sleeps_and_no_code_is_left_for_later() {
             }
             let is_test = name(&path).split('/').any(|part| part == "tests");
             let sleeps = "thread::sl".to_owned() + "eep";
-            assert!(
-                !is_test || !text.contains(&sleeps),
-                "{} sleeps",
-                path.display()
-            );
+            assert!(!is_test || !text.contains(&sleeps), "{} sleeps", path.display());
         }
     }
 }
 
 #[test]
 fn the_dashboard_and_the_alerts_ask_for_metrics_that_there_are() {
-    let known: Vec<&str> = sordini::metrics::list::ALL
-        .iter()
-        .map(|metric| metric.name)
-        .collect();
+    let known: Vec<&str> = sordini::metrics::list::ALL.iter().map(|metric| metric.name).collect();
     let dashboard = read(&root().join("grafana/dashboards/sordini.json"));
     let queries = dashboard + &alerts::rules();
     let words = queries.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
@@ -712,23 +658,15 @@ fn the_page_on_compatibility_lists_the_apis_that_are_served() {
 /// Cargo refuses a workspace that lacks a member, or a test that the manifest names.
 #[test]
 fn the_image_is_built_from_everything_that_the_manifest_names() {
-    let (manifest, ignored) = (
-        read(&root().join("Cargo.toml")),
-        read(&root().join(".dockerignore")),
-    );
+    let (manifest, ignored) =
+        (read(&root().join("Cargo.toml")), read(&root().join(".dockerignore")));
     let members = manifest.lines().find(|line| line.starts_with("members"));
     let members = members.expect("a workspace").split('"').skip(1).step_by(2);
-    let tests = manifest
-        .split("[[test]]")
-        .skip(1)
-        .filter_map(|it| it.split('"').nth(1));
+    let tests = manifest.split("[[test]]").skip(1).filter_map(|it| it.split('"').nth(1));
     for path in members
         .map(|it| it.trim_end_matches("/*").to_owned())
         .chain(tests.map(|it| format!("tests/{it}.rs")))
     {
-        assert!(
-            ignored.contains(&format!("!{path}\n")),
-            ".dockerignore leaves out {path}"
-        );
+        assert!(ignored.contains(&format!("!{path}\n")), ".dockerignore leaves out {path}");
     }
 }

@@ -63,10 +63,7 @@ pub(crate) fn request(data: &[u8]) {
         assert_eq!(key, ApiKey::ApiVersions);
         return;
     }
-    let Some(key) = key
-        .in_codec()
-        .filter(|key| version <= key.valid_versions().max)
-    else {
+    let Some(key) = key.in_codec().filter(|key| version <= key.valid_versions().max) else {
         // Read by a table of our own, of which there is nothing to compare with.
         return;
     };
@@ -111,14 +108,9 @@ fn checked(bytes: Bytes) {
     assert!(batch.header().next_offset() > batch.header().base_offset);
 
     let limit = 100_000;
-    let read = batch
-        .records(limit)
-        .and_then(|records| records.collect::<Result<Vec<_>, _>>());
+    let read = batch.records(limit).and_then(|records| records.collect::<Result<Vec<_>, _>>());
     if let Ok(records) = &read {
-        assert_eq!(
-            records.len(),
-            usize::try_from(batch.header().record_count).unwrap()
-        );
+        assert_eq!(records.len(), usize::try_from(batch.header().record_count).unwrap());
         for record in records {
             assert_eq!(record.headers.iter().count(), record.headers.len());
         }
@@ -140,10 +132,7 @@ fn checked(bytes: Bytes) {
             assert!(deltas.eq(0..batch.header().record_count));
             assert!(records.iter().all(|record| record.key.is_some()));
             let latest = records.iter().map(|record| record.timestamp).max();
-            assert_eq!(
-                latest.map(|latest| latest.max(-1)),
-                Some(summary.max_timestamp)
-            );
+            assert_eq!(latest.map(|latest| latest.max(-1)), Some(summary.max_timestamp));
             let kept = batch.with_create_time(summary.max_timestamp);
             assert_eq!(Batch::parse(kept.bytes().clone()).as_ref(), Ok(&kept));
         }

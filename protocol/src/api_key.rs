@@ -128,14 +128,12 @@ impl ApiKey {
     /// The version of the header of a request of this version.
     pub fn request_header_version(self, version: i16) -> i16 {
         // All APIs that the codec lacks are flexible from their first version on.
-        self.in_codec()
-            .map_or(2, |key| key.request_header_version(version))
+        self.in_codec().map_or(2, |key| key.request_header_version(version))
     }
 
     /// The version of the header of an answer to a request of this version.
     pub fn response_header_version(self, version: i16) -> i16 {
-        self.in_codec()
-            .map_or(1, |key| key.response_header_version(version))
+        self.in_codec().map_or(1, |key| key.response_header_version(version))
     }
 }
 

@@ -64,10 +64,7 @@ impl Batch {
         let batch = Batch::parse_checked(bytes)?;
         let computed = crc32c::crc32c(&batch.bytes[CRC_START..]);
         if computed != batch.header.crc {
-            return Err(BatchError::Crc {
-                stored: batch.header.crc,
-                computed,
-            });
+            return Err(BatchError::Crc { stored: batch.header.crc, computed });
         }
         Ok(batch)
     }
@@ -76,10 +73,7 @@ impl Batch {
     pub fn parse_checked(bytes: Bytes) -> Result<Batch, BatchError> {
         let header = Header::parse(&bytes)?;
         if header.size > bytes.len() {
-            return Err(BatchError::TooShort {
-                size: bytes.len(),
-                needed: header.size,
-            });
+            return Err(BatchError::TooShort { size: bytes.len(), needed: header.size });
         }
         if header.size < bytes.len() {
             return Err(BatchError::Trailing(bytes.len() - header.size));
@@ -195,21 +189,12 @@ impl Batch {
     }
 
     fn rewritten(self, attributes: i16, max_timestamp: i64) -> Batch {
-        let mut header = Header {
-            attributes,
-            max_timestamp,
-            ..self.header
-        };
-        let mut bytes = self
-            .bytes
-            .try_into_mut()
-            .unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+        let mut header = Header { attributes, max_timestamp, ..self.header };
+        let mut bytes =
+            self.bytes.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
         bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
         seal(&mut header, &mut bytes);
-        Batch {
-            header,
-            bytes: bytes.freeze(),
-        }
+        Batch { header, bytes: bytes.freeze() }
     }
 
     /// The batch with its records compressed anew, as they are, if that is no larger than `max` bytes; else how large it
@@ -253,14 +238,10 @@ impl Batch {
     ) -> Result<(), BatchError> {
         let (base, records) = (Base::of(&self.header), &self.bytes[HEADER_SIZE..]);
         let (mut source, record_max) = match self.header.compression() {
-            Compression::None => (
-                Streamed::new(Compression::None, records, usize::MAX)?,
-                usize::MAX,
-            ),
-            codec => (
-                Streamed::new(codec, records, limit)?,
-                memory::decompression_max(),
-            ),
+            Compression::None => {
+                (Streamed::new(Compression::None, records, usize::MAX)?, usize::MAX)
+            }
+            codec => (Streamed::new(codec, records, limit)?, memory::decompression_max()),
         };
         for _ in 0..self.header.record_count {
             walk::inspected_record(&mut source, record_max, &base, &mut each)?;
@@ -304,30 +285,19 @@ struct Kept {
 impl Kept {
     /// With room for a batch's header.
     fn new(max: usize) -> Kept {
-        Kept {
-            bytes: vec![0; HEADER_SIZE],
-            max,
-            size: HEADER_SIZE,
-        }
+        Kept { bytes: vec![0; HEADER_SIZE], max, size: HEADER_SIZE }
     }
 
     /// The batch of the records that were written, or its size if that is too large.
     fn into_batch(self, header: Header) -> Result<Batch, usize> {
-        let Kept {
-            mut bytes,
-            max,
-            size,
-        } = self;
+        let Kept { mut bytes, max, size } = self;
         if max < size || i32::try_from(size).is_err() {
             return Err(size);
         }
         let mut header = Header { size, ..header };
         bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
         seal(&mut header, &mut bytes);
-        Ok(Batch {
-            header,
-            bytes: bytes.into(),
-        })
+        Ok(Batch { header, bytes: bytes.into() })
     }
 }
 
@@ -358,16 +328,9 @@ mod tests {
     #[test]
     fn what_is_built_is_parsed_and_read_back() {
         for codec in Compression::ALL {
-            let mut builder = Builder::new()
-                .compression(codec, None)
-                .producer(7, 3, 41)
-                .leader_epoch(5);
-            builder.push(
-                1000,
-                Some(b"key"),
-                Some(b"value"),
-                &[(b"h", Some(b"1")), (b"h", None)],
-            );
+            let mut builder =
+                Builder::new().compression(codec, None).producer(7, 3, 41).leader_epoch(5);
+            builder.push(1000, Some(b"key"), Some(b"value"), &[(b"h", Some(b"1")), (b"h", None)]);
             builder.push(990, None, None, &[]);
             let built = builder.base_offset(100).build().unwrap();
             let batch = Batch::parse(built.bytes().clone()).unwrap();
@@ -377,11 +340,7 @@ mod tests {
             assert_eq!((header.last_offset(), header.next_offset()), (101, 102));
             assert_eq!((header.base_timestamp, header.max_timestamp), (1000, 1000));
             assert_eq!(
-                (
-                    header.producer_id,
-                    header.producer_epoch,
-                    header.last_sequence()
-                ),
+                (header.producer_id, header.producer_epoch, header.last_sequence()),
                 (7, 3, 42)
             );
             assert_eq!(header.compression(), codec);
@@ -392,10 +351,7 @@ mod tests {
             assert_eq!(records[0].key.as_deref(), Some(&b"key"[..]));
             assert_eq!(records[0].value.as_deref(), Some(&b"value"[..]));
             let headers: Vec<_> = records[0].headers.iter().collect();
-            assert_eq!(
-                headers,
-                [("h".into(), Some("1".into())), ("h".into(), None)]
-            );
+            assert_eq!(headers, [("h".into(), Some("1".into())), ("h".into(), None)]);
             assert_eq!((records[1].offset, records[1].timestamp), (101, 990));
             assert_eq!((&records[1].key, &records[1].value), (&None, &None));
         }
@@ -412,10 +368,7 @@ mod tests {
         let mut bytes = batch.bytes().to_vec();
         bytes[..HEADER_SIZE].copy_from_slice(&batch.stamped(1234, 56));
         let stamped = Batch::parse(bytes.into()).unwrap();
-        assert_eq!(
-            (stamped.header().base_offset, stamped.header().leader_epoch),
-            (1234, 56)
-        );
+        assert_eq!((stamped.header().base_offset, stamped.header().leader_epoch), (1234, 56));
     }
 
     #[test]
@@ -427,41 +380,20 @@ mod tests {
             bytes[at..at + with.len()].copy_from_slice(with);
             Batch::parse(bytes.into()).unwrap_err()
         };
-        assert_eq!(
-            Batch::parse(Bytes::new()),
-            Err(BatchError::TooShort {
-                size: 0,
-                needed: 61
-            })
-        );
+        assert_eq!(Batch::parse(Bytes::new()), Err(BatchError::TooShort { size: 0, needed: 61 }));
         assert_eq!(
             Batch::parse(good[..size - 1].to_vec().into()),
-            Err(BatchError::TooShort {
-                size: size - 1,
-                needed: size
-            })
+            Err(BatchError::TooShort { size: size - 1, needed: size })
         );
-        assert_eq!(
-            Batch::parse([&good[..], b"x"].concat().into()),
-            Err(BatchError::Trailing(1))
-        );
+        assert_eq!(Batch::parse([&good[..], b"x"].concat().into()), Err(BatchError::Trailing(1)));
         assert_eq!(changed(8, &48i32.to_be_bytes()), BatchError::Length(48));
-        assert_eq!(
-            changed(8, &i32::MIN.to_be_bytes()),
-            BatchError::Length(i32::MIN)
-        );
+        assert_eq!(changed(8, &i32::MIN.to_be_bytes()), BatchError::Length(i32::MIN));
         assert_eq!(changed(16, &[1]), BatchError::Magic(1));
-        assert_eq!(
-            changed(0, &i64::MAX.to_be_bytes()),
-            BatchError::BaseOffset(i64::MAX)
-        );
+        assert_eq!(changed(0, &i64::MAX.to_be_bytes()), BatchError::BaseOffset(i64::MAX));
         assert_eq!(changed(22, &[7]), BatchError::Compression(7));
         assert_eq!(
             changed(57, &9i32.to_be_bytes()),
-            BatchError::Count {
-                records: 9,
-                last_offset_delta: 0
-            }
+            BatchError::Count { records: 9, last_offset_delta: 0 }
         );
         assert!(matches!(changed(size - 1, b"!"), BatchError::Crc { .. }));
     }
@@ -469,10 +401,7 @@ mod tests {
     #[test]
     fn batches_in_a_row_are_split() {
         let batches = [small(), small()];
-        let row: Vec<u8> = batches
-            .iter()
-            .flat_map(|batch| batch.bytes().to_vec())
-            .collect();
+        let row: Vec<u8> = batches.iter().flat_map(|batch| batch.bytes().to_vec()).collect();
         assert_eq!(Batch::split(row.clone().into()).unwrap(), batches);
         assert!(Batch::split(row[..row.len() - 1].to_vec().into()).is_err());
         let cut = |size: usize| Batch::whole(row[..size].to_vec().into());
@@ -486,11 +415,8 @@ mod tests {
     fn the_append_time_holds_for_every_record() {
         let batch = small().with_log_append_time(777);
         assert_eq!(Batch::parse(batch.bytes().clone()).as_ref(), Ok(&batch));
-        let times: Vec<_> = batch
-            .records(0)
-            .unwrap()
-            .map(|record| record.unwrap().timestamp)
-            .collect();
+        let times: Vec<_> =
+            batch.records(0).unwrap().map(|record| record.unwrap().timestamp).collect();
         assert_eq!(times, [777]);
     }
 
@@ -507,12 +433,7 @@ mod tests {
         for codec in Compression::ALL {
             let mut builder = Builder::new().compression(codec, None).base_offset(100);
             for timestamp in [1000, 990, 1010, 1005] {
-                builder.push(
-                    timestamp,
-                    Some(b"k"),
-                    Some(&[b'v'; 20_000]),
-                    &[(b"h", None)],
-                );
+                builder.push(timestamp, Some(b"k"), Some(&[b'v'; 20_000]), &[(b"h", None)]);
             }
             let plain = builder.build().unwrap();
             for batch in [plain.clone(), plain.with_log_append_time(777)] {
@@ -530,29 +451,18 @@ mod tests {
 
     #[test]
     fn a_compacted_batch_keeps_its_span_and_producer_even_without_records() {
-        let mut builder = Builder::new()
-            .producer(7, 0, i32::MAX - 1)
-            .compression(Compression::Lz4, None);
+        let mut builder =
+            Builder::new().producer(7, 0, i32::MAX - 1).compression(Compression::Lz4, None);
         for timestamp in 0..4 {
             builder.push(timestamp, Some(b"k"), None, &[]);
         }
         let full = builder.base_offset(10).build().unwrap();
         assert_eq!(full.header().last_sequence(), 1);
 
-        let empty = Builder::like(full.header())
-            .max_timestamp(3)
-            .build()
-            .unwrap();
+        let empty = Builder::like(full.header()).max_timestamp(3).build().unwrap();
         assert_eq!(empty.bytes().len(), HEADER_SIZE);
         let header = empty.header();
-        assert_eq!(
-            (
-                header.record_count,
-                header.last_offset(),
-                header.last_sequence()
-            ),
-            (0, 13, 1)
-        );
+        assert_eq!((header.record_count, header.last_offset(), header.last_sequence()), (0, 13, 1));
         assert_eq!(empty.records(0).unwrap().count(), 0);
 
         let mut some = Builder::like(full.header()).delete_horizon(5000);

@@ -109,9 +109,7 @@ impl From<Fetch> for OffsetFetchRequest {
                 .with_partition_indexes(topic.partition_indexes)
         };
         let groups = fetch.groups.into_iter().map(|group| {
-            let topics = group
-                .topics
-                .map(|topics| topics.into_iter().map(topic).collect());
+            let topics = group.topics.map(|topics| topics.into_iter().map(topic).collect());
             OffsetFetchRequestGroup::default()
                 .with_group_id(group.group_id.into())
                 .with_member_id(group.member_id)
@@ -141,15 +139,9 @@ mod tests {
             panic!("{decoded:?}");
         };
         assert!(body.is_empty());
-        assert_eq!(
-            (&**commit.group_id, commit.generation_id_or_member_epoch),
-            ("g", -1)
-        );
+        assert_eq!((&**commit.group_id, commit.generation_id_or_member_epoch), ("g", -1));
         let topic = &commit.topics[0];
-        assert_eq!(
-            (topic.topic_id, &**topic.name),
-            (Uuid::from_bytes([7; 16]), "")
-        );
+        assert_eq!((topic.topic_id, &**topic.name), (Uuid::from_bytes([7; 16]), ""));
         let partition = &topic.partitions[0];
         assert_eq!(
             (
@@ -180,19 +172,13 @@ mod tests {
         let topics = first.topics.as_ref().expect("topics");
         assert_eq!(topics[0].topic_id, Uuid::from_bytes([7; 16]));
         assert_eq!(topics[0].partition_indexes, [3]);
-        assert_eq!(
-            (second.member_id.as_deref(), second.member_epoch),
-            (Some("m"), 4)
-        );
+        assert_eq!((second.member_id.as_deref(), second.member_epoch), (Some("m"), 4));
         assert_eq!(second.topics, None);
     }
 
     #[test]
     fn other_versions_are_the_codecs() {
         assert!(decode(ApiKey::OffsetCommit, 9, &mut Bytes::new()).is_none());
-        assert!(matches!(
-            decode(ApiKey::OffsetFetch, 10, &mut Bytes::new()),
-            Some(Err(_))
-        ));
+        assert!(matches!(decode(ApiKey::OffsetFetch, 10, &mut Bytes::new()), Some(Err(_))));
     }
 }

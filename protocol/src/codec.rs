@@ -52,11 +52,7 @@ where
 
 /// Also returns whether a number was clamped.
 fn pass<T: Decodable>(rest: Bytes, version: i16, clamps: bool) -> Result<(T, bool), DecodeError> {
-    let mut guarded = Guarded {
-        rest,
-        clamps,
-        has_clamped: false,
-    };
+    let mut guarded = Guarded { rest, clamps, has_clamped: false };
     match T::decode(&mut guarded, version) {
         Ok(message) => Ok((message, guarded.has_clamped)),
         Err(err) => Err(DecodeError::new(err.to_string())),
@@ -108,10 +104,7 @@ impl Buf for Guarded {
             let claimed = varint::unsigned(|| ahead.next().ok_or(varint::Malformed));
             let requested = claimed.map_or(usize::MAX, |claimed| claimed as usize);
             if self.count_max() < requested {
-                return Err(TryGetError {
-                    requested,
-                    available: self.rest.len(),
-                });
+                return Err(TryGetError { requested, available: self.rest.len() });
             }
         }
         self.rest.try_get_u8()

@@ -82,9 +82,7 @@ impl DecompressError {
     /// For an error of a [`Reader`].
     pub(crate) fn of(err: &io::Error) -> Self {
         match err.kind() {
-            io::ErrorKind::OutOfMemory => Self::TooLarge {
-                limit: memory::decompression_max(),
-            },
+            io::ErrorKind::OutOfMemory => Self::TooLarge { limit: memory::decompression_max() },
             _ => Self::Malformed,
         }
     }
@@ -176,10 +174,7 @@ pub(crate) fn encode(
             let level = level.unwrap_or(3).clamp(-131_072, 22);
             // With all of its input at hand, zstd needs no window, and sizes its tables to the input.
             let mut first = Vec::new();
-            match bytes
-                .take(ZSTD_AT_ONCE_MAX as u64)
-                .read_to_end(&mut first)?
-            {
+            match bytes.take(ZSTD_AT_ONCE_MAX as u64).read_to_end(&mut first)? {
                 ..ZSTD_AT_ONCE_MAX => out.write_all(&zstd_contexts::compress(&first, level)?),
                 _ => zstd::stream::copy_encode(first.chain(bytes), out, level),
             }
@@ -254,10 +249,7 @@ fn zstd_window(mut frames: &[u8]) -> u64 {
             [0x28, 0xb5, 0x2f, 0xfd, flags, window, ..] if flags & SINGLE_SEGMENT == 0 => {
                 (8 + u64::from(window & 7)) << (7 + (window >> 3))
             }
-            _ => zstd::zstd_safe::get_frame_content_size(frames)
-                .ok()
-                .flatten()
-                .unwrap_or(0),
+            _ => zstd::zstd_safe::get_frame_content_size(frames).ok().flatten().unwrap_or(0),
         });
         // The decoder does not get beyond a damaged frame either.
         let size = zstd::zstd_safe::find_frame_compressed_size(frames).ok();
@@ -284,17 +276,12 @@ mod snappy {
         let mut plain = Vec::with_capacity(BLOCK_SIZE);
         loop {
             plain.clear();
-            bytes
-                .by_ref()
-                .take(BLOCK_SIZE as u64)
-                .read_to_end(&mut plain)?;
+            bytes.by_ref().take(BLOCK_SIZE as u64).read_to_end(&mut plain)?;
             if plain.is_empty() {
                 return Ok(());
             }
             // Invariant: a block is far below snappy's limit of 4 GiB, its only error here.
-            let block = encoder
-                .compress_vec(&plain)
-                .expect("a block is not too large for snappy");
+            let block = encoder.compress_vec(&plain).expect("a block is not too large for snappy");
             let size = u32::try_from(block.len()).expect("a block is not too large for its prefix");
             out.write_all(&size.to_be_bytes())?;
             out.write_all(&block)?;
@@ -314,18 +301,8 @@ mod snappy {
     impl<'a> Reader<'a> {
         pub(super) fn new(bytes: &'a [u8], block_max: usize) -> Reader<'a> {
             let framed = bytes.len() >= HEADER.len() && bytes[..MAGIC_SIZE] == HEADER[..MAGIC_SIZE];
-            let rest = if framed {
-                &bytes[HEADER.len()..]
-            } else {
-                bytes
-            };
-            Reader {
-                rest,
-                framed,
-                block: Vec::new(),
-                at: 0,
-                block_max,
-            }
+            let rest = if framed { &bytes[HEADER.len()..] } else { bytes };
+            Reader { rest, framed, block: Vec::new(), at: 0, block_max }
         }
 
         fn next_block(&mut self) -> io::Result<()> {
@@ -379,11 +356,7 @@ mod tests {
                 let plain = text(size);
                 for level in [None, Some(-1), Some(1), Some(5), Some(9), Some(17)] {
                     let compressed = compress(codec, level, &plain);
-                    assert_eq!(
-                        decompress(codec, &compressed, size).unwrap(),
-                        plain,
-                        "{codec}"
-                    );
+                    assert_eq!(decompress(codec, &compressed, size).unwrap(), plain, "{codec}");
                 }
             }
         }
@@ -395,23 +368,14 @@ mod tests {
         for codec in Compression::ALL {
             let compressed = compress(codec, None, &zeros);
             let refused = decompress(codec, &compressed, 1 << 20);
-            assert_eq!(
-                refused,
-                Err(DecompressError::TooLarge { limit: 1 << 20 }),
-                "{codec}"
-            );
+            assert_eq!(refused, Err(DecompressError::TooLarge { limit: 1 << 20 }), "{codec}");
         }
     }
 
     #[test]
     fn garbage_and_truncation_are_errors_or_less_but_never_more() {
         let plain = text(10_000);
-        for codec in [
-            Compression::Gzip,
-            Compression::Snappy,
-            Compression::Lz4,
-            Compression::Zstd,
-        ] {
+        for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
             assert_eq!(
                 decompress(codec, b"not compressed at all", 1 << 20),
                 Err(DecompressError::Malformed)
@@ -441,29 +405,14 @@ mod tests {
             (Compression::Zstd, zstd(20, 4 * MEMORY), true),
             (Compression::Zstd, zstd(27, MEMORY), true),
             (Compression::Zstd, zstd(21, 2 * MEMORY), false),
-            (
-                Compression::Zstd,
-                [zstd(20, 1), zstd(27, MEMORY)].concat(),
-                false,
-            ),
+            (Compression::Zstd, [zstd(20, 1), zstd(27, MEMORY)].concat(), false),
             (Compression::Zstd, single_segment, false),
-            (
-                Compression::Snappy,
-                compress(Compression::Snappy, None, &zeros),
-                true,
-            ),
+            (Compression::Snappy, compress(Compression::Snappy, None, &zeros), true),
             (Compression::Snappy, bare_snappy, false),
         ] {
             let mut reader = Reader::within(MEMORY, codec, &bytes).unwrap();
-            let error = io::copy(&mut reader, &mut io::sink())
-                .err()
-                .map(|it| it.kind());
-            assert_eq!(
-                error,
-                (!fits).then_some(io::ErrorKind::OutOfMemory),
-                "{:?}",
-                &bytes[..8]
-            );
+            let error = io::copy(&mut reader, &mut io::sink()).err().map(|it| it.kind());
+            assert_eq!(error, (!fits).then_some(io::ErrorKind::OutOfMemory), "{:?}", &bytes[..8]);
         }
     }
 
@@ -471,10 +420,7 @@ mod tests {
     fn a_bare_snappy_block_is_read() {
         let plain = text(10_000);
         let block = snap::raw::Encoder::new().compress_vec(&plain).unwrap();
-        assert_eq!(
-            decompress(Compression::Snappy, &block, 10_000).unwrap(),
-            plain
-        );
+        assert_eq!(decompress(Compression::Snappy, &block, 10_000).unwrap(), plain);
     }
 
     #[test]
@@ -493,18 +439,10 @@ mod tests {
             .unwrap();
         encoder.write_all(&text(1000)).unwrap();
         let frame = encoder.finish().0;
-        assert_eq!(
-            decompress(Compression::Lz4, &frame, 1 << 20),
-            Err(DecompressError::Malformed)
-        );
+        assert_eq!(decompress(Compression::Lz4, &frame, 1 << 20), Err(DecompressError::Malformed));
     }
 
     fn text(size: usize) -> Vec<u8> {
-        b"kafka speaks, and something listens; "
-            .iter()
-            .copied()
-            .cycle()
-            .take(size)
-            .collect()
+        b"kafka speaks, and something listens; ".iter().copied().cycle().take(size).collect()
     }
 }

@@ -19,9 +19,7 @@ pub struct DecodeError {
 
 impl DecodeError {
     pub(crate) fn new(reason: impl Into<Cow<'static, str>>) -> DecodeError {
-        DecodeError {
-            reason: reason.into(),
-        }
+        DecodeError { reason: reason.into() }
     }
 }
 

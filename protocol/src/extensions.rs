@@ -91,16 +91,11 @@ mod tests {
 
     #[test]
     fn no_key_is_used_twice() {
-        let of_quorum = [
-            QUORUM_CONTROL,
-            QUORUM_VOTE,
-            QUORUM_APPEND_ENTRIES,
-            QUORUM_INSTALL_SNAPSHOT,
-        ];
+        let of_quorum =
+            [QUORUM_CONTROL, QUORUM_VOTE, QUORUM_APPEND_ENTRIES, QUORUM_INSTALL_SNAPSHOT];
         assert!(of_quorum.is_sorted_by(|a, b| a + 1 == *b));
-        let own: Vec<_> = (1000..i16::MAX)
-            .filter_map(|key| crate::ApiKey::try_from(key).ok())
-            .collect();
+        let own: Vec<_> =
+            (1000..i16::MAX).filter_map(|key| crate::ApiKey::try_from(key).ok()).collect();
         assert_eq!(own, crate::versions::BETWEEN_BROKERS);
         assert!(own.iter().all(|it| !of_quorum.contains(&(*it as i16))));
     }

@@ -47,11 +47,7 @@ impl Field for Records {
         match self {
             Records::Bytes(bytes) => out.bytes.put_slice(bytes),
             Records::File { index, size } if *size > 0 => {
-                out.holes.push(Hole {
-                    at: out.bytes.len(),
-                    index: *index,
-                    size: *size,
-                });
+                out.holes.push(Hole { at: out.bytes.len(), index: *index, size: *size });
             }
             Records::Null | Records::Empty | Records::File { .. } => (),
         }
@@ -146,9 +142,7 @@ impl FetchResponse {
     /// Understands the body of an answer, for followers. Records are views into `body`.
     pub fn decode(body: Bytes, version: i16) -> Result<FetchResponse, DecodeError> {
         if !FetchResponse::VERSIONS.contains(&version) {
-            return Err(DecodeError::new(format!(
-                "there is no Fetch version {version}"
-            )));
+            return Err(DecodeError::new(format!("there is no Fetch version {version}")));
         }
         schema::decode(body, FetchResponse::form(version))
     }
@@ -174,9 +168,7 @@ mod tests {
             let body = encoded.head.slice(if version >= 12 { 9.. } else { 8.. });
 
             let mut theirs = BytesMut::new();
-            sample_by_codec(version)
-                .encode(&mut theirs, version)
-                .unwrap();
+            sample_by_codec(version).encode(&mut theirs, version).unwrap();
             assert_eq!(body, theirs, "v{version}");
             let decoded = messages::FetchResponse::decode(&mut body.clone(), version).unwrap();
             assert_eq!(decoded, sample_by_codec(version), "v{version}");
@@ -188,10 +180,7 @@ mod tests {
     fn file_ranges_are_holes_and_filling_them_gives_the_same_bytes() {
         for version in [4, 11, 12, 18] {
             let file = b"0123456789";
-            let partition = |records| PartitionData {
-                records,
-                ..PartitionData::default()
-            };
+            let partition = |records| PartitionData { records, ..PartitionData::default() };
             let response = |first, second, third| FetchResponse {
                 responses: vec![FetchableTopicResponse {
                     partitions: vec![partition(first), partition(second), partition(third)],
@@ -212,14 +201,7 @@ mod tests {
             let expected = encode_fetch(&header(version), &in_memory).unwrap();
             let encoded = encode_fetch(&header(version), &in_file).unwrap();
             assert_eq!(encoded.size(), expected.head.len());
-            assert_eq!(
-                encoded
-                    .holes
-                    .iter()
-                    .map(|hole| hole.index)
-                    .collect::<Vec<_>>(),
-                [7, 9]
-            );
+            assert_eq!(encoded.holes.iter().map(|hole| hole.index).collect::<Vec<_>>(), [7, 9]);
 
             let mut filled = Vec::new();
             let (mut from, mut file) = (0, &file[..]);
@@ -236,16 +218,10 @@ mod tests {
 
     #[test]
     fn an_answer_of_2_gib_is_an_error_and_not_a_wrapped_length() {
-        let records = Records::File {
-            index: 0,
-            size: i32::MAX as usize,
-        };
+        let records = Records::File { index: 0, size: i32::MAX as usize };
         let response = FetchResponse {
             responses: vec![FetchableTopicResponse {
-                partitions: vec![PartitionData {
-                    records,
-                    ..PartitionData::default()
-                }],
+                partitions: vec![PartitionData { records, ..PartitionData::default() }],
                 ..FetchableTopicResponse::default()
             }],
             ..FetchResponse::default()
@@ -254,12 +230,7 @@ mod tests {
     }
 
     fn header(version: i16) -> Header {
-        Header {
-            api_key: ApiKey::Fetch,
-            version,
-            correlation_id: 1,
-            client_id: None,
-        }
+        Header { api_key: ApiKey::Fetch, version, correlation_id: 1, client_id: None }
     }
 
     fn sample(version: i16) -> FetchResponse {
@@ -270,11 +241,7 @@ mod tests {
             session_id: if version >= 7 { 99 } else { 0 },
             responses: vec![FetchableTopicResponse {
                 topic: StrBytes::from_static_str(if version <= 12 { "orders" } else { "" }),
-                topic_id: if version >= 13 {
-                    Uuid::from_u128(42)
-                } else {
-                    Uuid::nil()
-                },
+                topic_id: if version >= 13 { Uuid::from_u128(42) } else { Uuid::nil() },
                 partitions: vec![
                     PartitionData {
                         partition_index: 3,
@@ -292,18 +259,12 @@ mod tests {
                     PartitionData {
                         error_code: 6,
                         current_leader: if flexible {
-                            LeaderIdAndEpoch {
-                                leader_id: 4,
-                                leader_epoch: 7,
-                            }
+                            LeaderIdAndEpoch { leader_id: 4, leader_epoch: 7 }
                         } else {
                             LeaderIdAndEpoch::default()
                         },
                         diverging_epoch: if flexible {
-                            EpochEndOffset {
-                                epoch: 1,
-                                end_offset: 2,
-                            }
+                            EpochEndOffset { epoch: 1, end_offset: 2 }
                         } else {
                             EpochEndOffset::default()
                         },

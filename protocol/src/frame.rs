@@ -117,10 +117,7 @@ impl Inbox {
     /// Gives the buffer up, and keeps only what has arrived.
     #[doc(hidden)]
     pub fn shrink(&mut self) {
-        *self = Inbox {
-            bytes: self.arrived().into(),
-            ..Inbox::default()
-        };
+        *self = Inbox { bytes: self.arrived().into(), ..Inbox::default() };
     }
 
     /// Allocates a buffer for frames of up to `size` bytes, which does not grow. The caller reserves again for a larger frame.
@@ -163,9 +160,7 @@ impl Inbox {
 
     fn room_with(&mut self, ahead_min: usize) -> impl BufMut {
         let believed = match self.reserved {
-            0 => self
-                .largest
-                .max((self.bytes.len() * GROWTH).min(GROWTH_MAX)),
+            0 => self.largest.max((self.bytes.len() * GROWTH).min(GROWTH_MAX)),
             reserved if self.announced().is_some_and(|size| size <= reserved) => reserved,
             _ => 0,
         };
@@ -283,9 +278,7 @@ mod tests {
 
     #[test]
     fn a_reserved_buffer_serves_every_frame_that_fits() {
-        let sizes = [
-            1_000_000, 10, 999_000, 40_000, 70_000, 1_000_000, 500_000, 3,
-        ];
+        let sizes = [1_000_000, 10, 999_000, 40_000, 70_000, 1_000_000, 500_000, 3];
         let frame = |size: u32| [&size.to_be_bytes()[..], &vec![7; size as usize]].concat();
         let stream = sizes.map(frame).concat().repeat(3);
         for piece in [1000, 70_000, usize::MAX] {
@@ -329,11 +322,9 @@ mod tests {
 
     #[test]
     fn too_long_and_negative_lengths_are_refused() {
-        for (prefix, size) in [
-            ([0, 0, 0, 4], 4),
-            ([0xff; 4], u32::MAX as usize),
-            (*b"GET ", 0x4745_5420),
-        ] {
+        for (prefix, size) in
+            [([0, 0, 0, 4], 4), ([0xff; 4], u32::MAX as usize), (*b"GET ", 0x4745_5420)]
+        {
             assert_eq!(inbox_with(&prefix).next(3), Err(TooLarge { size, max: 3 }));
         }
     }

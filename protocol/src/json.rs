@@ -180,16 +180,10 @@ mod tests {
             (Json::from(Bytes::from_static(b"abcd")), "\"YWJjZA==\""),
             (Json::from(Bytes::from_static(b"abc")), "\"YWJj\""),
             (Json::from(Uuid::nil()), "\"AAAAAAAAAAAAAAAAAAAAAA\""),
-            (
-                Json::from(Uuid::from_u128(u128::MAX)),
-                "\"_____________________w\"",
-            ),
+            (Json::from(Uuid::from_u128(u128::MAX)), "\"_____________________w\""),
             (Json::Array(vec![]), "[]"),
             (Json::Array(vec![1.into(), 2.into()]), "[1,2]"),
-            (
-                Json::object([("a", Json::Null), ("b", Json::object([]))]),
-                "{\"a\":null,\"b\":{}}",
-            ),
+            (Json::object([("a", Json::Null), ("b", Json::object([]))]), "{\"a\":null,\"b\":{}}"),
         ] {
             assert_eq!(value.to_string(), want);
         }

@@ -197,10 +197,7 @@ impl From<&messages::DeleteGroupsResponse> for DeleteGroupsResponse {
             error_code: result.error_code,
             error_message: None,
         });
-        Self {
-            throttle_time_ms: response.throttle_time_ms,
-            results: results.collect(),
-        }
+        Self { throttle_time_ms: response.throttle_time_ms, results: results.collect() }
     }
 }
 
@@ -241,10 +238,7 @@ mod tests {
         assert!(marker.transaction_result);
         assert_eq!(&*marker.topics[0].name, "t");
         assert_eq!(marker.topics[0].partition_indexes, [1]);
-        assert_eq!(
-            (marker.coordinator_epoch, marker.transaction_version),
-            (5, 2)
-        );
+        assert_eq!((marker.coordinator_epoch, marker.transaction_version), (5, 2));
     }
 
     #[test]
@@ -262,8 +256,7 @@ mod tests {
             }
             let mut out = Output::default();
             let form = ApiVersionsRequest::form(version);
-            ours.write(&mut out, form)
-                .expect("every field has its version");
+            ours.write(&mut out, form).expect("every field has its version");
             let written = Bytes::from(out.bytes);
             let decoded = ApiVersionsRequest::decode(&mut written.clone(), version);
             assert_eq!(decoded, Ok(ours), "v{version}");
@@ -326,16 +319,12 @@ mod tests {
                 theirs = theirs.with_generation_id(2).with_member_id("me".into());
             }
             let mut body = BytesMut::new();
-            theirs
-                .encode(&mut body, version.min(5))
-                .expect("the codec writes it");
+            theirs.encode(&mut body, version.min(5)).expect("the codec writes it");
             let mut body = body.to_vec();
             if version == 6 {
                 // In place of the name.
-                let name = body
-                    .windows(2)
-                    .position(|bytes| bytes == b"\x02t")
-                    .expect("it is there");
+                let name =
+                    body.windows(2).position(|bytes| bytes == b"\x02t").expect("it is there");
                 body.splice(name..name + 2, [9; 16]);
             }
             let decoded = TxnOffsetCommitRequest::decode(&mut Bytes::from(body), version);
@@ -367,10 +356,7 @@ mod tests {
         let expected = [&b"\0\0\0\0\x02\x02t"[..], partition].concat();
         assert_eq!(encoded(5).slice(9..), expected);
         let decoded = TxnOffsetCommitResponse::decode(encoded(6).slice(9..), 6);
-        assert_eq!(
-            decoded.expect("an answer").topics[0].partitions[0].error_code,
-            113
-        );
+        assert_eq!(decoded.expect("an answer").topics[0].partitions[0].error_code, 113);
     }
 
     /// As Apache Kafka 4.4.0 answered: there is a place for a message, and nothing in it.
@@ -390,12 +376,7 @@ mod tests {
     }
 
     fn header(api_key: ApiKey, version: i16) -> Header {
-        Header {
-            api_key,
-            version,
-            correlation_id: 7,
-            client_id: None,
-        }
+        Header { api_key, version, correlation_id: 7, client_id: None }
     }
 
     #[test]
@@ -445,9 +426,7 @@ mod tests {
             };
             let theirs = messages::DescribeLogDirsResponse::default().with_results(vec![theirs]);
             let mut expected = BytesMut::new();
-            theirs
-                .encode(&mut expected, version.min(4))
-                .expect("the codec writes it");
+            theirs.encode(&mut expected, version.min(4)).expect("the codec writes it");
             if version == 5 {
                 // Behind the space: cordoned, and then the tagged fields of the result and of the answer.
                 let at = expected.len() - 2;

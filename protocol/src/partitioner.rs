@@ -12,10 +12,7 @@ fn murmur2(data: &[u8]) -> u32 {
     const SEED: u32 = 0x9747_b28c;
     const M: u32 = 0x5bd1_e995;
     // Kafka's lengths are 32 bits, and so is the hash.
-    #[allow(
-        clippy::cast_possible_truncation,
-        reason = "the length is mixed in modulo 2^32"
-    )]
+    #[allow(clippy::cast_possible_truncation, reason = "the length is mixed in modulo 2^32")]
     let mut hash = SEED ^ data.len() as u32;
     let chunks = data.chunks_exact(4);
     let rest = chunks.remainder();
@@ -49,10 +46,7 @@ mod tests {
             ("foobar", -790_332_482),
             ("a-little-bit-long-string", -985_981_536),
             ("a-little-bit-longer-string", -1_486_304_829),
-            (
-                "lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8",
-                -58_897_971,
-            ),
+            ("lkjh234lh9fiuh90y23oiuhsafujhadof229phr9h19h89h8", -58_897_971),
             ("abc", 479_470_107),
         ] {
             assert_eq!(murmur2(key.as_bytes()).cast_signed(), expected, "{key}");

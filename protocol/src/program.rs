@@ -73,9 +73,7 @@ impl Program {
 pub fn tell(response: &mut ApiVersionsResponse, part: Option<Part>) {
     let words = [Some(env!("CARGO_PKG_VERSION")), part.map(Part::name)];
     let text = words.into_iter().flatten().collect::<Vec<_>>().join(" ");
-    response
-        .unknown_tagged_fields
-        .insert(tag::PROGRAM, Bytes::from(text));
+    response.unknown_tagged_fields.insert(tag::PROGRAM, Bytes::from(text));
 }
 
 /// Adds the voters of a dynamic quorum to the field that [`tell`] has written.

@@ -87,10 +87,7 @@ impl<'a> View<'a> {
             timestamp_delta: self.timestamp_delta,
             key: self.key.map(own),
             value: self.value.map(own),
-            headers: Headers {
-                count: self.header_count,
-                encoded: own(self.headers),
-            },
+            headers: Headers { count: self.header_count, encoded: own(self.headers) },
         }
     }
 }
@@ -125,11 +122,7 @@ impl Base {
         let header_count = usize::try_from(varint::signed(unsigned(&mut body)?))
             .map_err(|_| BatchError::Record("a record has a negative number of headers"))?;
         check_headers(header_count, body)?;
-        let Base {
-            offset,
-            timestamp,
-            append_time,
-        } = *self;
+        let Base { offset, timestamp, append_time } = *self;
         Ok(View {
             offset: offset.saturating_add(i64::from(offset_delta)),
             offset_delta,
@@ -154,11 +147,7 @@ pub struct Records {
 
 impl Records {
     pub(crate) fn new(header: &Header, records: Bytes) -> Records {
-        Records {
-            base: Base::of(header),
-            left: header.record_count,
-            rest: records,
-        }
+        Records { base: Base::of(header), left: header.record_count, rest: records }
     }
 
     /// The same records, counted from another base offset: a batch read back before its offset
@@ -170,11 +159,7 @@ impl Records {
 
     /// The same records, borrowed.
     pub fn views(&self) -> Views<'_> {
-        Views {
-            base: self.base,
-            left: self.left,
-            rest: &self.rest,
-        }
+        Views { base: self.base, left: self.left, rest: &self.rest }
     }
 }
 
@@ -221,9 +206,7 @@ impl<'a> Iterator for Views<'a> {
                 return None;
             }
             self.rest = &[];
-            return Some(Err(BatchError::Record(
-                "the batch has more records than it counts",
-            )));
+            return Some(Err(BatchError::Record("the batch has more records than it counts")));
         }
         let view = self.take();
         if view.is_ok() {
@@ -238,9 +221,7 @@ impl<'a> Iterator for Views<'a> {
 
 #[inline]
 fn byte(bytes: &mut &[u8]) -> Result<u8, BatchError> {
-    let (first, rest) = bytes
-        .split_first()
-        .ok_or(BatchError::Record("a record ends early"))?;
+    let (first, rest) = bytes.split_first().ok_or(BatchError::Record("a record ends early"))?;
     *bytes = rest;
     Ok(*first)
 }

@@ -72,13 +72,7 @@ impl Encoded {
 }
 
 fn number(bytes: &mut Bytes) -> Result<i16, DecodeError> {
-    i16::read(
-        bytes,
-        Form {
-            version: 0,
-            flexible: false,
-        },
-    )
+    i16::read(bytes, Form { version: 0, flexible: false })
 }
 
 /// Declares an enum over the records of one coordinator's log: name, key and value types, and

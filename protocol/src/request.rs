@@ -115,23 +115,12 @@ pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
         DecodeError::new(format!("{api_key:?} is not served (version {version})"))
     })?;
 
-    let header = Header {
-        api_key,
-        version,
-        correlation_id,
-        client_id: None,
-    };
+    let header = Header { api_key, version, correlation_id, client_id: None };
     if !served.contains(version) {
         if api_key == ApiKey::ApiVersions {
-            return Ok(Checked {
-                header,
-                body: None,
-                walked: Walked::default(),
-            });
+            return Ok(Checked { header, body: None, walked: Walked::default() });
         }
-        return Err(DecodeError::new(format!(
-            "{api_key:?} version {version} is not served"
-        )));
+        return Err(DecodeError::new(format!("{api_key:?} version {version} is not served")));
     }
 
     let client_id = client_id(&mut frame)?;
@@ -148,10 +137,7 @@ pub fn check(mut frame: Bytes) -> Result<Checked, DecodeError> {
     };
     Ok(Checked {
         walked: walked.map_err(|err| invalid(&header, &err))?,
-        header: Header {
-            client_id,
-            ..header
-        },
+        header: Header { client_id, ..header },
         body: Some(frame),
     })
 }
@@ -174,11 +160,7 @@ impl Checked {
 
     /// The second half of [`decode`].
     pub fn decode(self) -> Result<Request, DecodeError> {
-        let Checked {
-            header,
-            body,
-            walked,
-        } = self;
+        let Checked { header, body, walked } = self;
         let body = match body {
             None => Ok(Body::ApiVersions(ApiVersionsRequest::default())),
             Some(body) if walked.nulls.is_empty() => decode_body(&header, body),
@@ -201,12 +183,7 @@ impl Checked {
 }
 
 #[cold]
-fn invalid(
-    Header {
-        api_key, version, ..
-    }: &Header,
-    err: &DecodeError,
-) -> DecodeError {
+fn invalid(Header { api_key, version, .. }: &Header, err: &DecodeError) -> DecodeError {
     DecodeError::new(format!("{api_key:?} request v{version}: {err}"))
 }
 
@@ -263,9 +240,7 @@ fn decode_body(header: &Header, mut frame: Bytes) -> Result<Body, DecodeError> {
         ApiKey::Console => ConsoleRequest::decode(&mut frame, version).map(Body::Console),
         _ => by_topic_id::decode(api_key, version, &mut frame)
             .unwrap_or_else(|| {
-                let key = api_key
-                    .in_codec()
-                    .ok_or_else(|| DecodeError::new("it has no table"))?;
+                let key = api_key.in_codec().ok_or_else(|| DecodeError::new("it has no table"))?;
                 RequestKind::decode(key, &mut frame, versions::in_codec(api_key, version))
                     .map_err(|err| DecodeError::new(err.to_string()))
             })
@@ -310,10 +285,7 @@ mod tests {
                 let request =
                     decode(frame).unwrap_or_else(|err| panic!("{key:?} v{version}: {err}"));
                 assert_eq!(request.header.api_key, *key);
-                assert_eq!(
-                    (request.header.version, request.header.correlation_id),
-                    (version, 7)
-                );
+                assert_eq!((request.header.version, request.header.correlation_id), (version, 7));
                 assert_eq!(request.header.client_id.as_deref(), Some("me"));
             }
         }
@@ -348,10 +320,7 @@ mod tests {
         let request = decode(frame.freeze()).unwrap();
         assert_eq!(request.header.version, 99);
         assert_eq!(request.header.correlation_id, 7);
-        assert_eq!(
-            request.body,
-            Body::ApiVersions(ApiVersionsRequest::default())
-        );
+        assert_eq!(request.body, Body::ApiVersions(ApiVersionsRequest::default()));
     }
 
     #[test]
@@ -366,10 +335,7 @@ mod tests {
                     );
                 }
                 let longer = [&whole[..], b"\0"].concat();
-                assert!(
-                    decode(longer.into()).is_ok(),
-                    "{key:?} v{version} and a byte"
-                );
+                assert!(decode(longer.into()).is_ok(), "{key:?} v{version} and a byte");
             }
         }
     }
@@ -424,10 +390,7 @@ mod tests {
         let Body::Codec(RequestKind::Produce(decoded)) = decode(frame.clone()).unwrap().body else {
             panic!("not a Produce request");
         };
-        let records = decoded.topic_data[0].partition_data[0]
-            .records
-            .clone()
-            .unwrap();
+        let records = decoded.topic_data[0].partition_data[0].records.clone().unwrap();
         assert!(inside.contains(&records.as_ptr()));
         assert_eq!(decoded, produce);
     }
@@ -435,10 +398,7 @@ mod tests {
     #[test]
     fn null_topics_are_understood_where_the_version_has_them() {
         let mut body = BytesMut::new();
-        MetadataRequest::default()
-            .with_topics(None)
-            .encode(&mut body, 12)
-            .unwrap();
+        MetadataRequest::default().with_topics(None).encode(&mut body, 12).unwrap();
         let Body::Codec(RequestKind::Metadata(decoded)) =
             decode(frame(ApiKey::Metadata, 12, &body)).unwrap().body
         else {
@@ -478,9 +438,7 @@ mod tests {
             (ApiKey::TxnOffsetCommit, _) => {
                 let mut out = Output::default();
                 let form = TxnOffsetCommitRequest::form(version);
-                TxnOffsetCommitRequest::default()
-                    .write(&mut out, form)
-                    .unwrap();
+                TxnOffsetCommitRequest::default().write(&mut out, form).unwrap();
                 return out.bytes.into();
             }
             (ApiKey::OffsetCommit, 10) => {

@@ -47,13 +47,9 @@ pub fn encode(header: &Header, body: &ResponseKind) -> Result<Bytes, EncodeError
     // What the codec writes into.
     let mut bytes = BytesMut::with_capacity(frame::USUAL_SIZE);
     put_header(&mut bytes, header);
-    body.encode(&mut bytes, body_version(header))
-        .map_err(|err| {
-            EncodeError::new(format!(
-                "{:?} response v{}: {err}",
-                header.api_key, header.version
-            ))
-        })?;
+    body.encode(&mut bytes, body_version(header)).map_err(|err| {
+        EncodeError::new(format!("{:?} response v{}: {err}", header.api_key, header.version))
+    })?;
     set_size(&mut bytes, &[])?;
     Ok(bytes.freeze())
 }
@@ -104,10 +100,7 @@ fn put_header(out: &mut impl BufMut, header: &Header) {
 
 fn finish(mut out: Output) -> Result<Encoded, EncodeError> {
     set_size(&mut out.bytes, &out.holes)?;
-    Ok(Encoded {
-        head: out.bytes.into(),
-        holes: out.holes,
-    })
+    Ok(Encoded { head: out.bytes.into(), holes: out.holes })
 }
 
 fn set_size(bytes: &mut [u8], holes: &[Hole]) -> Result<(), EncodeError> {
@@ -164,35 +157,20 @@ mod tests {
     #[test]
     fn an_api_versions_version_from_the_future_gets_a_response_in_version_0() {
         let keys = vec![ApiVersion::default().with_api_key(18).with_max_version(4)];
-        let body = ApiVersionsResponse::default()
-            .with_error_code(35)
-            .with_api_keys(keys);
+        let body = ApiVersionsResponse::default().with_error_code(35).with_api_keys(keys);
         let bytes = encode(&header(ApiKey::ApiVersions, 99), &body.into()).unwrap();
-        assert_eq!(
-            bytes,
-            &b"\0\0\0\x10\0\0\0\x07\0\x23\0\0\0\x01\0\x12\0\0\0\x04"[..]
-        );
+        assert_eq!(bytes, &b"\0\0\0\x10\0\0\0\x07\0\x23\0\0\0\x01\0\x12\0\0\0\x04"[..]);
     }
 
     #[test]
     fn a_body_that_does_not_fit_the_format_is_an_error() {
         let cluster_id = StrBytes::from_string("x".repeat(40_000));
-        let body = MetadataResponse::default()
-            .with_cluster_id(Some(cluster_id))
-            .into();
+        let body = MetadataResponse::default().with_cluster_id(Some(cluster_id)).into();
         let refused = encode(&header(ApiKey::Metadata, 2), &body).unwrap_err();
-        assert!(
-            refused.to_string().starts_with("Metadata response v2: "),
-            "{refused}"
-        );
+        assert!(refused.to_string().starts_with("Metadata response v2: "), "{refused}");
     }
 
     fn header(api_key: ApiKey, version: i16) -> Header {
-        Header {
-            api_key,
-            version,
-            correlation_id: 7,
-            client_id: None,
-        }
+        Header { api_key, version, correlation_id: 7, client_id: None }
     }
 }

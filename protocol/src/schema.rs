@@ -45,9 +45,7 @@ pub struct EncodeError {
 
 impl EncodeError {
     pub(crate) fn new(reason: impl Into<String>) -> EncodeError {
-        EncodeError {
-            reason: reason.into(),
-        }
+        EncodeError { reason: reason.into() }
     }
 }
 
@@ -87,9 +85,8 @@ impl Output {
     ) -> Result<(), EncodeError> {
         let too_large = || EncodeError::new(format!("{} does not fit a size", size.unwrap_or(0)));
         if form.flexible {
-            let size = size.map_or(Ok(0), |size| {
-                i32::try_from(size).map(|size| size.unsigned_abs() + 1)
-            });
+            let size =
+                size.map_or(Ok(0), |size| i32::try_from(size).map(|size| size.unsigned_abs() + 1));
             varint::put_unsigned(&mut self.bytes, size.map_err(|_| too_large())?);
         } else if width == 2 {
             let size = size.map_or(Ok(-1), i16::try_from);
@@ -184,10 +181,7 @@ impl Field for Uuid {
         Ok(())
     }
     fn read(input: &mut Bytes, _: Form) -> Result<Uuid, DecodeError> {
-        input
-            .try_get_u128()
-            .map(Uuid::from_u128)
-            .map_err(|_| ends_early())
+        input.try_get_u128().map(Uuid::from_u128).map_err(|_| ends_early())
     }
     fn json(&self, _: Form) -> Json {
         Json::from(*self)
@@ -202,9 +196,7 @@ impl Field for Option<StrBytes> {
         let Some(bytes) = read_slice(input, form, 2)? else {
             return Ok(None);
         };
-        StrBytes::from_utf8(bytes)
-            .map(Some)
-            .map_err(|_| DecodeError::new("a string is not UTF-8"))
+        StrBytes::from_utf8(bytes).map(Some).map_err(|_| DecodeError::new("a string is not UTF-8"))
     }
     fn json(&self, _: Form) -> Json {
         self.clone().map_or(Json::Null, Json::from)
@@ -350,9 +342,9 @@ fn read_size(input: &mut Bytes, form: Form, width: usize) -> Result<Option<usize
     };
     match size {
         -1 => Ok(None),
-        size => usize::try_from(size)
-            .map(Some)
-            .map_err(|_| DecodeError::new(format!("size {size}"))),
+        size => {
+            usize::try_from(size).map(Some).map_err(|_| DecodeError::new(format!("size {size}")))
+        }
     }
 }
 
@@ -373,9 +365,7 @@ pub(crate) fn read_tagged_fields(
         }
         let mut value = input.split_to(size);
         if known(tag, &mut value)? && !value.is_empty() {
-            return Err(DecodeError::new(format!(
-                "tagged field {tag} is shorter than it says"
-            )));
+            return Err(DecodeError::new(format!("tagged field {tag} is shorter than it says")));
         }
     }
     Ok(())
@@ -592,9 +582,7 @@ pub(crate) fn decode<T: Field>(mut input: Bytes, form: Form) -> Result<T, Decode
     let message = T::read(&mut input, form)?;
     match input.len() {
         0 => Ok(message),
-        extra => Err(DecodeError::new(format!(
-            "{extra} bytes follow the message"
-        ))),
+        extra => Err(DecodeError::new(format!("{extra} bytes follow the message"))),
     }
 }
 
@@ -666,19 +654,10 @@ mod tests {
             inner: vec![Inner { id: 1, data: None }],
             ..Outer::default()
         };
-        check(
-            &message,
-            1,
-            b"\0\x02ab\0\0\0\x07\x01\0\0\0\x01\0\x01\xff\xff\xff\xff",
-        );
+        check(&message, 1, b"\0\x02ab\0\0\0\x07\x01\0\0\0\x01\0\x01\xff\xff\xff\xff");
 
-        let message = Outer {
-            gone: false,
-            note: Some("n".into()),
-            number: 9,
-            before: 6,
-            ..message
-        };
+        let message =
+            Outer { gone: false, note: Some("n".into()), number: 9, before: 6, ..message };
         check(
             &message,
             3,
@@ -695,31 +674,19 @@ mod tests {
         };
         let shown = |version| message.json(Outer::form(version)).to_string();
         let inner = "\"inner\":[{\"id\":1,\"data\":null}]";
-        assert_eq!(
-            shown(0),
-            format!("{{\"name\":\"ab\",\"gone\":false,{inner}}}")
-        );
+        assert_eq!(shown(0), format!("{{\"name\":\"ab\",\"gone\":false,{inner}}}"));
         assert_eq!(shown(3), format!("{{\"name\":\"ab\",\"count\":7,{inner}}}"));
-        let tagged = Outer {
-            number: 5,
-            ..message
-        };
+        let tagged = Outer { number: 5, ..message };
         let tagged = tagged.json(Outer::form(3)).to_string();
         assert!(tagged.ends_with(",\"number\":5}"), "{tagged}");
     }
 
     #[test]
     fn a_value_the_version_has_no_place_for_is_an_error_unless_it_may_be_lost() {
-        let message = Outer {
-            number: 1,
-            ..Outer::default()
-        };
+        let message = Outer { number: 1, ..Outer::default() };
         let refused = encode(&message, Outer::form(2)).unwrap_err();
         assert_eq!(refused.to_string(), "Outer version 2 has no number");
-        let message = Outer {
-            gone: true,
-            ..Outer::default()
-        };
+        let message = Outer { gone: true, ..Outer::default() };
         assert!(encode(&message, Outer::form(2)).is_ok());
     }
 
@@ -727,10 +694,7 @@ mod tests {
     fn unknown_tags_are_skipped_and_broken_ones_refused() {
         let take =
             |bytes: &'static [u8]| decode::<Inner>(Bytes::from_static(bytes), Inner::form(2));
-        assert_eq!(
-            take(b"\0\x01\0\x01\x63\x02xy"),
-            Ok(Inner { id: 1, data: None })
-        );
+        assert_eq!(take(b"\0\x01\0\x01\x63\x02xy"), Ok(Inner { id: 1, data: None }));
         assert!(take(b"\0\x01\0\x01\x63\x03xy").is_err());
         let outer = b"\x01\0\0\0\0\x01\x01\x00\x03\x02nx";
         assert!(decode::<Outer>(Bytes::from_static(outer), Outer::form(2)).is_err());
@@ -739,10 +703,7 @@ mod tests {
     #[test]
     fn a_count_beyond_the_bytes_left_is_refused() {
         let bytes = Bytes::from_static(b"\x7f\xff\xff\xff\0");
-        let form = Form {
-            version: 0,
-            flexible: false,
-        };
+        let form = Form { version: 0, flexible: false };
         assert!(decode::<Vec<i8>>(bytes, form).is_err());
     }
 

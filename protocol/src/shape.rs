@@ -67,10 +67,7 @@ pub(crate) fn check(key: ApiKey, version: i16, body: &[u8]) -> Result<Walked, De
         negative: Vec::new(),
     };
     walk.fields(&shape.fields)?;
-    Ok(Walked {
-        elements: walk.count.total(),
-        nulls: walk.negative,
-    })
+    Ok(Walked { elements: walk.count.total(), nulls: walk.negative })
 }
 
 /// The same body with -1 for each of these sizes.
@@ -170,11 +167,7 @@ impl Walk<'_> {
         }
         let named = self.count.elements - elements_before;
         self.count.add(0, named.saturating_mul(own_string_bytes))?;
-        if self.flexible {
-            self.tagged(fields)
-        } else {
-            Ok(())
-        }
+        if self.flexible { self.tagged(fields) } else { Ok(()) }
     }
 
     fn value(&mut self, name: &str, kind: &Kind) -> Result<(), DecodeError> {
@@ -213,9 +206,7 @@ impl Walk<'_> {
     fn tagged(&mut self, fields: &[Field]) -> Result<(), DecodeError> {
         let count = self.varint("tagged fields")?;
         if count > TAGGED_FIELDS_MAX {
-            return Err(DecodeError::new(format!(
-                "{count} tagged fields in one struct"
-            )));
+            return Err(DecodeError::new(format!("{count} tagged fields in one struct")));
         }
         for _ in 0..count {
             let tag = self.varint("a tag")?;
@@ -300,10 +291,7 @@ impl Walk<'_> {
     }
 
     fn take<const N: usize>(&mut self, name: &str) -> Result<[u8; N], DecodeError> {
-        let (taken, rest) = self
-            .rest
-            .split_first_chunk()
-            .ok_or_else(|| too_short(name))?;
+        let (taken, rest) = self.rest.split_first_chunk().ok_or_else(|| too_short(name))?;
         self.rest = rest;
         Ok(*taken)
     }
@@ -343,24 +331,10 @@ fn parse(text: &'static str) -> HashMap<i16, Shape> {
             continue;
         };
         let words: Vec<&str> = title.split_whitespace().collect();
-        let after = |name| {
-            words
-                .iter()
-                .skip_while(|word| **word != name)
-                .nth(1)
-                .copied()
-        };
-        let key = after("key")
-            .and_then(|key| key.parse().ok())
-            .expect("a key");
+        let after = |name| words.iter().skip_while(|word| **word != name).nth(1).copied();
+        let key = after("key").and_then(|key| key.parse().ok()).expect("a key");
         let flexible = after("flexible").map_or(i16::MAX, |from| range(from).min);
-        shapes.insert(
-            key,
-            Shape {
-                flexible,
-                fields: parse_fields(&mut lines, 0),
-            },
-        );
+        shapes.insert(key, Shape { flexible, fields: parse_fields(&mut lines, 0) });
     }
     shapes
 }
@@ -371,10 +345,7 @@ fn parse_fields(lines: &mut Vec<&'static str>, indent: usize) -> Vec<Field> {
     while let Some(line) = lines
         .pop_if(|line| !line.starts_with('#') && line.len() - line.trim_start().len() == indent)
     {
-        let (name, rest) = line
-            .trim_start()
-            .split_once(": ")
-            .expect("a name and a type");
+        let (name, rest) = line.trim_start().split_once(": ").expect("a name and a type");
         let words: Vec<&str> = rest.split_whitespace().collect();
         let nested = parse_fields(lines, indent + 2);
         let element = words[0].trim_start_matches("[]");
@@ -394,25 +365,12 @@ fn parse_fields(lines: &mut Vec<&'static str>, indent: usize) -> Vec<Field> {
             None if !is_array && words.contains(&"nullable") => Kind::Nullable(nested),
             None => Kind::Struct(nested),
         };
-        let kind = if is_array {
-            Kind::Array(Box::new(kind))
-        } else {
-            kind
-        };
-        let tag = words
-            .iter()
-            .skip_while(|word| **word != "tag")
-            .nth(1)
-            .map(|tag| {
-                let (tag, _) = tag.split_once('@').expect("a tag and its versions");
-                tag.parse().expect("a tag")
-            });
-        fields.push(Field {
-            name,
-            versions: range(words[1]),
-            tag,
-            kind,
+        let kind = if is_array { Kind::Array(Box::new(kind)) } else { kind };
+        let tag = words.iter().skip_while(|word| **word != "tag").nth(1).map(|tag| {
+            let (tag, _) = tag.split_once('@').expect("a tag and its versions");
+            tag.parse().expect("a tag")
         });
+        fields.push(Field { name, versions: range(words[1]), tag, kind });
     }
     fields
 }
@@ -421,20 +379,11 @@ fn parse_fields(lines: &mut Vec<&'static str>, indent: usize) -> Vec<Field> {
 fn range(versions: &str) -> Range {
     let number = |text: &str| text.parse().expect("a version");
     if let Some(from) = versions.strip_suffix('+') {
-        Range {
-            min: number(from),
-            max: i16::MAX,
-        }
+        Range { min: number(from), max: i16::MAX }
     } else if let Some((from, to)) = versions.split_once('-') {
-        Range {
-            min: number(from),
-            max: number(to),
-        }
+        Range { min: number(from), max: number(to) }
     } else {
-        Range {
-            min: number(versions),
-            max: number(versions),
-        }
+        Range { min: number(versions), max: number(versions) }
     }
 }
 
@@ -557,13 +506,6 @@ mod tests {
         };
         assert!(with_cursor(0).is_err());
         assert!(with_cursor(1).is_ok());
-        assert!(
-            check(
-                ApiKey::DescribeTopicPartitions,
-                0,
-                &[1, 0, 0, 0, 9, 0xff, 0]
-            )
-            .is_ok()
-        );
+        assert!(check(ApiKey::DescribeTopicPartitions, 0, &[1, 0, 0, 0, 9, 0xff, 0]).is_ok());
     }
 }

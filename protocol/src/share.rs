@@ -264,11 +264,7 @@ mod tests {
         let mut written = BytesMut::new();
         theirs.encode(&mut written, 1).expect("the codec writes it");
         assert_eq!(ours.encode(1).expect("a request"), written);
-        let newer = ShareFetchRequest {
-            share_acquire_mode: 1,
-            is_renew_ack: true,
-            ..ours
-        };
+        let newer = ShareFetchRequest { share_acquire_mode: 1, is_renew_ack: true, ..ours };
         let written = newer.encode(2).expect("a request");
         let decoded = ShareFetchRequest::decode(&mut Bytes::from(written), 2);
         assert_eq!(decoded, Ok(newer));

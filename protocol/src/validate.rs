@@ -56,10 +56,7 @@ pub enum Refusal {
     BaseOffset(i64),
     /// A client's batch has at least one record, and as many as it spans offsets.
     #[error("inconsistent batch: {records} records, last offset delta {last_offset_delta}")]
-    Count {
-        records: i32,
-        last_offset_delta: i32,
-    },
+    Count { records: i32, last_offset_delta: i32 },
     /// Only brokers write control batches.
     #[error("Clients are not allowed to write control records")]
     Control,
@@ -113,10 +110,7 @@ pub enum RecordReason {
 
 impl RecordReason {
     pub fn is_timestamp(self) -> bool {
-        matches!(
-            self,
-            RecordReason::Timestamp(_) | RecordReason::TimestampType
-        )
+        matches!(self, RecordReason::Timestamp(_) | RecordReason::TimestampType)
     }
 }
 
@@ -196,9 +190,7 @@ fn walk(
 ) -> Result<Summary, Refusal> {
     // Each arm compiles to a loop of its own, so a batch that is not inspected pays nothing for each record.
     match inspect {
-        None => check_records(batch, rules, source, |source| {
-            walk::record(source, record_max)
-        }),
+        None => check_records(batch, rules, source, |source| walk::record(source, record_max)),
         Some(inspect) => {
             let base = Base::of(batch.header());
             check_records(batch, rules, source, |source| {
@@ -219,11 +211,7 @@ fn check_records<S: Source>(
         TimestampType::CreateTime => None,
         TimestampType::LogAppendTime => Some(header.max_timestamp),
     };
-    let mut errors = RecordErrors {
-        total: 0,
-        first: Vec::new(),
-        any_timestamp: false,
-    };
+    let mut errors = RecordErrors { total: 0, first: Vec::new(), any_timestamp: false };
     let mut max_timestamp = -1;
     for index in 0..header.record_count {
         let record = next(&mut source)?;
@@ -254,10 +242,7 @@ fn check_records<S: Source>(
     if errors.total > 0 {
         return Err(Refusal::Records(errors));
     }
-    Ok(Summary {
-        max_timestamp,
-        records_size: source.position(),
-    })
+    Ok(Summary { max_timestamp, records_size: source.position() })
 }
 
 fn timestamp_fault(
@@ -278,12 +263,8 @@ mod tests {
     use super::*;
     use crate::batch::Builder;
 
-    const RULES: Rules = Rules {
-        keyed: false,
-        timestamps: None,
-        record_max: usize::MAX,
-        decompressed_max: 1 << 20,
-    };
+    const RULES: Rules =
+        Rules { keyed: false, timestamps: None, record_max: usize::MAX, decompressed_max: 1 << 20 };
 
     #[test]
     fn a_batch_as_producers_send_it_passes_whatever_its_codec() {
@@ -316,18 +297,12 @@ mod tests {
         builder.push(1, Some(b"k"), Some(b"v"), &[]);
         builder.push(2, None, Some(b"v"), &[]);
         builder.push(3, Some(b""), None, &[]);
-        let rules = Rules {
-            keyed: true,
-            ..RULES
-        };
+        let rules = Rules { keyed: true, ..RULES };
         assert_eq!(
             inspected_batch(&builder.build().unwrap(), &rules, None),
             Err(Refusal::Records(RecordErrors {
                 total: 1,
-                first: vec![RecordError {
-                    index: 1,
-                    reason: RecordReason::NoKey
-                }],
+                first: vec![RecordError { index: 1, reason: RecordReason::NoKey }],
                 any_timestamp: false,
             }))
         );
@@ -340,30 +315,15 @@ mod tests {
             builder.push(timestamp, None, None, &[]);
         }
         let batch = builder.build().unwrap();
-        let rules = Rules {
-            timestamps: Some(100..=200),
-            ..RULES
-        };
+        let rules = Rules { timestamps: Some(100..=200), ..RULES };
         let Err(Refusal::Records(errors)) = inspected_batch(&batch, &rules, None) else {
             panic!("accepted");
         };
-        let reasons: Vec<_> = errors
-            .first
-            .iter()
-            .map(|error| (error.index, error.reason))
-            .collect();
-        assert_eq!(
-            reasons,
-            [
-                (1, RecordReason::Timestamp(99)),
-                (4, RecordReason::Timestamp(201))
-            ]
-        );
+        let reasons: Vec<_> =
+            errors.first.iter().map(|error| (error.index, error.reason)).collect();
+        assert_eq!(reasons, [(1, RecordReason::Timestamp(99)), (4, RecordReason::Timestamp(201))]);
         assert!(errors.any_timestamp);
-        assert_eq!(
-            inspected_batch(&batch, &RULES, None).unwrap().max_timestamp,
-            201
-        );
+        assert_eq!(inspected_batch(&batch, &RULES, None).unwrap().max_timestamp, 201);
     }
 
     #[test]
@@ -374,24 +334,12 @@ mod tests {
             inspected_batch(&builder.build().unwrap(), &RULES, None).unwrap_err()
         };
         assert_eq!(record(Builder::new().control()), Refusal::Control);
-        assert_eq!(
-            record(Builder::new().base_offset(5)),
-            Refusal::BaseOffset(5)
-        );
-        assert_eq!(
-            record(Builder::new().producer(7, 0, -1)),
-            Refusal::Sequence(-1)
-        );
-        assert!(matches!(
-            record(Builder::new().log_append_time(3)),
-            Refusal::Records(_)
-        ));
+        assert_eq!(record(Builder::new().base_offset(5)), Refusal::BaseOffset(5));
+        assert_eq!(record(Builder::new().producer(7, 0, -1)), Refusal::Sequence(-1));
+        assert!(matches!(record(Builder::new().log_append_time(3)), Refusal::Records(_)));
         assert_eq!(
             record(Builder::new().spanning(1)),
-            Refusal::Count {
-                records: 1,
-                last_offset_delta: 1
-            }
+            Refusal::Count { records: 1, last_offset_delta: 1 }
         );
     }
 
@@ -400,10 +348,7 @@ mod tests {
         let claim = |time: i64, timestamps| {
             let mut builder = Builder::new().log_append_time(time);
             builder.push(1, None, None, &[]);
-            let rules = Rules {
-                timestamps,
-                ..RULES
-            };
+            let rules = Rules { timestamps, ..RULES };
             match inspected_batch(&builder.build().unwrap(), &rules, None) {
                 Ok(summary) => Ok(summary.max_timestamp),
                 Err(Refusal::Records(errors)) => Err(errors.first[0].reason),
@@ -433,10 +378,7 @@ mod tests {
     #[test]
     fn a_compressed_record_has_a_limit_and_a_batch_of_many_has_not() {
         const LIMIT: usize = 100_000;
-        let rules = Rules {
-            record_max: LIMIT,
-            ..RULES
-        };
+        let rules = Rules { record_max: LIMIT, ..RULES };
         for codec in Compression::ALL {
             let outcome = |count: i64, value_size: usize| {
                 let mut builder = Builder::new().compression(codec, None);
@@ -448,10 +390,7 @@ mod tests {
             assert!(outcome(50, 10_000).is_ok(), "{codec}");
             // Attributes, both deltas, no key, the value's size and no headers take 8 bytes.
             assert!(outcome(1, LIMIT - 8).is_ok(), "{codec}");
-            let too_large = BatchError::RecordTooLarge {
-                size: LIMIT + 1,
-                limit: LIMIT,
-            };
+            let too_large = BatchError::RecordTooLarge { size: LIMIT + 1, limit: LIMIT };
             let refused = match codec {
                 Compression::None => None,
                 _ => Some(Refusal::Malformed(too_large)),
@@ -468,9 +407,7 @@ mod tests {
             builder.push(1, None, Some(&value), &[]);
             assert_eq!(
                 inspected_batch(&builder.build().unwrap(), &RULES, None),
-                Err(Refusal::Malformed(BatchError::DecompressedTooLarge {
-                    limit: 1 << 20
-                }))
+                Err(Refusal::Malformed(BatchError::DecompressedTooLarge { limit: 1 << 20 }))
             );
         }
     }

@@ -113,10 +113,7 @@ pub const SERVED: &[(ApiKey, Range)] = &[
     (ApiKey::DescribeShareGroupOffsets, versions(0, 1)),
     (ApiKey::AlterShareGroupOffsets, versions(0, 0)),
     (ApiKey::DeleteShareGroupOffsets, versions(0, 0)),
-    (
-        ApiKey::StreamsGroupTopologyDescriptionUpdate,
-        versions(0, 0),
-    ),
+    (ApiKey::StreamsGroupTopologyDescriptionUpdate, versions(0, 0)),
     (ApiKey::UnregisterController, versions(0, 0)),
 ];
 
@@ -212,14 +209,10 @@ pub const PASSED_ON: &[ApiKey] = &[
 
 /// The versions in which `key` is served, if it is.
 pub fn served(key: ApiKey) -> Option<Range> {
-    SERVED
-        .iter()
-        .find(|(served, _)| *served == key)
-        .map(|(_, range)| *range)
-        .or_else(|| {
-            let only = versions(between_brokers::VERSION, between_brokers::VERSION);
-            BETWEEN_BROKERS.contains(&key).then_some(only)
-        })
+    SERVED.iter().find(|(served, _)| *served == key).map(|(_, range)| *range).or_else(|| {
+        let only = versions(between_brokers::VERSION, between_brokers::VERSION);
+        BETWEEN_BROKERS.contains(&key).then_some(only)
+    })
 }
 
 /// The version under which the codec knows what `version` looks like.

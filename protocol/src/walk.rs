@@ -41,11 +41,7 @@ fn fields(source: &mut impl Source, size_max: usize) -> Result<Seen, BatchError>
     let head = head(source, size_max)?;
     let has_key = field(source)?;
     tail(source, &head)?;
-    Ok(Seen {
-        timestamp_delta: head.timestamp_delta,
-        offset_delta: head.offset_delta,
-        has_key,
-    })
+    Ok(Seen { timestamp_delta: head.timestamp_delta, offset_delta: head.offset_delta, has_key })
 }
 
 /// A record up to its key.
@@ -74,9 +70,7 @@ pub(crate) fn tail(source: &mut impl Source, head: &Head) -> Result<bool, BatchE
     let has_value = field(source)?;
     let headers = varint::signed(source.unsigned()?);
     if headers < 0 {
-        return Err(BatchError::Record(
-            "a record has a negative number of headers",
-        ));
+        return Err(BatchError::Record("a record has a negative number of headers"));
     }
     for _ in 0..headers {
         if !field(source)? {
@@ -116,9 +110,7 @@ pub(crate) fn find(
 ) -> Result<Option<(i64, i64)>, BatchError> {
     for _ in 0..header.record_count {
         let record = record(&mut source, usize::MAX)?;
-        let offset = header
-            .base_offset
-            .saturating_add(i64::from(record.offset_delta));
+        let offset = header.base_offset.saturating_add(i64::from(record.offset_delta));
         let timestamp = match header.timestamp_type() {
             TimestampType::CreateTime => header.base_timestamp.wrapping_add(record.timestamp_delta),
             TimestampType::LogAppendTime => header.max_timestamp,
@@ -138,10 +130,7 @@ fn size(source: &mut impl Source, size_max: usize) -> Result<usize, BatchError> 
         return Err(BatchError::Record("a record has a negative size"));
     };
     if size_max < size {
-        return Err(BatchError::RecordTooLarge {
-            size,
-            limit: size_max,
-        });
+        return Err(BatchError::RecordTooLarge { size, limit: size_max });
     }
     Ok(size)
 }
@@ -251,10 +240,7 @@ impl<'a> Streamed<'a> {
         limit: usize,
     ) -> Result<Streamed<'a>, BatchError> {
         let reader = Reader::new(codec, bytes).map_err(|_| BatchError::Decompress(codec))?;
-        let size = bytes
-            .len()
-            .saturating_mul(8)
-            .clamp(Self::WINDOW_MIN, Self::WINDOW_MAX);
+        let size = bytes.len().saturating_mul(8).clamp(Self::WINDOW_MIN, Self::WINDOW_MAX);
         let window = vec![0; size].into();
         Ok(Streamed {
             codec,

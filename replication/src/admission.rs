@@ -49,10 +49,7 @@ pub enum Refusal {
         from = .range.0,
         to = .range.1
     )]
-    Timestamp {
-        errors: validate::RecordErrors,
-        range: (i64, i64),
-    },
+    Timestamp { errors: validate::RecordErrors, range: (i64, i64) },
     #[error("it takes {size} bytes, and max.message.bytes is {max}")]
     TooLarge { size: usize, max: usize },
 }
@@ -185,15 +182,11 @@ fn admit_within(
         Compression::None => 0,
         _ => summary.records_size,
     };
-    let other_codec = rules
-        .compression
-        .filter(|(codec, _)| *codec != batch.header().compression());
+    let other_codec = rules.compression.filter(|(codec, _)| *codec != batch.header().compression());
     let batch = match other_codec {
         Some((codec, level)) => {
             let max = rules.max_message_bytes;
-            let recompressed = batch
-                .recompressed(codec, level, max)
-                .map_err(Refusal::Malformed)?;
+            let recompressed = batch.recompressed(codec, level, max).map_err(Refusal::Malformed)?;
             recompressed.map_err(|size| Refusal::TooLarge { size, max })?
         }
         None => batch,
@@ -211,10 +204,7 @@ fn admit_within(
 
 fn check_size(size: usize, rules: &Rules) -> Result<(), Refusal> {
     if rules.max_message_bytes < size {
-        return Err(Refusal::TooLarge {
-            size,
-            max: rules.max_message_bytes,
-        });
+        return Err(Refusal::TooLarge { size, max: rules.max_message_bytes });
     }
     Ok(())
 }
@@ -243,11 +233,7 @@ mod tests {
     fn batch(timestamp: i64, value: &[u8]) -> Bytes {
         let mut builder = Builder::new();
         builder.push(timestamp, Some(b"k"), Some(value), &[]);
-        builder
-            .build()
-            .expect("a record makes a batch")
-            .bytes()
-            .clone()
+        builder.build().expect("a record makes a batch").bytes().clone()
     }
 
     #[test]
@@ -269,48 +255,29 @@ mod tests {
 
     #[test]
     fn a_topic_with_append_time_stamps_its_batches() {
-        let rules = Rules {
-            timestamp_type: TimestampType::LogAppendTime,
-            ..rules()
-        };
+        let rules = Rules { timestamp_type: TimestampType::LogAppendTime, ..rules() };
         let admitted = admit(batch(5, b""), &rules, NOW).expect("any time is right");
         assert_eq!(admitted.log_append_time, Some(NOW));
         assert_eq!(admitted.batch.header().max_timestamp, NOW);
-        assert_eq!(
-            admitted.batch.header().timestamp_type(),
-            TimestampType::LogAppendTime
-        );
+        assert_eq!(admitted.batch.header().timestamp_type(), TimestampType::LogAppendTime);
     }
 
     #[test]
     fn a_topic_may_ask_for_its_own_codec() {
-        let rules = Rules {
-            compression: Some((Compression::Lz4, None)),
-            ..rules()
-        };
+        let rules = Rules { compression: Some((Compression::Lz4, None)), ..rules() };
         let value = vec![b'a'; 500];
         let admitted = admit(batch(NOW, &value), &rules, NOW).expect("a plain batch");
         assert_eq!(admitted.batch.header().compression(), Compression::Lz4);
         assert!(admitted.batch.bytes().len() < 200);
-        let records: Vec<_> = admitted
-            .batch
-            .records(1 << 20)
-            .expect("lz4 decompresses")
-            .collect();
+        let records: Vec<_> = admitted.batch.records(1 << 20).expect("lz4 decompresses").collect();
         assert_eq!(records.len(), 1);
-        assert_eq!(
-            records[0].as_ref().expect("a record").value.as_deref(),
-            Some(&value[..])
-        );
+        assert_eq!(records[0].as_ref().expect("a record").value.as_deref(), Some(&value[..]));
     }
 
     #[test]
     fn what_takes_long_is_not_judged_quickly() {
-        let rules = Rules {
-            max_message_bytes: 1 << 20,
-            max_decompressed_bytes: 1 << 30,
-            ..rules()
-        };
+        let rules =
+            Rules { max_message_bytes: 1 << 20, max_decompressed_bytes: 1 << 30, ..rules() };
         let quickly = |quick: &mut Quick, batch: &Bytes| {
             let result = quick.admit(batch.clone(), &rules, NOW);
             result.map(|result| result.is_ok())
@@ -327,32 +294,19 @@ mod tests {
 
     #[test]
     fn a_refused_batch_is_the_last_that_is_judged_quickly() {
-        let rules = Rules {
-            max_message_bytes: 1 << 20,
-            ..rules()
-        };
+        let rules = Rules { max_message_bytes: 1 << 20, ..rules() };
         let quick = &mut Quick::default();
         let refused = quick.admit(zeros(1, 2 << 20), &rules, NOW);
         let refused = refused.expect("one record").expect_err("it is too large");
-        let too_large = BatchError::RecordTooLarge {
-            size: (2 << 20) + 9,
-            limit: 1 << 20,
-        };
-        assert_eq!(
-            refused,
-            Refusal::Records(validate::Refusal::Malformed(too_large))
-        );
+        let too_large = BatchError::RecordTooLarge { size: (2 << 20) + 9, limit: 1 << 20 };
+        assert_eq!(refused, Refusal::Records(validate::Refusal::Malformed(too_large)));
         assert!(quick.admit(zeros(1, 10), &rules, NOW).is_none());
     }
 
     #[test]
     fn an_inspected_record_has_a_limit_that_max_message_bytes_raises() {
         let is_admitted = |batch: &Bytes, max_message_bytes| {
-            let rules = Rules {
-                max_message_bytes,
-                max_decompressed_bytes: 1 << 30,
-                ..rules()
-            };
+            let rules = Rules { max_message_bytes, max_decompressed_bytes: 1 << 30, ..rules() };
             assert!(admit(batch.clone(), &rules, NOW).is_ok());
             admit_inspecting(batch.clone(), &rules, NOW, Some(&mut |_| ())).is_ok()
         };
@@ -389,11 +343,7 @@ mod tests {
             let sent = builder.build().expect("a batch");
             for to in Compression::ALL {
                 for timestamp_type in [TimestampType::CreateTime, TimestampType::LogAppendTime] {
-                    let rules = Rules {
-                        compression: Some((to, None)),
-                        timestamp_type,
-                        ..rules()
-                    };
+                    let rules = Rules { compression: Some((to, None)), timestamp_type, ..rules() };
                     let what = format!("{from} to {to}, {timestamp_type:?}");
                     let admitted = admit(sent.bytes().clone(), &rules, NOW + 1).expect(&what);
                     let header = admitted.batch.header();
@@ -404,11 +354,7 @@ mod tests {
                         TimestampType::LogAppendTime => NOW + 1,
                     };
                     assert_eq!(header.max_timestamp, max, "{what}");
-                    assert_eq!(
-                        (header.producer_id, header.base_sequence),
-                        (7, 41),
-                        "{what}"
-                    );
+                    assert_eq!((header.producer_id, header.base_sequence), (7, 41), "{what}");
                     assert_eq!(read(&admitted.batch), read(&sent), "{what}");
                     let parsed = Batch::parse(admitted.batch.bytes().clone());
                     assert_eq!(parsed.as_ref(), Ok(&admitted.batch), "{what}");

@@ -39,12 +39,7 @@ pub struct Lease {
 impl Lease {
     /// A lease that has not begun. `session_ms` is `broker.session.timeout.ms`.
     pub fn new(session_ms: i64) -> Lease {
-        Lease {
-            session_ms,
-            heard_at: i64::MIN,
-            witnesses: BTreeMap::new(),
-            renewal: None,
-        }
+        Lease { session_ms, heard_at: i64::MIN, witnesses: BTreeMap::new(), renewal: None }
     }
 
     /// When it expires.
@@ -128,10 +123,7 @@ impl Grant {
 
     /// `None` if the field is too short.
     pub fn decode(mut field: &[u8]) -> Option<Grant> {
-        Some(Grant {
-            offset: field.try_get_i64().ok()?,
-            age_ms: field.try_get_i64().ok()?,
-        })
+        Some(Grant { offset: field.try_get_i64().ok()?, age_ms: field.try_get_i64().ok()? })
     }
 }
 
@@ -167,14 +159,7 @@ mod tests {
         let mut lease = granted(&[2, 5]);
         lease.probed(2, 300, 301);
         assert_eq!(lease.end(), 800);
-        lease.grant(
-            Grant {
-                offset: 7,
-                age_ms: 100,
-            },
-            600,
-            601,
-        );
+        lease.grant(Grant { offset: 7, age_ms: 100 }, 600, 601);
         assert_eq!(lease.end(), 1300);
     }
 
@@ -183,14 +168,7 @@ mod tests {
         let mut lease = granted(&[2, 3]);
         lease.probed(2, 5000, 5001);
         lease.set_witnesses(&[], 5001);
-        lease.grant(
-            Grant {
-                offset: 7,
-                age_ms: 0,
-            },
-            5002,
-            5003,
-        );
+        lease.grant(Grant { offset: 7, age_ms: 0 }, 5002, 5003);
         lease.apply(6);
         assert!(lease.end() < 5000);
         lease.apply(7);

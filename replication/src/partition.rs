@@ -393,10 +393,7 @@ impl Partition {
             return Ok(None);
         }
         let is_leader = leadership.leader == self.node_id;
-        let home = change(
-            &self.home.load(),
-            is_leader.then_some(leadership.leader_epoch),
-        )?;
+        let home = change(&self.home.load(), is_leader.then_some(leadership.leader_epoch))?;
         Ok(Some(self.home.swap(Arc::new(home))))
     }
 
@@ -592,11 +589,8 @@ impl Partition {
 
     /// Wakes `waiter` whenever a reader with this isolation may see more, until the result is dropped.
     pub fn listen(self: &Arc<Self>, isolation: Isolation, waiter: &Arc<Waiter>) -> Listening {
-        let listening = Listening {
-            partition: Arc::clone(self),
-            isolation,
-            waiter: Arc::clone(waiter),
-        };
+        let listening =
+            Listening { partition: Arc::clone(self), isolation, waiter: Arc::clone(waiter) };
         listening.watermark().register(waiter);
         listening
     }
@@ -632,8 +626,7 @@ impl Partition {
             return self.stop_leading(role);
         }
         if let Role::Follower = role {
-            self.led_since
-                .store(leadership.leader_epoch, Ordering::SeqCst);
+            self.led_since.store(leadership.leader_epoch, Ordering::SeqCst);
         }
         let log = self.log();
         if is_new_epoch {
@@ -751,10 +744,7 @@ pub(crate) mod tests {
         partition.lead(leadership(NODE + 1, 4), 0);
         assert!(matches!(
             partition.append_marker(&MARKER, 0),
-            Err(Error::NotLeader {
-                leader: 2,
-                epoch: 4
-            })
+            Err(Error::NotLeader { leader: 2, epoch: 4 })
         ));
         partition.lead(leadership(NODE, 5), 0);
         assert_eq!(partition.append_marker(&MARKER, 0).unwrap().base_offset, 1);
@@ -771,10 +761,7 @@ pub(crate) mod tests {
         let partition = Arc::new(partition(dir.path()));
         partition.append_marker(&MARKER, 0).unwrap();
         partition.configure(&Config {
-            log: LogConfig {
-                flush_messages: 1,
-                ..LogConfig::default()
-            },
+            log: LogConfig { flush_messages: 1, ..LogConfig::default() },
             rules: Rules::clone(&partition.rules()),
             min_insync_replicas: 1,
         });
@@ -784,20 +771,14 @@ pub(crate) mod tests {
         assert_eq!(partition.high_watermark(), 1);
         let committed = partition.committed(&appended, false, std::time::Instant::now());
         committed.await.unwrap();
-        assert_eq!(
-            (partition.log().flushed_offset(), partition.high_watermark()),
-            (2, 2)
-        );
+        assert_eq!((partition.log().flushed_offset(), partition.high_watermark()), (2, 2));
     }
 
     #[test]
     fn a_broken_invariant_takes_the_directory_offline_before_anything_is_written() {
         type Fault = fn(&Partition);
         let faults: [(Fault, &str); 2] = [
-            (
-                |it| it.high_watermark.reset(5),
-                "the high watermark 5 is beyond the log end 0",
-            ),
+            (|it| it.high_watermark.reset(5), "the high watermark 5 is beyond the log end 0"),
             (
                 |it| it.log().assign_epoch(4).unwrap(),
                 "an append in leader epoch 3 follows the start of epoch 4",
@@ -821,19 +802,9 @@ pub(crate) mod tests {
         partition.append_marker(&MARKER, 0).unwrap();
         for (leader_epoch, isr, end) in [(4, vec![2, NODE], 1), (5, vec![2], 0)] {
             let replicas = vec![2, NODE];
-            partition.lead(
-                Leadership {
-                    replicas,
-                    isr,
-                    ..leadership(2, leader_epoch)
-                },
-                0,
-            );
+            partition.lead(Leadership { replicas, isr, ..leadership(2, leader_epoch) }, 0);
             let position = partition.position();
-            let request = crate::replica::follower::Wanted {
-                leader_epoch,
-                position,
-            };
+            let request = crate::replica::follower::Wanted { leader_epoch, position };
             assert_eq!(partition.truncate_to(&request, 0, 0).is_ok(), end == 0);
             assert_eq!(partition.log().end_offset(), end);
         }
@@ -851,10 +822,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn partition(dir: &std::path::Path) -> Partition {
-        let identity = Identity {
-            cluster_id: "cluster".to_owned(),
-            node_id: NODE,
-        };
+        let identity = Identity { cluster_id: "cluster".to_owned(), node_id: NODE };
         let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
         let home = Home {
             log: directory.open_log("t-0", LogConfig::default(), 0).unwrap(),
@@ -870,11 +838,7 @@ pub(crate) mod tests {
             keys_required: false,
             schema_validation: Default::default(),
         };
-        let name = Name {
-            topic: Arc::from("t"),
-            topic_id: Uuid::from_u128(1),
-            index: 0,
-        };
+        let name = Name { topic: Arc::from("t"), topic_id: Uuid::from_u128(1), index: 0 };
         Partition::new(name, NODE, home, rules, leadership(NODE, 3), 0)
     }
 }

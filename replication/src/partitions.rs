@@ -222,20 +222,13 @@ impl Partitions {
     /// Every partition, in no order.
     pub fn all(&self) -> Vec<Arc<Partition>> {
         let index = self.index.load();
-        index
-            .by_id
-            .values()
-            .flat_map(|topic| topic.iter().cloned())
-            .collect()
+        index.by_id.values().flat_map(|topic| topic.iter().cloned()).collect()
     }
 
     /// Partitions whose log is missing or could not be opened, whose directory has failed, or whose topic is tiered while this broker is not.
     pub fn offline_count(&self) -> usize {
         let index = self.index.load();
-        index
-            .slots()
-            .filter(|slot| slot.partition().is_none())
-            .count()
+        index.slots().filter(|slot| slot.partition().is_none()).count()
     }
 
     /// Takes partitions out of service whose directory has failed. They come back with a restart.
@@ -248,10 +241,8 @@ impl Partitions {
             Slot::Offline | Slot::Lost | Slot::Tiered(_) => false,
         };
         let topics = index.by_id.values();
-        let hit: Vec<Arc<TopicPartitions>> = topics
-            .filter(|topic| topic.slots.values().any(failed))
-            .cloned()
-            .collect();
+        let hit: Vec<Arc<TopicPartitions>> =
+            topics.filter(|topic| topic.slots.values().any(failed)).cloned().collect();
         for topic in &hit {
             let mut topic = TopicPartitions::clone(topic);
             let name = Arc::clone(topic.name());
@@ -371,8 +362,7 @@ impl Partitions {
 }
 
 fn is_metadata_log(name: &str) -> bool {
-    name.rsplit_once('-')
-        .is_some_and(|(topic, _)| topic == controller::metadata::log::TOPIC)
+    name.rsplit_once('-').is_some_and(|(topic, _)| topic == controller::metadata::log::TOPIC)
 }
 
 #[cfg(test)]
@@ -530,10 +520,7 @@ mod tests {
             std::fs::read_to_string(dir.path().join(".sordini_new_logs")).unwrap(),
             "0\n0\n"
         );
-        assert_eq!(
-            std::fs::read_to_string(checkpoint).unwrap(),
-            "0\n1\nt 0 0\n"
-        );
+        assert_eq!(std::fs::read_to_string(checkpoint).unwrap(), "0\n1\nt 0 0\n");
     }
 
     /// The image that is applied next may be newer than the one that was switched to.
@@ -684,10 +671,7 @@ mod tests {
             (image.offset, image.snapshot_end) = (9, snapshot_end);
             partitions.apply(&Arc::new(image), 0);
             let logs = partitions.directories()[0].logs().unwrap();
-            assert!(
-                matches!(&logs[..], [log] if log.name.ends_with(state)),
-                "{logs:?}"
-            );
+            assert!(matches!(&logs[..], [log] if log.name.ends_with(state)), "{logs:?}");
         }
     }
 
@@ -724,12 +708,7 @@ mod tests {
                 // Without a leader, because a fetcher's task would keep the directory open.
                 partitions.apply(&Arc::new(with_leader(&followed_topic(), 0, -1)), 0);
                 let (batch, _) = MARKER.batch(0);
-                partitions
-                    .partition("t", 0)
-                    .unwrap()
-                    .log()
-                    .append(&batch, 1, 0)
-                    .unwrap();
+                partitions.partition("t", 0).unwrap().log().append(&batch, 1, 0).unwrap();
                 if restarts {
                     drop(partitions);
                     partitions = self::partitions(dir.path());
@@ -808,10 +787,7 @@ mod tests {
         assert_eq!(partitions.directories()[0].logs().unwrap(), []);
         drop(partitions);
         let reports = self::partitions(dir.path()).deleted_topics(None, 5);
-        let why = choose(&reports[0].deletion, &reports, &[NODE])
-            .remove(0)
-            .loss
-            .unwrap();
+        let why = choose(&reports[0].deletion, &reports, &[NODE]).remove(0).loss.unwrap();
         assert!(why.contains("the disk was nearly full"), "{why}");
     }
 
@@ -823,17 +799,11 @@ mod tests {
         let is_refused =
             |image: &ClusterImage, now| decide(image, &plan, now).into_parts().1.is_err();
         assert!(is_refused(&deleted, 1), "it is too late");
-        assert!(
-            is_refused(&replayed(&deleted, [registration(6)]), 0),
-            "the broker has restarted"
-        );
+        assert!(is_refused(&replayed(&deleted, [registration(6)]), 0), "the broker has restarted");
         let undeleted = replayed(&deleted, decide(&deleted, &plan, 0).records);
         let again = decide(&undeleted, &plan, 0);
         assert_eq!((again.answer, again.records), (Ok(()), Vec::new()));
-        assert!(
-            is_refused(&replayed(&undeleted, [removal()]), 0),
-            "it was deleted again"
-        );
+        assert!(is_refused(&replayed(&undeleted, [removal()]), 0), "it was deleted again");
     }
 
     #[tokio::test]
@@ -846,10 +816,7 @@ mod tests {
             }
             drop(partitions);
             let partitions = self::partitions(dir.path());
-            partitions.apply(
-                &replayed(&ClusterImage::empty("cluster"), image.records()),
-                0,
-            );
+            partitions.apply(&replayed(&ClusterImage::empty("cluster"), image.records()), 0);
             assert_eq!(partitions.deleted_topics(None, 5).is_empty(), is_outdated);
         }
     }
@@ -961,10 +928,7 @@ mod tests {
 
     /// Node 2 leads the only partition.
     fn followed_topic() -> ClusterImage {
-        let topic = TopicRecord {
-            name: "t".to_owned(),
-            topic_id: TOPIC_ID,
-        };
+        let topic = TopicRecord { name: "t".to_owned(), topic_id: TOPIC_ID };
         let mut image = ClusterImage::empty("cluster");
         for (offset, record) in [
             (0, MetadataRecord::Topic(topic)),
@@ -976,10 +940,7 @@ mod tests {
     }
 
     fn directory(dir: &std::path::Path) -> Arc<Directory> {
-        let identity = Identity {
-            cluster_id: "cluster".to_owned(),
-            node_id: NODE,
-        };
+        let identity = Identity { cluster_id: "cluster".to_owned(), node_id: NODE };
         Arc::new(Directory::open(disk::real(), dir, &identity, 16, 0).unwrap())
     }
 
@@ -1018,10 +979,7 @@ mod tests {
             quota_window: (Duration::from_secs(1), 11),
             cached_bytes: None,
         };
-        let limits = Limits {
-            per_broker: 1,
-            throttled_rate: None,
-        };
+        let limits = Limits { per_broker: 1, throttled_rate: None };
         let fetchers = Fetchers::new(settings, limits);
         let directories = vec![directory(dir)];
         let config = Box::new(config);

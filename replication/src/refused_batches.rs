@@ -45,8 +45,7 @@ impl RefusedBatches {
     }
 
     pub fn expire(&mut self, now: i64) {
-        self.0
-            .retain(|_, batch| now.saturating_sub(batch.refused_at) < RETENTION_MS);
+        self.0.retain(|_, batch| now.saturating_sub(batch.refused_at) < RETENTION_MS);
         self.0.shrink_to_fit();
     }
 }
@@ -69,10 +68,7 @@ mod tests {
         (0..20_000).for_each(|id| refused.insert(id, batch));
         refused.expire(RETENTION_MS - 1);
         assert!(refused.is_full());
-        assert_eq!(
-            [0, 10_000].map(|id| refused.remove(id)),
-            [Some(batch), None]
-        );
+        assert_eq!([0, 10_000].map(|id| refused.remove(id)), [Some(batch), None]);
         refused.expire(RETENTION_MS);
         assert_eq!(refused.remove(1), None);
     }

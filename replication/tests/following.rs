@@ -92,16 +92,11 @@ async fn what_the_new_leader_does_not_have_is_cut_off() {
 async fn the_high_watermark_outlives_a_restart_but_not_the_records_below_it() {
     let cluster = Cluster::new("1@0 3@4 20", "1@0 9").await;
     let home = cluster.follower.home();
-    home.directory
-        .write_committed(|| [("t-0".to_owned(), 7)].into())
-        .expect("it is written");
+    home.directory.write_committed(|| [("t-0".to_owned(), 7)].into()).expect("it is written");
     cluster.follower.restore_high_watermark();
     assert_eq!(cluster.follower.high_watermark(), 7);
     // After an unclean election the new leader does not have them all, and is the only member of the ISR.
-    let unclean = Leadership {
-        isr: vec![LEADER],
-        ..leadership(LEADER, 3)
-    };
+    let unclean = Leadership { isr: vec![LEADER], ..leadership(LEADER, 3) };
     cluster.leader.epoch.store(3, SeqCst);
     cluster.follower.lead(unclean, 0);
     cluster.fetchers.follow([&cluster.follower]);
@@ -190,11 +185,7 @@ async fn another_fetcher_goes_on_where_the_one_before_was() {
 async fn a_replica_that_is_behind_has_another_connection_until_it_is_in_sync() {
     let cluster = Cluster::new("1@0 40", "").await;
     let fetched_by = |id: &str| *cluster.leader.last_client.lock().unwrap() == id;
-    let outside = Leadership {
-        isr: vec![LEADER],
-        partition_epoch: 0,
-        ..leadership(LEADER, 1)
-    };
+    let outside = Leadership { isr: vec![LEADER], partition_epoch: 0, ..leadership(LEADER, 1) };
     cluster.follower.lead(outside, 0);
     cluster.fetchers.follow([&cluster.follower]);
     cluster.reaches(40).await;
@@ -279,11 +270,7 @@ impl Cluster {
 
         let home = open(dirs.1.path(), FOLLOWER);
         fill(&home.log, follower, FOLLOWER);
-        let name = Name {
-            topic: Arc::from("t"),
-            topic_id: TOPIC,
-            index: 0,
-        };
+        let name = Name { topic: Arc::from("t"), topic_id: TOPIC, index: 0 };
         let follower = Partition::new(name, FOLLOWER, home, rules(), leadership(-1, 0), 0);
         let settings = Settings {
             node_id: FOLLOWER,
@@ -302,12 +289,7 @@ impl Cluster {
             cached_bytes: None,
         };
         let fetchers = Fetchers::new(settings, limits(1, None));
-        Cluster {
-            leader,
-            follower: Arc::new(follower),
-            fetchers,
-            _dirs: dirs,
-        }
+        Cluster { leader, follower: Arc::new(follower), fetchers, _dirs: dirs }
     }
 
     fn lead(&self, leader: i32, epoch: i32) {
@@ -356,10 +338,7 @@ fn leadership(leader: i32, leader_epoch: i32) -> Leadership {
 }
 
 fn limits(per_broker: usize, throttled_rate: Option<u64>) -> Limits {
-    Limits {
-        per_broker,
-        throttled_rate,
-    }
+    Limits { per_broker, throttled_rate }
 }
 
 fn rules() -> Rules {
@@ -376,10 +355,7 @@ fn rules() -> Rules {
 }
 
 fn open(dir: &Path, node_id: i32) -> Home {
-    let identity = Identity {
-        cluster_id: "cluster".to_owned(),
-        node_id,
-    };
+    let identity = Identity { cluster_id: "cluster".to_owned(), node_id };
     let directory = Directory::open(disk::real(), dir, &identity, 16, 0).unwrap();
     Home {
         log: directory.open_log("t-0", LogConfig::default(), 0).unwrap(),
@@ -513,10 +489,7 @@ impl Leader {
             let data = self.partition(&topic.partitions[0]);
             let is_news = data.error_code != 0
                 || 0 <= data.diverging_epoch.epoch
-                || data
-                    .records
-                    .as_ref()
-                    .is_some_and(|records| !records.is_empty())
+                || data.records.as_ref().is_some_and(|records| !records.is_empty())
                 || *told.lock().unwrap() != data.high_watermark;
             if is_news || tokio::time::timeout_at(deadline, news).await.is_err() {
                 *told.lock().unwrap() = data.high_watermark;
@@ -552,26 +525,20 @@ impl Leader {
                 return refused(ErrorCode::OffsetOutOfRange);
             }
             if epoch < asked.last_fetched_epoch || end_offset < offset {
-                let parted = EpochEndOffset::default()
-                    .with_epoch(epoch)
-                    .with_end_offset(end_offset);
+                let parted =
+                    EpochEndOffset::default().with_epoch(epoch).with_end_offset(end_offset);
                 return data.with_diverging_epoch(parted);
             }
         }
         let max_bytes = usize::try_from(asked.partition_max_bytes).unwrap();
-        let read = self
-            .log
-            .read(offset, max_bytes, true, self.log.end_offset());
+        let read = self.log.read(offset, max_bytes, true, self.log.end_offset());
         let Ok(slice) = read else {
             return refused(ErrorCode::OffsetOutOfRange);
         };
         let mut records = slice.read().expect("it is there").to_vec();
         if !records.is_empty() && 0 < self.damage.fetch_sub(1, SeqCst) {
             // In the first record.
-            let last = Batch::whole(records.clone().into()).expect("batches")[0]
-                .header()
-                .size
-                - 1;
+            let last = Batch::whole(records.clone().into()).expect("batches")[0].header().size - 1;
             records[last] ^= 1;
         }
         data.with_records(Some(records.into()))
@@ -595,14 +562,8 @@ impl Leader {
 
 fn versions() -> ApiVersionsResponse {
     let row = |(key, max): (ApiKey, i16)| {
-        ApiVersion::default()
-            .with_api_key(key as i16)
-            .with_max_version(max)
+        ApiVersion::default().with_api_key(key as i16).with_max_version(max)
     };
-    let served = [
-        (ApiKey::ApiVersions, 4),
-        (ApiKey::Fetch, 18),
-        (ApiKey::ListOffsets, 10),
-    ];
+    let served = [(ApiKey::ApiVersions, 4), (ApiKey::Fetch, 18), (ApiKey::ListOffsets, 10)];
     ApiVersionsResponse::default().with_api_keys(served.into_iter().map(row).collect())
 }

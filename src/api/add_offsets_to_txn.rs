@@ -46,9 +46,7 @@ async fn add(
         return Err(ErrorCode::InvalidRequest);
     }
     let Some(index) = broker.groups().partition_of(&req.group_id) else {
-        broker
-            .host
-            .create_missing(vec![topic_name::OFFSETS.to_owned()]);
+        broker.host.create_missing(vec![topic_name::OFFSETS.to_owned()]);
         return Err(ErrorCode::CoordinatorNotAvailable);
     };
     let transactional_id: Arc<str> = Arc::from(&**req.transactional_id);
@@ -60,9 +58,7 @@ async fn add(
     };
     let timeout = broker.config().transactions.add_partitions_retry_max;
     let transactions = broker.transactions();
-    transactions
-        .call_with_retries(&transactional_id, request, timeout, || ())
-        .await?;
+    transactions.call_with_retries(&transactional_id, request, timeout, || ()).await?;
     Ok(())
 }
 

@@ -88,9 +88,8 @@ async fn answer(
     } = transaction;
     let is_client = ctx.version < BATCHES;
     if is_client
-        && let Err(Forbidden(code)) = ctx
-            .access
-            .transactional_id(Operation::WRITE, &transactional_id)
+        && let Err(Forbidden(code)) =
+            ctx.access.transactional_id(Operation::WRITE, &transactional_id)
     {
         return results(&topics, |_, _| Some(code));
     }
@@ -114,24 +113,13 @@ async fn answer(
     };
     if topics.iter().any(refused) {
         let not_attempted = Some(ErrorCode::OperationNotAttempted);
-        return results(&topics, |topic, index| {
-            may_not(topic, index).or(not_attempted)
-        });
+        return results(&topics, |topic, index| may_not(topic, index).or(not_attempted));
     }
     let producer = Producer::new(producer_id.0, producer_epoch);
-    let asked = ask(
-        broker,
-        &transactional_id,
-        producer,
-        &topics,
-        verify_only,
-        client_version,
-    );
+    let asked = ask(broker, &transactional_id, producer, &topics, verify_only, client_version);
     match asked.await {
         Ok(missing) => results(&topics, |topic, index| {
-            let is_missing = missing
-                .get(&***topic)
-                .is_some_and(|indexes| indexes.contains(&index));
+            let is_missing = missing.get(&***topic).is_some_and(|indexes| indexes.contains(&index));
             is_missing.then_some(ErrorCode::TransactionAbortable)
         }),
         Err(ErrorCode::ProducerFenced) if ctx.version < PRODUCER_FENCED => {
@@ -176,11 +164,8 @@ async fn ask(
     let id: Arc<str> = Arc::from(&***transactional_id);
     let (request, timeout) = match verify_only {
         true => {
-            let request = Request::Verify {
-                transactional_id: Arc::clone(&id),
-                producer,
-                partitions,
-            };
+            let request =
+                Request::Verify { transactional_id: Arc::clone(&id), producer, partitions };
             (request, Duration::ZERO)
         }
         false => {
@@ -190,17 +175,10 @@ async fn ask(
                 partitions,
                 client_version,
             };
-            (
-                request,
-                broker.config().transactions.add_partitions_retry_max,
-            )
+            (request, broker.config().transactions.add_partitions_retry_max)
         }
     };
-    match broker
-        .transactions()
-        .call_with_retries(&id, request, timeout, || ())
-        .await?
-    {
+    match broker.transactions().call_with_retries(&id, request, timeout, || ()).await? {
         Response::Missing(missing) => Ok(missing),
         _ => Ok(Partitions::new()),
     }

@@ -57,17 +57,12 @@ async fn add(controller: &ActiveController, req: AddRaftVoterRequest) -> Result<
         kraft_versions: KRAFT_VERSIONS,
     };
     let timeout = Duration::from_millis(u64::try_from(req.timeout_ms).unwrap_or(0));
-    Ok(controller
-        .decisions()
-        .add_voter(voter, timeout.min(TIMEOUT_MAX))
-        .await??)
+    Ok(controller.decisions().add_voter(voter, timeout.min(TIMEOUT_MAX)).await??)
 }
 
 fn refused(err: &Error) -> AddRaftVoterResponse {
     let (code, message) = kraft::refusal(err);
-    AddRaftVoterResponse::default()
-        .with_error_code(code)
-        .with_error_message(message)
+    AddRaftVoterResponse::default().with_error_code(code).with_error_message(message)
 }
 
 impl_response!(AddRaftVoterResponse, quota: throttled, errors: [error_code]);

@@ -52,21 +52,13 @@ fn alteration(entry: &Asked) -> Alteration {
         let name = part.entity_name.as_ref();
         (part.entity_type.to_string(), name.map(ToString::to_string))
     });
-    let limits = entry
-        .ops
-        .iter()
-        .map(|op| (op.key.to_string(), (!op.remove).then_some(op.value)));
-    Alteration {
-        entity: parts.collect(),
-        limits: limits.collect(),
-    }
+    let limits = entry.ops.iter().map(|op| (op.key.to_string(), (!op.remove).then_some(op.value)));
+    Alteration { entity: parts.collect(), limits: limits.collect() }
 }
 
 fn answer(entry: Asked, err: Option<&Error>) -> EntryData {
     let parts = entry.entity.into_iter().map(|part| {
-        EntityData::default()
-            .with_entity_type(part.entity_type)
-            .with_entity_name(part.entity_name)
+        EntityData::default().with_entity_type(part.entity_type).with_entity_name(part.entity_name)
     });
     EntryData::default()
         .with_entity(parts.collect())

@@ -54,9 +54,7 @@ pub(crate) fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<(String,
 fn wanted(resource: &AlterConfigsResource) -> Vec<(String, Option<String>)> {
     let value = |config: &AlterableConfig| config.value.as_deref().map(str::to_owned);
     let configs = resource.configs.iter();
-    configs
-        .map(|config| (config.name.to_string(), value(config)))
-        .collect()
+    configs.map(|config| (config.name.to_string(), value(config))).collect()
 }
 
 impl_response!(AlterConfigsResponse, quota: throttled, errors: [responses.error_code]);

@@ -39,12 +39,8 @@ pub(crate) async fn handle(
         };
     }
     let topics = req.topics.iter();
-    let proposals = topics.flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|it| proposal(topic.topic_id, it))
-    });
+    let proposals =
+        topics.flat_map(|topic| topic.partitions.iter().map(|it| proposal(topic.topic_id, it)));
     let proposals = proposals.collect();
     let decisions = controller.decisions();
     let altered = decisions.alter_partitions(req.broker_id.0, req.broker_epoch, proposals);
@@ -63,9 +59,7 @@ pub(crate) async fn handle(
                 Err(refusal) => answer.with_error_code(Error::from(refusal).code().code()),
             }
         });
-        TopicData::default()
-            .with_topic_id(topic.topic_id)
-            .with_partitions(partitions.collect())
+        TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions.collect())
     });
     AlterPartitionResponse::default().with_topics(topics.collect())
 }
@@ -83,9 +77,7 @@ async fn exchange_handovers(
     let wanted = decisions.exchange_handovers(req.broker_id.0, &drained);
     let topics = wanted.await?.into_iter().map(|(topic_id, index)| {
         let partition = PartitionData::default().with_partition_index(index);
-        TopicData::default()
-            .with_topic_id(topic_id)
-            .with_partitions(vec![partition])
+        TopicData::default().with_topic_id(topic_id).with_partitions(vec![partition])
     });
     let offset = controller.image().offset.to_be_bytes();
     Ok(AlterPartitionResponse::default()
@@ -96,9 +88,7 @@ async fn exchange_handovers(
 fn raise(req: &AlterPartitionRequest) -> Option<Raise> {
     let topic = req.topics.first()?;
     let partition = topic.partitions.first()?;
-    let field = partition
-        .unknown_tagged_fields
-        .get(&tag::RAISE_LEADER_EPOCH)?;
+    let field = partition.unknown_tagged_fields.get(&tag::RAISE_LEADER_EPOCH)?;
     Some(Raise {
         broker_id: req.broker_id.0,
         broker_epoch: req.broker_epoch,
@@ -113,14 +103,11 @@ fn refused(err: &Error) -> AlterPartitionResponse {
 }
 
 fn proposal(topic_id: Uuid, asked: &asked::PartitionData) -> IsrProposal {
-    let with_epochs = asked.new_isr_with_epochs.iter().map(|member| Member {
-        broker_id: member.broker_id.0,
-        broker_epoch: member.broker_epoch,
-    });
-    let without = asked.new_isr.iter().map(|id| Member {
-        broker_id: id.0,
-        broker_epoch: -1,
-    });
+    let with_epochs = asked
+        .new_isr_with_epochs
+        .iter()
+        .map(|member| Member { broker_id: member.broker_id.0, broker_epoch: member.broker_epoch });
+    let without = asked.new_isr.iter().map(|id| Member { broker_id: id.0, broker_epoch: -1 });
     IsrProposal {
         topic_id,
         index: asked.partition_index,

@@ -33,11 +33,7 @@ pub(crate) async fn handle(
         .with_allow_replication_factor_change(may_change_factor)
         .with_error_message(None);
     if let Some(field) = req.unknown_tagged_fields.get(&tag::BALANCER) {
-        return match ctx
-            .within(req.timeout_ms, call_balancer(broker, ctx, field))
-            .await
-            .flatten()
-        {
+        return match ctx.within(req.timeout_ms, call_balancer(broker, ctx, field)).await.flatten() {
             // A status has only strings and numbers, so this does not fail.
             Ok(status) => response.with_unknown_tagged_field(
                 tag::BALANCER,
@@ -63,10 +59,7 @@ pub(crate) async fn handle(
         let image = controller.image();
         controller.note_reassignments(wanted.iter().filter_map(|it| {
             let topic = image.topic(&it.topic)?;
-            topic
-                .partitions
-                .contains_key(&it.index)
-                .then_some((topic.id, it.index))
+            topic.partitions.contains_key(&it.index).then_some((topic.id, it.index))
         }));
     }
     let altered = async {
@@ -95,19 +88,13 @@ async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<S
     /// Holds the names of some 4,000 topics of the greatest length.
     const CALL_BYTES_MAX: usize = 1 << 20;
     if CALL_BYTES_MAX < field.len() {
-        return Err(Error::InvalidRequest(
-            "The call to the balancer names too many topics.",
-        ));
+        return Err(Error::InvalidRequest("The call to the balancer names too many topics."));
     }
     let call: Call = serde_json::from_slice(field).map_err(|_| {
         Error::InvalidRequest("This release of the balancer does not know the call.")
     })?;
     let is_change = call.is_change();
-    ctx.access.cluster(if is_change {
-        Operation::ALTER
-    } else {
-        Operation::DESCRIBE
-    })?;
+    ctx.access.cluster(if is_change { Operation::ALTER } else { Operation::DESCRIBE })?;
     let controller = broker.link().active();
     let controller = controller.ok_or(controller::error::Error::NotController { leader: None })?;
     let described = call.to_string();
@@ -122,15 +109,10 @@ async fn call_balancer(broker: &Broker, ctx: &Context, field: &[u8]) -> Result<S
 fn wanted(req: &AlterPartitionReassignmentsRequest) -> Vec<Reassignment> {
     let mut wanted = Vec::new();
     for topic in &req.topics {
-        wanted.extend(topic.partitions.iter().map(|partition| {
-            Reassignment {
-                topic: topic.name.to_string(),
-                index: partition.partition_index,
-                replicas: partition
-                    .replicas
-                    .as_ref()
-                    .map(|ids| ids.iter().map(|id| id.0).collect()),
-            }
+        wanted.extend(topic.partitions.iter().map(|partition| Reassignment {
+            topic: topic.name.to_string(),
+            index: partition.partition_index,
+            replicas: partition.replicas.as_ref().map(|ids| ids.iter().map(|id| id.0).collect()),
         }));
     }
     wanted
@@ -156,9 +138,7 @@ fn refused(
     response: AlterPartitionReassignmentsResponse,
     err: &Error,
 ) -> AlterPartitionReassignmentsResponse {
-    response
-        .with_error_code(err.code().code())
-        .with_error_message(err.explained().map(Into::into))
+    response.with_error_code(err.code().code()).with_error_message(err.explained().map(Into::into))
 }
 
 impl_response!(AlterPartitionReassignmentsResponse, quota: throttled, errors: [error_code, responses.partitions.error_code]);

@@ -62,24 +62,16 @@ pub(crate) fn handle(
     );
     let mut response = AlterReplicaLogDirsResponse::default().with_results(results);
     if let Some(call) = req.unknown_tagged_fields.get(&tag::SCRUB) {
-        let progress = allowed
-            .map_err(ErrorCode::from)
-            .and_then(|()| scrub(broker, call));
+        let progress = allowed.map_err(ErrorCode::from).and_then(|()| scrub(broker, call));
         let field = serde_json::to_vec(&progress.map_err(|it| it.code())).expect("it has no map");
-        response
-            .unknown_tagged_fields
-            .insert(tag::SCRUB, field.into());
+        response.unknown_tagged_fields.insert(tag::SCRUB, field.into());
     }
     response
 }
 
 fn scrub(broker: &Broker, call: &[u8]) -> Result<Progress, ErrorCode> {
     let call: Call = serde_json::from_slice(call).or(Err(ErrorCode::InvalidRequest))?;
-    let topic_id = broker
-        .image()
-        .topic(&call.topic)
-        .ok_or(ErrorCode::UnknownTopicOrPartition)?
-        .id;
+    let topic_id = broker.image().topic(&call.topic).ok_or(ErrorCode::UnknownTopicOrPartition)?.id;
     if call.begins {
         broker.services.scrub.request(topic_id);
     }
@@ -92,9 +84,7 @@ fn directory<'a>(broker: &'a Broker, path: &str) -> Option<&'a Arc<Directory>> {
     let is_meant =
         |known: &path::Path| path::absolute(known).is_ok_and(|known| known.as_os_str() == path);
     let directories = broker.partitions().directories();
-    directories
-        .iter()
-        .find(|directory| is_meant(directory.path()))
+    directories.iter().find(|directory| is_meant(directory.path()))
 }
 
 fn relocate(
@@ -123,13 +113,9 @@ fn relocate(
             size_bytes = partition.log().size(),
             "a move is refused, because the log directory has no room for the replica"
         );
-        return Err(Error::Partition(
-            storage::error::Error::no_room(to.path()).into(),
-        ));
+        return Err(Error::Partition(storage::error::Error::no_room(to.path()).into()));
     }
-    broker
-        .partitions()
-        .relocate(&partition, Arc::clone(to), clock::now);
+    broker.partitions().relocate(&partition, Arc::clone(to), clock::now);
     Ok(())
 }
 

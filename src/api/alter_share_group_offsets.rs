@@ -78,17 +78,13 @@ async fn alter(
     };
     let mut responses = Vec::with_capacity(req.topics.len());
     for topic in req.topics {
-        let topic_id = image
-            .topic(&topic.topic_name)
-            .map_or(Uuid::nil(), |it| it.id);
+        let topic_id = image.topic(&topic.topic_name).map_or(Uuid::nil(), |it| it.id);
         let allowed = ctx.access.topic(Operation::READ, &topic.topic_name);
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
             let key = Key::new(&group_id, topic_id, partition.partition_index);
-            let initial = Initial {
-                state_epoch: known.epoch,
-                start_offset: partition.start_offset,
-            };
+            let initial =
+                Initial { state_epoch: known.epoch, start_offset: partition.start_offset };
             let begun = match allowed {
                 Err(Forbidden(code)) => Err(code),
                 Ok(()) if topic_id.is_nil() => Err(ErrorCode::UnknownTopicOrPartition),
@@ -105,9 +101,9 @@ async fn alter(
                     indexes.insert(partition.partition_index);
                     response
                 }
-                Err(Refusal { code, message }) => response
-                    .with_error_code(code.code())
-                    .with_error_message(message),
+                Err(Refusal { code, message }) => {
+                    response.with_error_code(code.code()).with_error_message(message)
+                }
             });
         }
         responses.push(
@@ -133,9 +129,7 @@ pub(super) async fn empty_group(
     if !is_served(broker) {
         return Err(ErrorCode::UnsupportedVersion.into());
     }
-    ctx.access
-        .group(operation, group_id)
-        .map_err(ErrorCode::from)?;
+    ctx.access.group(operation, group_id).map_err(ErrorCode::from)?;
     if group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId.into());
     }
@@ -144,10 +138,9 @@ pub(super) async fn empty_group(
     match broker.groups().call_group(&group_id, states).await {
         Ok(known) if known.is_empty => Ok((group_id, known)),
         Ok(_) => Err(ErrorCode::NonEmptyGroup.into()),
-        Err(code @ ErrorCode::GroupIdNotFound) => Err(Refusal::new(
-            code,
-            format!("Group {group_id} is not a share group."),
-        )),
+        Err(code @ ErrorCode::GroupIdNotFound) => {
+            Err(Refusal::new(code, format!("Group {group_id} is not a share group.")))
+        }
         Err(code) => Err(code.into()),
     }
 }

@@ -57,11 +57,8 @@ pub(crate) fn handle(
 ) -> ApiVersionsResponse {
     let own = versions::served(ApiKey::ApiVersions);
     if !own.is_some_and(|range| range.contains(ctx.version)) {
-        return refusal(ErrorCode::UnsupportedVersion).with_api_keys(
-            own.map(|range| row(ApiKey::ApiVersions, range))
-                .into_iter()
-                .collect(),
-        );
+        return refusal(ErrorCode::UnsupportedVersion)
+            .with_api_keys(own.map(|range| row(ApiKey::ApiVersions, range)).into_iter().collect());
     }
     let named = [&req.client_software_name, &req.client_software_version];
     if CLIENT_SOFTWARE <= ctx.version && !named.into_iter().all(|name| is_well_formed(name)) {
@@ -82,16 +79,11 @@ pub(crate) fn handle(
         return response;
     }
     if *req.client_software_name == *program::NAME {
-        program::tell(
-            &mut response,
-            broker.link().own().map(|own| own.decisions().part()),
-        );
+        program::tell(&mut response, broker.link().own().map(|own| own.decisions().part()));
         program::tell_voters(&mut response, broker.image().voter_ids());
     }
     if ctx.node == Some(NodeClient::Multiplexer) {
-        response
-            .unknown_tagged_fields
-            .insert(tag::MULTIPLEXED, Bytes::new());
+        response.unknown_tagged_fields.insert(tag::MULTIPLEXED, Bytes::new());
     }
     let image = broker.image();
     // Its level is in the quorum's control records, and not among the metadata's features.

@@ -40,23 +40,15 @@ pub(crate) async fn handle(
                 let (topic_id, index) = (topic.topic_id, partition.partition_index);
                 let code = check(&image, id, topic_id, index);
                 if code.is_none() {
-                    places.push(Assignment {
-                        topic_id,
-                        index,
-                        directory: directory.id,
-                    });
+                    places.push(Assignment { topic_id, index, directory: directory.id });
                 }
                 PartitionData::default()
                     .with_partition_index(index)
                     .with_error_code(code.map_or(0, |code| code.code()))
             });
-            TopicData::default()
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions.collect())
+            TopicData::default().with_topic_id(topic.topic_id).with_partitions(partitions.collect())
         });
-        DirectoryData::default()
-            .with_id(directory.id)
-            .with_topics(topics.collect())
+        DirectoryData::default().with_id(directory.id).with_topics(topics.collect())
     });
     let directories = directories.collect();
     let assigned = controller.decisions().assign_directories(id, epoch, places);

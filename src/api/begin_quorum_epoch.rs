@@ -20,11 +20,7 @@ pub(crate) fn handle(
         Err(err) => return BeginQuorumEpochResponse::default().with_error_code(err.code().code()),
     };
     let leader = Leader::for_response(controller, ctx, sent.leader_id.0, sent.leader_epoch);
-    leader_response!(
-        BeginQuorumEpochResponse,
-        begin_quorum_epoch_response,
-        leader
-    )
+    leader_response!(BeginQuorumEpochResponse, begin_quorum_epoch_response, leader)
 }
 
 impl_response!(BeginQuorumEpochResponse, quota: exempt, errors: []);

@@ -72,9 +72,7 @@ async fn answer(
         wants_fence: req.want_fence,
         wants_shutdown: req.want_shut_down,
     };
-    let redirects = req
-        .unknown_tagged_fields
-        .contains_key(&tag::REDIRECTS_CLIENTS);
+    let redirects = req.unknown_tagged_fields.contains_key(&tag::REDIRECTS_CLIENTS);
     let status = controller.heartbeat(heartbeat, epoch, redirects).await?;
     let field = |tag| req.unknown_tagged_fields.get(&tag).map_or(&[][..], |it| it);
     let report = disks::Report::decode(field(tag::DISK_REPORT))
@@ -92,10 +90,7 @@ async fn answer(
 fn grant(controller: &ActiveController) -> Grant {
     let age = controller.decisions().confirmed();
     let age_ms = age.and_then(|it| i64::try_from(it.as_millis()).ok());
-    Grant {
-        offset: controller.image().offset,
-        age_ms: age_ms.unwrap_or(i64::MAX),
-    }
+    Grant { offset: controller.image().offset, age_ms: age_ms.unwrap_or(i64::MAX) }
 }
 
 impl_response!(BrokerHeartbeatResponse, quota: exempt, errors: []);

@@ -26,16 +26,9 @@ pub(crate) async fn handle(
         Ok(epoch) => BrokerRegistrationResponse::default().with_broker_epoch(epoch),
         Err(err) => {
             // While controllers elect, brokers look for the active one. Of duplicates the controller tells itself.
-            let is_told = [
-                ErrorCode::NotController,
-                ErrorCode::DuplicateBrokerRegistration,
-            ];
+            let is_told = [ErrorCode::NotController, ErrorCode::DuplicateBrokerRegistration];
             if !is_told.contains(&err.code()) {
-                warn!(
-                    broker,
-                    err = err.explained(),
-                    "refused to register a broker"
-                );
+                warn!(broker, err = err.explained(), "refused to register a broker");
             }
             BrokerRegistrationResponse::default().with_error_code(err.code().code())
         }

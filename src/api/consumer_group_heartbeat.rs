@@ -51,10 +51,7 @@ pub(crate) async fn handle(
     }
     let subscribes = req.subscribed_topic_names.is_some() || req.subscribed_topic_regex.is_some();
     let is_expression = |it: &str| !it.is_empty();
-    let compiles = req
-        .subscribed_topic_regex
-        .as_deref()
-        .is_some_and(is_expression);
+    let compiles = req.subscribed_topic_regex.as_deref().is_some_and(is_expression);
     let sent = ctx.sent(req);
     let ask = match compiles {
         false => ConsumerHeartbeat::new(sent),

@@ -42,10 +42,7 @@ async fn register(
         end_points: endpoints.collect(),
         features: features.collect(),
     };
-    Ok(controller
-        .decisions()
-        .register_controller(registration)
-        .await??)
+    Ok(controller.decisions().register_controller(registration).await??)
 }
 
 impl_response!(ControllerRegistrationResponse, quota: exempt, errors: []);

@@ -42,10 +42,7 @@ async fn create(
     }
     let wanted = req.creations.iter().map(acl).collect();
     let created = broker.controller()?.create_acls(wanted).await?;
-    Ok(created
-        .into_iter()
-        .map(|it| it.map_err(Error::from))
-        .collect())
+    Ok(created.into_iter().map(|it| it.map_err(Error::from)).collect())
 }
 
 fn acl(creation: &AclCreation) -> Acl {

@@ -54,16 +54,9 @@ pub(crate) async fn handle(
         known.map_or(0, |known| wanted.saturating_sub(known))
     });
     let wanted = once.iter().map(more_partitions).collect();
-    let grown = async {
-        broker
-            .controller()?
-            .create_partitions(wanted, req.validate_only)
-            .await
-    };
-    let grown = ctx
-        .within(req.timeout_ms, grown)
-        .await
-        .and_then(|grown| grown.map_err(Error::from));
+    let grown = async { broker.controller()?.create_partitions(wanted, req.validate_only).await };
+    let grown =
+        ctx.within(req.timeout_ms, grown).await.and_then(|grown| grown.map_err(Error::from));
     broker.catch_up(ctx, req.timeout_ms).await;
     let mut results: Vec<_> = match grown {
         Ok(outcomes) => once
@@ -71,10 +64,7 @@ pub(crate) async fn handle(
             .zip(outcomes)
             .map(|(topic, outcome)| result(topic.name, outcome.map_err(Error::from).as_ref().err()))
             .collect(),
-        Err(err) => once
-            .into_iter()
-            .map(|topic| result(topic.name, Some(&err)))
-            .collect(),
+        Err(err) => once.into_iter().map(|topic| result(topic.name, Some(&err))).collect(),
     };
     let err = Forbidden(ErrorCode::TopicAuthorizationFailed).into();
     let forbidden = forbidden.into_iter();
@@ -83,11 +73,7 @@ pub(crate) async fn handle(
     results.extend(throttled.map(|topic| result(topic.name, Some(&Error::Throttled))));
     results.extend(fixed);
     let duplicate = Refusal::invalid_request("Duplicate topic name.").into();
-    results.extend(
-        repeated
-            .into_iter()
-            .map(|name| result(name, Some(&duplicate))),
-    );
+    results.extend(repeated.into_iter().map(|name| result(name, Some(&duplicate))));
     CreatePartitionsResponse::default()
         .with_throttle_time_ms(limit.throttle_time_ms())
         .with_results(results)
@@ -99,11 +85,10 @@ fn more_partitions(topic: &CreatePartitionsTopic) -> MorePartitions {
     MorePartitions {
         topic: topic.name.to_string(),
         count: topic.count,
-        assignments: topic.assignments.as_ref().map(|all| {
-            all.iter()
-                .map(|assignment| brokers(&assignment.broker_ids))
-                .collect()
-        }),
+        assignments: topic
+            .assignments
+            .as_ref()
+            .map(|all| all.iter().map(|assignment| brokers(&assignment.broker_ids)).collect()),
     }
 }
 

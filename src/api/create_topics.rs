@@ -70,10 +70,7 @@ pub(crate) async fn handle(
                     Err(err) => refused(&topic.name, &err),
                 })
                 .collect(),
-            Err(err) => topics
-                .iter()
-                .map(|topic| refused(&topic.name, &err))
-                .collect(),
+            Err(err) => topics.iter().map(|topic| refused(&topic.name, &err)).collect(),
         };
     results.extend(forbidden.iter().map(|name| {
         let result = refused(name, &TOPIC.into());
@@ -86,12 +83,11 @@ pub(crate) async fn handle(
     );
     let throttled = throttled.iter();
     results.extend(throttled.map(|topic| refused(&topic.name, &Error::Throttled)));
-    results.extend(repeated.iter().map(|name| {
-        refused(
-            name,
-            &Refusal::invalid_request("Duplicate topic name.").into(),
-        )
-    }));
+    results.extend(
+        repeated
+            .iter()
+            .map(|name| refused(name, &Refusal::invalid_request("Duplicate topic name.").into())),
+    );
     CreateTopicsResponse::default()
         .with_throttle_time_ms(limit.throttle_time_ms())
         .with_topics(results)
@@ -124,15 +120,12 @@ async fn create(
         .into());
     }
     // The controllers' log is not a topic a client can have.
-    let (forbidden, allowed): (Vec<_>, Vec<_>) = topics
-        .iter()
-        .partition(|topic| &**topic.name == controller::metadata::log::TOPIC);
+    let (forbidden, allowed): (Vec<_>, Vec<_>) =
+        topics.iter().partition(|topic| &**topic.name == controller::metadata::log::TOPIC);
     debug_assert!(forbidden.len() <= 1, "repeated names have been set apart");
     let new = allowed.into_iter().map(new_topic).collect();
     let created = ctx
-        .within(timeout_ms, async {
-            broker.controller()?.create_topics(new, validate_only).await
-        })
+        .within(timeout_ms, async { broker.controller()?.create_topics(new, validate_only).await })
         .await??;
     broker.catch_up(ctx, timeout_ms).await;
     let mut created = created.into_iter();
@@ -173,12 +166,7 @@ pub(crate) fn new_topic(topic: &CreatableTopic) -> NewTopic {
         configs: topic
             .configs
             .iter()
-            .map(|config| {
-                (
-                    config.name.to_string(),
-                    config.value.as_deref().map(str::to_owned),
-                )
-            })
+            .map(|config| (config.name.to_string(), config.value.as_deref().map(str::to_owned)))
             .collect(),
     }
 }
@@ -205,18 +193,14 @@ fn described(
             .with_replication_factor(-1)
             .with_configs(None);
     }
-    let configs = broker
-        .config()
-        .describe_topic(&created.configs)
-        .into_iter()
-        .map(|config| {
-            CreatableTopicConfigs::default()
-                .with_name(config.name.into())
-                .with_value(config.value.map(StrBytes::from))
-                .with_read_only(config.is_read_only)
-                .with_config_source(config.source.code())
-                .with_is_sensitive(config.is_sensitive)
-        });
+    let configs = broker.config().describe_topic(&created.configs).into_iter().map(|config| {
+        CreatableTopicConfigs::default()
+            .with_name(config.name.into())
+            .with_value(config.value.map(StrBytes::from))
+            .with_read_only(config.is_read_only)
+            .with_config_source(config.source.code())
+            .with_is_sensitive(config.is_sensitive)
+    });
     result.with_configs(Some(configs.collect()))
 }
 

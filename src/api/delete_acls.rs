@@ -74,9 +74,7 @@ fn found(acls: &[Arc<Acl>]) -> DeleteAclsFilterResult {
             .with_operation(acl.operation.0)
             .with_permission_type(acl.permission.0)
     });
-    DeleteAclsFilterResult::default()
-        .with_error_message(None)
-        .with_matching_acls(acls.collect())
+    DeleteAclsFilterResult::default().with_error_message(None).with_matching_acls(acls.collect())
 }
 
 impl_response!(DeleteAclsResponse, quota: throttled, errors: [filter_results.error_code]);

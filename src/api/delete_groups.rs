@@ -39,10 +39,7 @@ pub(crate) async fn handle(
         }
         match broker.groups().partition_of(&group_id) {
             None => results.push(refused(&group_id, ErrorCode::NotCoordinator)),
-            Some(index) => by_partition
-                .entry(index)
-                .or_default()
-                .push(Arc::from(&**group_id)),
+            Some(index) => by_partition.entry(index).or_default().push(Arc::from(&**group_id)),
         }
     }
     for (index, mut group_ids) in by_partition {

@@ -92,9 +92,7 @@ async fn guarded_topics(
         if !broker.fixed_config().topic_allows(name, CHANGE) && !guarded.contains_key(name) {
             // A client without permission causes no read of the topic.
             let is_refused = !ctx.access.sees_topic(name)
-                || guards::refusal(broker, ctx, name, CHANGE, timeout_ms)
-                    .await
-                    .is_some();
+                || guards::refusal(broker, ctx, name, CHANGE, timeout_ms).await.is_some();
             guarded.insert(name.clone(), is_refused);
         }
     }
@@ -153,9 +151,7 @@ fn result(index: i32, outcome: Result<i64, Error>) -> DeleteRecordsPartitionResu
     let result = DeleteRecordsPartitionResult::default().with_partition_index(index);
     match outcome {
         Ok(low_watermark) => result.with_low_watermark(low_watermark),
-        Err(err) => result
-            .with_low_watermark(NO_WATERMARK)
-            .with_error_code(err.code().code()),
+        Err(err) => result.with_low_watermark(NO_WATERMARK).with_error_code(err.code().code()),
     }
 }
 

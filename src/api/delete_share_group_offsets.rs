@@ -51,19 +51,16 @@ async fn delete(
     let mut outcomes = BTreeMap::new();
     let mut responses = Vec::with_capacity(req.topics.len());
     for topic in req.topics {
-        let topic_id = image
-            .topic(&topic.topic_name)
-            .map_or(Uuid::nil(), |it| it.id);
+        let topic_id = image.topic(&topic.topic_name).map_or(Uuid::nil(), |it| it.id);
         let partitions = known.initialized.get(&topic_id);
         let allowed = ctx.access.topic(Operation::READ, &topic.topic_name);
         let unknown = ErrorCode::UnknownTopicOrPartition;
         let outcome = match (allowed, partitions) {
             (Err(Forbidden(code)), _) => Err(code.into()),
             (Ok(()), None) if topic_id.is_nil() => Err(unknown.into()),
-            (Ok(()), None) => Err(Refusal::new(
-                unknown,
-                "There is no offset information to delete.",
-            )),
+            (Ok(()), None) => {
+                Err(Refusal::new(unknown, "There is no offset information to delete."))
+            }
             (Ok(()), Some(indexes)) => {
                 let deleted = match outcomes.entry(topic_id) {
                     Entry::Occupied(known) => *known.get(),
@@ -78,19 +75,16 @@ async fn delete(
             DeleteShareGroupOffsetsResponseTopic::default().with_topic_name(topic.topic_name);
         responses.push(match outcome {
             Ok(()) => response.with_topic_id(topic_id),
-            Err(Refusal { code, message }) => response
-                .with_error_code(code.code())
-                .with_error_message(message),
+            Err(Refusal { code, message }) => {
+                response.with_error_code(code.code()).with_error_message(message)
+            }
         });
     }
     outcomes.retain(|_, outcome| outcome.is_ok());
     let forgotten: BTreeSet<Uuid> = outcomes.into_keys().collect();
     if !forgotten.is_empty() {
-        let changed = StatesChanged {
-            group_id: Arc::clone(&group_id),
-            begun: BTreeMap::new(),
-            forgotten,
-        };
+        let changed =
+            StatesChanged { group_id: Arc::clone(&group_id), begun: BTreeMap::new(), forgotten };
         broker.groups().call_group(&group_id, changed).await?;
     }
     Ok(responses)

@@ -25,9 +25,7 @@ pub(crate) async fn handle(
             partitions.push(result.with_error_code(code));
         }
         results.push(
-            DeleteStateResult::default()
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions),
+            DeleteStateResult::default().with_topic_id(topic.topic_id).with_partitions(partitions),
         );
     }
     DeleteShareGroupStateResponse::default().with_results(results)

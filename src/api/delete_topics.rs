@@ -61,9 +61,7 @@ pub(crate) async fn handle(
             _ => Error::TopicDeletionDisabled,
         };
         return response(
-            asked
-                .iter()
-                .map(|topic| result(topic.name.clone(), topic.topic_id, Err(&err))),
+            asked.iter().map(|topic| result(topic.name.clone(), topic.topic_id, Err(&err))),
         );
     }
 
@@ -105,29 +103,19 @@ pub(crate) async fn handle(
     let image = broker.image();
     let (targets, throttled) = limit.split(targets, |topic| topic.partition_count(&image));
     results.extend(
-        throttled
-            .into_iter()
-            .map(|topic| result(topic.name, topic.id, Err(&Error::Throttled))),
+        throttled.into_iter().map(|topic| result(topic.name, topic.id, Err(&Error::Throttled))),
     );
     let refs = targets.iter().map(Named::reference).collect();
     let was_active = broker.controller().is_ok();
-    let deleted = ctx
-        .within(req.timeout_ms, async {
-            broker.controller()?.delete_topics(refs).await
-        })
-        .await;
+    let deleted =
+        ctx.within(req.timeout_ms, async { broker.controller()?.delete_topics(refs).await }).await;
     broker.catch_up(ctx, req.timeout_ms).await;
     match deleted.and_then(|deleted| deleted.map_err(Error::from)) {
         Ok(outcomes) => {
             for (topic, outcome) in targets.into_iter().zip(outcomes) {
                 results.push(match outcome {
                     Ok(deleted) => {
-                        log(
-                            ctx,
-                            &deleted.name,
-                            deleted.id,
-                            "a client has deleted a topic",
-                        );
+                        log(ctx, &deleted.name, deleted.id, "a client has deleted a topic");
                         let name = TopicName(deleted.name.into());
                         result(Some(name), deleted.id, Ok(()))
                     }
@@ -137,11 +125,7 @@ pub(crate) async fn handle(
         }
         Err(err) => {
             // The proposal may have been made before the timeout, or before this controller lost the lead.
-            for topic in targets
-                .iter()
-                .filter(|_| was_active)
-                .filter_map(|it| it.find(&image))
-            {
+            for topic in targets.iter().filter(|_| was_active).filter_map(|it| it.find(&image)) {
                 log(
                     ctx,
                     &topic.name,
@@ -149,11 +133,8 @@ pub(crate) async fn handle(
                     "a client has asked to delete a topic, and the controllers have not confirmed it",
                 );
             }
-            results.extend(
-                targets
-                    .into_iter()
-                    .map(|topic| result(topic.name, topic.id, Err(&err))),
-            );
+            results
+                .extend(targets.into_iter().map(|topic| result(topic.name, topic.id, Err(&err))));
         }
     }
     response(results).with_throttle_time_ms(limit.throttle_time_ms())
@@ -186,47 +167,36 @@ impl Named {
         asked
             .into_iter()
             .filter(|topic| seen.insert((topic.name.clone(), topic.topic_id)))
-            .filter_map(
-                |DeleteTopicState {
-                     name, topic_id: id, ..
-                 }| {
-                    let known = name
-                        .as_ref()
-                        .and_then(|name| image.topic(name))
-                        .map(|topic| topic.id);
-                    let why = match &name {
-                        None if id.is_nil() => Some("Neither topic name nor id were specified."),
-                        Some(_) if !id.is_nil() => {
-                            Some("You may not specify both topic name and topic id.")
-                        }
-                        Some(name) if 1 < by_name[name] => Some("Duplicate topic name."),
-                        None if 1 < by_id[&id] => Some("Duplicate topic id."),
-                        Some(_) if known.is_some_and(|id| by_id.contains_key(&id)) => {
-                            Some("The provided topic name maps to an ID that was already supplied.")
-                        }
-                        // The same topic by its name: that one is answered for both.
-                        None if Self::is_named(image, id, &by_name) => return None,
-                        _ => None,
-                    };
-                    let id = match known {
-                        Some(known)
-                            if id.is_nil() && why.is_some() && by_id.contains_key(&known) =>
-                        {
-                            known
-                        }
-                        _ => id,
-                    };
-                    let refusal = why.map(Refusal::invalid_request);
-                    Some(Named { name, id, refusal })
-                },
-            )
+            .filter_map(|DeleteTopicState { name, topic_id: id, .. }| {
+                let known = name.as_ref().and_then(|name| image.topic(name)).map(|topic| topic.id);
+                let why = match &name {
+                    None if id.is_nil() => Some("Neither topic name nor id were specified."),
+                    Some(_) if !id.is_nil() => {
+                        Some("You may not specify both topic name and topic id.")
+                    }
+                    Some(name) if 1 < by_name[name] => Some("Duplicate topic name."),
+                    None if 1 < by_id[&id] => Some("Duplicate topic id."),
+                    Some(_) if known.is_some_and(|id| by_id.contains_key(&id)) => {
+                        Some("The provided topic name maps to an ID that was already supplied.")
+                    }
+                    // The same topic by its name: that one is answered for both.
+                    None if Self::is_named(image, id, &by_name) => return None,
+                    _ => None,
+                };
+                let id = match known {
+                    Some(known) if id.is_nil() && why.is_some() && by_id.contains_key(&known) => {
+                        known
+                    }
+                    _ => id,
+                };
+                let refusal = why.map(Refusal::invalid_request);
+                Some(Named { name, id, refusal })
+            })
             .collect()
     }
 
     fn is_named(image: &ClusterImage, id: Uuid, by_name: &HashMap<TopicName, usize>) -> bool {
-        image
-            .topic_by_id(id)
-            .is_some_and(|topic| by_name.keys().any(|name| **name == *topic.name))
+        image.topic_by_id(id).is_some_and(|topic| by_name.keys().any(|name| **name == *topic.name))
     }
 
     fn partition_count(&self, image: &ClusterImage) -> usize {
@@ -249,9 +219,7 @@ impl Named {
 }
 
 fn result(name: Option<TopicName>, id: Uuid, outcome: Result<(), &Error>) -> DeletableTopicResult {
-    let result = DeletableTopicResult::default()
-        .with_name(name)
-        .with_topic_id(id);
+    let result = DeletableTopicResult::default().with_name(name).with_topic_id(id);
     match outcome {
         Ok(()) => result,
         Err(err) => result

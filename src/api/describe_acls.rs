@@ -61,9 +61,7 @@ pub(crate) fn handle(
             .with_resource_name(name.to_string().into())
             .with_acls(acls.collect())
     });
-    DescribeAclsResponse::default()
-        .with_error_message(None)
-        .with_resources(resources.collect())
+    DescribeAclsResponse::default().with_error_message(None).with_resources(resources.collect())
 }
 
 impl_response!(DescribeAclsResponse, quota: throttled, errors: [error_code]);

@@ -34,10 +34,7 @@ pub(crate) fn handle(
     req: DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
     let allowed = ctx.access.cluster(Operation::DESCRIBE_CONFIGS);
-    let filter = match allowed
-        .map_err(Error::from)
-        .and_then(|()| Ok(filter(&req)?))
-    {
+    let filter = match allowed.map_err(Error::from).and_then(|()| Ok(filter(&req)?)) {
         Ok(filter) => filter,
         Err(err) => {
             return DescribeClientQuotasResponse::default()
@@ -76,10 +73,7 @@ fn filter(req: &DescribeClientQuotasRequest) -> Result<Filter, Refusal> {
                    clientId filter component.";
         return refuse(Reason::InvalidRequest, why.into());
     }
-    Ok(Filter {
-        parts,
-        strict: req.strict,
-    })
+    Ok(Filter { parts, strict: req.strict })
 }
 
 fn wanted(component: &ComponentData) -> Result<Match, Refusal> {
@@ -87,12 +81,10 @@ fn wanted(component: &ComponentData) -> Result<Match, Refusal> {
         (EXACT, Some(name)) => Ok(Match::Name(name.to_string())),
         (DEFAULT, None) => Ok(Match::Default),
         (ANY, None) => Ok(Match::Any),
-        (EXACT | DEFAULT | ANY, _) => Err(Refusal::invalid_request(
-            "Only a match of an exact name has a match string.",
-        )),
-        (other, _) => Err(Refusal::invalid_request(format!(
-            "Unknown match type {other}"
-        ))),
+        (EXACT | DEFAULT | ANY, _) => {
+            Err(Refusal::invalid_request("Only a match of an exact name has a match string."))
+        }
+        (other, _) => Err(Refusal::invalid_request(format!("Unknown match type {other}"))),
     }
 }
 
@@ -102,14 +94,10 @@ fn entry((entity, limits): (&QuotaEntity, &BTreeMap<String, f64>)) -> EntryData 
             .with_entity_type(kind.clone().into())
             .with_entity_name(name.clone().map(Into::into))
     });
-    let limits = limits.iter().map(|(key, limit)| {
-        ValueData::default()
-            .with_key(key.clone().into())
-            .with_value(*limit)
-    });
-    EntryData::default()
-        .with_entity(parts.collect())
-        .with_values(limits.collect())
+    let limits = limits
+        .iter()
+        .map(|(key, limit)| ValueData::default().with_key(key.clone().into()).with_value(*limit));
+    EntryData::default().with_entity(parts.collect()).with_values(limits.collect())
 }
 
 impl_response!(DescribeClientQuotasResponse, quota: throttled, errors: [error_code]);

@@ -48,10 +48,9 @@ pub(crate) async fn handle(
         (BROKERS, Role::Broker) | (CONTROLLERS, Role::Controller) => None,
         (BROKERS, Role::Controller) => mismatched("CONTROLLER", "BROKER"),
         (CONTROLLERS, Role::Broker) => mismatched("BROKER", "CONTROLLER"),
-        (other, _) => Some((
-            ErrorCode::UnsupportedEndpointType,
-            format!("Unsupported endpoint type {other}"),
-        )),
+        (other, _) => {
+            Some((ErrorCode::UnsupportedEndpointType, format!("Unsupported endpoint type {other}")))
+        }
     };
     if let Some((code, message)) = refused {
         return response

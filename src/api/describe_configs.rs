@@ -76,14 +76,7 @@ pub(crate) async fn handle(
             false => results_of(config.describe_topic(overrides)),
         };
         results.push(
-            match describe(
-                broker.node_id(),
-                &image,
-                &config,
-                ctx,
-                resource,
-                describe_topic,
-            ) {
+            match describe(broker.node_id(), &image, &config, ctx, resource, describe_topic) {
                 Ok(configs) => {
                     let mut result = result.with_configs(configs);
                     if !is_new {
@@ -187,12 +180,7 @@ fn describe(
     describe_topic: impl Fn(&BTreeMap<String, String>) -> Vec<DescribeConfigsResourceResult>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, Error> {
     let name = &*resource.resource_name;
-    config_resource::allow(
-        ctx,
-        Operation::DESCRIBE_CONFIGS,
-        resource.resource_type,
-        name,
-    )?;
+    config_resource::allow(ctx, Operation::DESCRIBE_CONFIGS, resource.resource_type, name)?;
     let none = BTreeMap::new();
     let overrides = |kind| image.config(kind, name).map_or(&none, |configs| &**configs);
     let entries = match resource.resource_type {
@@ -215,9 +203,7 @@ fn describe(
             return Ok(loggers::describe());
         }
         CLIENT_METRICS if name.is_empty() => {
-            return Err(invalid(
-                "Client metrics subscription name must not be empty",
-            ));
+            return Err(invalid("Client metrics subscription name must not be empty"));
         }
         CLIENT_METRICS => config.describe_client_metrics(overrides(ResourceKind::ClientMetrics)),
         GROUP if name.is_empty() => return Err(invalid("Group name must not be empty")),
@@ -230,12 +216,10 @@ fn describe(
 fn check_is_this_broker(node_id: i32, name: &str, expected: &str) -> Result<(), Error> {
     match name.parse::<i32>() {
         Ok(id) if id == node_id => Ok(()),
-        Ok(id) => Err(invalid(&format!(
-            "Unexpected broker id, expected {expected} but received {id}"
-        ))),
-        Err(_) => Err(invalid(&format!(
-            "Broker id must be an integer, but it is: {name}"
-        ))),
+        Ok(id) => {
+            Err(invalid(&format!("Unexpected broker id, expected {expected} but received {id}")))
+        }
+        Err(_) => Err(invalid(&format!("Broker id must be an integer, but it is: {name}"))),
     }
 }
 

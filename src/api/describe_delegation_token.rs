@@ -36,9 +36,7 @@ pub(crate) fn handle(
     let described = image.tokens().values();
     let described = described
         .filter(|token| {
-            owners
-                .as_ref()
-                .is_none_or(|owners| owners.iter().any(|owner| is_of(token, owner)))
+            owners.as_ref().is_none_or(|owners| owners.iter().any(|owner| is_of(token, owner)))
         })
         .filter(|token| is_seen(ctx, token))
         .map(|token| row(ctx, &tokens, token));

@@ -54,23 +54,14 @@ pub(crate) fn handle(
             .is_some_and(|indexes| indexes.contains(&replica.name.index)),
     };
     let (partitions, image) = (broker.partitions(), broker.image());
-    let current = partitions
-        .all()
-        .into_iter()
-        .map(|partition| Replica::current(&partition));
-    let future = partitions
-        .relocations()
-        .into_iter()
-        .map(|underway| Replica::future(&underway));
+    let current = partitions.all().into_iter().map(|partition| Replica::current(&partition));
+    let future = partitions.relocations().into_iter().map(|underway| Replica::future(&underway));
     let mut replicas: Vec<Replica> = current.chain(future).filter(is_asked).collect();
     replicas.sort_by(|a, b| (&a.name.topic, a.name.index).cmp(&(&b.name.topic, b.name.index)));
-    let results = partitions
-        .directories()
-        .iter()
-        .map(|directory| DescribeLogDirsResult {
-            is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),
-            ..describe(directory, &replicas)
-        });
+    let results = partitions.directories().iter().map(|directory| DescribeLogDirsResult {
+        is_cordoned: image.has_cordoned(broker.node_id(), directory.id()),
+        ..describe(directory, &replicas)
+    });
     let unusable = partitions.unusable().iter().map(|path| failed(path));
     DescribeLogDirsResponse {
         results: results.chain(unusable).collect(),
@@ -114,10 +105,7 @@ impl Replica {
 fn asked_for(topics: Vec<DescribableLogDirTopic>) -> HashMap<String, HashSet<i32>> {
     let mut asked: HashMap<String, HashSet<i32>> = HashMap::new();
     for topic in topics {
-        asked
-            .entry(topic.topic.to_string())
-            .or_default()
-            .extend(topic.partitions);
+        asked.entry(topic.topic.to_string()).or_default().extend(topic.partitions);
     }
     asked
 }
@@ -129,10 +117,7 @@ fn describe(directory: &Arc<Directory>, replicas: &[Replica]) -> DescribeLogDirs
     }
     let space = directory.known_space();
     let mut topics: Vec<DescribeLogDirsTopic> = Vec::new();
-    for replica in replicas
-        .iter()
-        .filter(|it| Arc::ptr_eq(&it.directory, directory))
-    {
+    for replica in replicas.iter().filter(|it| Arc::ptr_eq(&it.directory, directory)) {
         let partition = DescribeLogDirsPartition {
             partition_index: replica.name.index,
             partition_size: saturated(replica.size),

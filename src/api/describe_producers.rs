@@ -43,9 +43,7 @@ pub(crate) fn handle(
             result
         });
         let partitions = partitions.collect();
-        TopicResponse::default()
-            .with_name(topic.name)
-            .with_partitions(partitions)
+        TopicResponse::default().with_name(topic.name).with_partitions(partitions)
     });
     DescribeProducersResponse::default().with_topics(topics.collect())
 }
@@ -59,9 +57,7 @@ fn producers(
     let partition = broker.partition_for(ctx, Operation::READ, topic, index)?;
     partition.check_epoch_at(NOT_KNOWN, Source::AnyReplica)?;
     let log = partition.log();
-    let producers = log
-        .producers(ctx.now)
-        .map_err(|err| Error::Partition(err.into()))?;
+    let producers = log.producers(ctx.now).map_err(|err| Error::Partition(err.into()))?;
     let mut producers: Vec<_> = producers.iter().map(state).collect();
     producers.sort_by_key(|producer| producer.producer_id.0);
     Ok(producers)

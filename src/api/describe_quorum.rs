@@ -55,10 +55,7 @@ pub(crate) async fn handle(
     let response = DescribeQuorumResponse::default().with_error_message(Some("".into()));
     if !asks_for_it_alone {
         let topics = req.topics.into_iter().map(|topic| {
-            let refused = topic
-                .partitions
-                .iter()
-                .map(|asked| refused(asked.partition_index));
+            let refused = topic.partitions.iter().map(|asked| refused(asked.partition_index));
             TopicData::default()
                 .with_topic_name(topic.topic_name)
                 .with_partitions(refused.collect())
@@ -79,9 +76,8 @@ pub(crate) async fn handle(
     };
     let observers = broker.link().own().map(|it| it.observers().shown(ctx.now));
     let partition = partition(ctx, &quorum, &voters, observers.unwrap_or_default());
-    let topic = TopicData::default()
-        .with_topic_name(kraft::topic_name())
-        .with_partitions(vec![partition]);
+    let topic =
+        TopicData::default().with_topic_name(kraft::topic_name()).with_partitions(vec![partition]);
     let response = response.with_topics(vec![topic]);
     if ctx.version < ADDRESSES {
         return response;
@@ -100,11 +96,7 @@ fn partition(
         let has_directory = ADDRESSES <= ctx.version;
         ReplicaState::default()
             .with_replica_id(BrokerId(id))
-            .with_replica_directory_id(if has_directory {
-                progress.directory
-            } else {
-                Uuid::nil()
-            })
+            .with_replica_directory_id(if has_directory { progress.directory } else { Uuid::nil() })
             .with_log_end_offset(progress.end_offset)
             .with_last_fetch_timestamp(progress.fetched_at)
             .with_last_caught_up_timestamp(progress.caught_up_at.unwrap_or(-1))
@@ -126,13 +118,7 @@ fn partition(
         };
         let newest = by_fetch.filter(|it| by_raft.fetched_at < it.fetched_at);
         let directory = voter.directory;
-        state(
-            voter.id,
-            Observer {
-                directory,
-                ..newest.unwrap_or(by_raft)
-            },
-        )
+        state(voter.id, Observer { directory, ..newest.unwrap_or(by_raft) })
     });
     let voters = voters.collect();
     let observers = observers.into_iter().map(|(id, it)| state(id, it));
@@ -152,9 +138,7 @@ fn node(voter: VoterState) -> Node {
             .with_host(endpoint.host.into())
             .with_port(endpoint.port)
     });
-    Node::default()
-        .with_node_id(BrokerId(voter.id))
-        .with_listeners(listeners.collect())
+    Node::default().with_node_id(BrokerId(voter.id)).with_listeners(listeners.collect())
 }
 
 fn refused(index: i32) -> PartitionData {

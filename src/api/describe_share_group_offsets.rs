@@ -68,10 +68,7 @@ pub(crate) async fn handle(
             error_message: None,
         });
     }
-    DescribeShareGroupOffsetsResponse {
-        throttle_time_ms: 0,
-        groups,
-    }
+    DescribeShareGroupOffsetsResponse { throttle_time_ms: 0, groups }
 }
 
 /// The memory that the description of a group takes.
@@ -110,9 +107,7 @@ async fn describe(
         }
         Some(topics) => {
             for topic in topics {
-                let topic_id = image
-                    .topic(&topic.topic_name)
-                    .map_or(Uuid::nil(), |it| it.id);
+                let topic_id = image.topic(&topic.topic_name).map_or(Uuid::nil(), |it| it.id);
                 let indexes = topic.partitions.iter().copied().collect();
                 asked.insert(topic.topic_name.to_string(), (topic_id, indexes));
             }
@@ -125,12 +120,9 @@ async fn describe(
             continue;
         }
         let place = |index| TopicIdPartition { topic_id, index };
-        let extents = extents(
-            &broker.host,
-            indexes.iter().copied().map(place).collect(),
-            REQUEST_TIMEOUT,
-        )
-        .await;
+        let extents =
+            extents(&broker.host, indexes.iter().copied().map(place).collect(), REQUEST_TIMEOUT)
+                .await;
         let mut partitions = Vec::with_capacity(indexes.len());
         for partition_index in indexes {
             let key = Key::new(&group_id, topic_id, partition_index);
@@ -144,11 +136,7 @@ async fn describe(
                 ..OffsetOfPartition::default()
             });
         }
-        topics.push(OffsetsOfTopic {
-            topic_name: name.into(),
-            topic_id,
-            partitions,
-        });
+        topics.push(OffsetsOfTopic { topic_name: name.into(), topic_id, partitions });
     }
     Ok(topics)
 }

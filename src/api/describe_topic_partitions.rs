@@ -55,10 +55,7 @@ pub(crate) fn handle(
 }
 
 fn asked_for(req: &DescribeTopicPartitionsRequest) -> BTreeSet<StrBytes> {
-    req.topics
-        .iter()
-        .map(|topic| topic.name.0.clone())
-        .collect()
+    req.topics.iter().map(|topic| topic.name.0.clone()).collect()
 }
 
 fn page(
@@ -71,9 +68,7 @@ fn page(
 ) -> DescribeTopicPartitionsResponse {
     let mut response = DescribeTopicPartitionsResponse::default();
     let mut room = limit;
-    let first = start
-        .map(|start| start.topic_name.0.clone())
-        .unwrap_or_default();
+    let first = start.map(|start| start.topic_name.0.clone()).unwrap_or_default();
     for name in names.range(first..) {
         if room == 0 {
             response.next_cursor = Some(cursor(name, 0));
@@ -137,9 +132,7 @@ fn describe(
 }
 
 fn cursor(topic: &StrBytes, index: i32) -> Cursor {
-    Cursor::default()
-        .with_topic_name(TopicName(topic.clone()))
-        .with_partition_index(index)
+    Cursor::default().with_topic_name(TopicName(topic.clone())).with_partition_index(index)
 }
 
 /// A real broker claims every operation on a topic that is not there, and so do we.

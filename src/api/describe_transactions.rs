@@ -28,9 +28,7 @@ pub(crate) async fn handle(
             states.push(refused(again::REFUSED).with_transactional_id(transactional_id));
             continue;
         }
-        if let Err(forbidden) = ctx
-            .access
-            .transactional_id(Operation::DESCRIBE, &transactional_id)
+        if let Err(forbidden) = ctx.access.transactional_id(Operation::DESCRIBE, &transactional_id)
         {
             let refused = refused(forbidden.into());
             states.push(refused.with_transactional_id(transactional_id));

@@ -53,10 +53,7 @@ pub(crate) fn handle(
             DescribeUserScramCredentialsResult::default().with_user(user.to_owned().into());
         let refused = |code: ErrorCode, why: &str| {
             let message = format!("{why}: {user}");
-            result
-                .clone()
-                .with_error_code(code.code())
-                .with_error_message(Some(message.into()))
+            result.clone().with_error_code(code.code()).with_error_message(Some(message.into()))
         };
         if twice.contains(user) {
             let why =

@@ -67,9 +67,7 @@ fn describe(
     };
     Ok(broker.controller()?.with_reports(|image, reports| {
         let results = image.topics().map(|topic| described(image, reports, topic));
-        results
-            .filter(|it| !it.partition_result.is_empty() && is_wanted(&it.topic))
-            .collect()
+        results.filter(|it| !it.partition_result.is_empty() && is_wanted(&it.topic)).collect()
     })?)
 }
 
@@ -90,9 +88,7 @@ async fn elect(
 ) -> Result<Vec<ReplicaElectionResult>, Error> {
     ctx.access.cluster(Operation::ALTER)?;
     let named = req.unknown_tagged_fields.get(&tag::UNCLEAN_ELECTION);
-    let named = named
-        .and_then(|it| it.first_chunk())
-        .map(|it| i32::from_be_bytes(*it));
+    let named = named.and_then(|it| it.first_chunk()).map(|it| i32::from_be_bytes(*it));
     let (election, replica) = match req.election_type {
         0 => (Election::Preferred, None),
         1 => (Election::Unclean, None),
@@ -103,17 +99,9 @@ async fn elect(
         }
     };
     let targets = req.topic_partitions.as_ref().map(|topics| {
-        topics
-            .iter()
-            .map(|topic| (topic.topic.to_string(), topic.partitions.clone()))
-            .collect()
+        topics.iter().map(|topic| (topic.topic.to_string(), topic.partitions.clone())).collect()
     });
-    let elected = async {
-        broker
-            .controller()?
-            .run_elections(election, targets, replica)
-            .await
-    };
+    let elected = async { broker.controller()?.run_elections(election, targets, replica).await };
     let elected = ctx.within(req.timeout_ms, elected).await??;
     Ok(elected.into_iter().map(result).collect())
 }
@@ -137,10 +125,7 @@ fn partition(index: i32, err: Option<&Error>) -> PartitionResult {
 
 fn refused(ctx: &Context, req: &ElectLeadersRequest, err: &Error) -> ElectLeadersResponse {
     let topics = req.topic_partitions.iter().flatten().map(|topic| {
-        let partitions = topic
-            .partitions
-            .iter()
-            .map(|&index| partition(index, Some(err)));
+        let partitions = topic.partitions.iter().map(|&index| partition(index, Some(err)));
         ReplicaElectionResult::default()
             .with_topic(topic.topic.clone())
             .with_partition_result(partitions.collect())

@@ -41,9 +41,7 @@ pub(crate) async fn handle(broker: &Broker, ctx: &Context, req: EndTxnRequest) -
     if ctx.version < BUMPS {
         return response;
     }
-    response
-        .with_producer_id(ProducerId(producer.id))
-        .with_producer_epoch(producer.epoch)
+    response.with_producer_id(ProducerId(producer.id)).with_producer_epoch(producer.epoch)
 }
 
 async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<Producer, ErrorCode> {
@@ -59,11 +57,7 @@ async fn end(broker: &Broker, ctx: &Context, req: &EndTxnRequest) -> Result<Prod
             bumps: BUMPS <= ctx.version,
             new_id,
         };
-        match broker
-            .transactions()
-            .call(&transactional_id, request)
-            .await?
-        {
+        match broker.transactions().call(&transactional_id, request).await? {
             Response::Producer(producer) => return Ok(producer),
             Response::NeedsId if new_id.is_none() => {
                 let id = broker.next_producer_id().await;

@@ -131,10 +131,7 @@ enum Progress {
 pub(crate) fn start(broker: &Arc<Broker>, ctx: &Context, req: FetchRequest) -> Fetched {
     let mut max_wait = Duration::from_millis(u64::try_from(req.max_wait_ms).unwrap_or(0));
     let limits = Limits::of(broker, ctx, &req);
-    let reader = Reader {
-        isolation: limits.isolation,
-        follower: limits.follower,
-    };
+    let reader = Reader { isolation: limits.isolation, follower: limits.follower };
     let mut plan = match plan(broker, ctx, req, reader) {
         Ok(plan) => plan,
         Err(refusal) => return Fetched::Ready(Response::refused(refusal)),
@@ -178,10 +175,7 @@ pub(crate) fn is_from_follower(version: i16, req: &FetchRequest) -> bool {
 /// The id and the epoch of the broker that sends the request. `None` for a consumer.
 fn replica(version: i16, req: &FetchRequest) -> Option<(i32, i64)> {
     let (id, epoch) = match version {
-        REPLICA_STATE.. => (
-            req.replica_state.replica_id,
-            req.replica_state.replica_epoch,
-        ),
+        REPLICA_STATE.. => (req.replica_state.replica_id, req.replica_state.replica_epoch),
         _ => (req.replica_id, -1),
     };
     (0 <= id.0).then_some((id.0, epoch))
@@ -216,10 +210,7 @@ fn plan(
         })
     });
     let forgotten = req.forgotten_topics_data.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|index| key(&topic.topic, topic.topic_id, *index))
+        topic.partitions.iter().map(|index| key(&topic.topic, topic.topic_id, *index))
     });
     let count = req.topics.iter().map(|topic| topic.partitions.len()).sum();
     let mut request = fetch_sessions::Request {
@@ -231,9 +222,7 @@ fn plan(
         forgotten: forgotten.collect(),
     };
     request.positions.extend(positions);
-    broker
-        .fetch_sessions
-        .plan(request, ctx.now, random_session_id)
+    broker.fetch_sessions.plan(request, ctx.now, random_session_id)
 }
 
 /// A number from 1 to `i32::MAX`.
@@ -257,9 +246,7 @@ fn find_topic(
     let partitions = broker.partitions();
     if version < TOPIC_IDS {
         readable.check(&key.topic)?;
-        return partitions
-            .topic(&key.topic)
-            .ok_or(Error::UnknownTopicOrPartition);
+        return partitions.topic(&key.topic).ok_or(Error::UnknownTopicOrPartition);
     }
     match partitions.topic_by_id(key.topic_id) {
         Some(topic) => {
@@ -324,9 +311,7 @@ impl Waiting {
                 true => self.deadline,
                 false => self.deadline.min(Instant::now() + TICK),
             };
-            let is_woken = tokio::time::timeout_at(until.into(), &mut woken)
-                .await
-                .is_ok();
+            let is_woken = tokio::time::timeout_at(until.into(), &mut woken).await.is_ok();
             let must_yield = !self.held.is_empty() && self.broker.budget.is_contended(self.held);
             if must_yield || !is_woken && until == self.deadline {
                 return false;
@@ -354,9 +339,7 @@ impl Waiting {
         }
         let mut changed = self.plan.changed();
         changed.retain(|entry| {
-            let known = self
-                .reads
-                .binary_search_by_key(&entry.order, |read| read.entry.order);
+            let known = self.reads.binary_search_by_key(&entry.order, |read| read.entry.order);
             known.map(|at| self.reads[at].is_listening = false).is_err()
         });
         self.add(changed);
@@ -366,13 +349,8 @@ impl Waiting {
 
     /// After each wake-up, reads all partitions again.
     async fn wait_without_session(&mut self) {
-        producer_state::load(
-            &self.broker,
-            self.limits.is_node,
-            self.partitions(),
-            self.limits.now,
-        )
-        .await;
+        producer_state::load(&self.broker, self.limits.is_node, self.partitions(), self.limits.now)
+            .await;
         let waiter = Arc::new(Waiter::default());
         let listening: Vec<_> = self
             .partitions()
@@ -422,8 +400,7 @@ impl Waiting {
 
     /// Whether the last stable offsets are known without a disk read.
     fn knows_producers(&self) -> bool {
-        self.partitions()
-            .all(|partition| partition.home().log.knows_producers())
+        self.partitions().all(|partition| partition.home().log.knows_producers())
     }
 
     /// Whether the response can be sent without a disk read.
@@ -445,9 +422,7 @@ impl Waiting {
             // A range that is only unchecked needs no turn at the disk.
             let is_resident = slice.resident();
             if !(is_resident && slice.is_checked()) {
-                cold.entry(disk.filter(|_| !is_resident))
-                    .or_default()
-                    .push(slice);
+                cold.entry(disk.filter(|_| !is_resident)).or_default().push(slice);
             }
         }
         for (disk, slices) in cold {
@@ -476,9 +451,8 @@ impl Waiting {
         let mut reads = std::mem::take(&mut self.reads);
         let by_topic =
             reads.chunk_by_mut(|read, next| read.entry.key.has_topic_of(&next.entry.key));
-        let topics: Vec<_> = by_topic
-            .map(|reads| self.topic_response(reads, &mut slices))
-            .collect();
+        let topics: Vec<_> =
+            by_topic.map(|reads| self.topic_response(reads, &mut slices)).collect();
         let response = FetchResponse {
             throttle_time_ms: throttling
                 .as_ref()
@@ -491,11 +465,7 @@ impl Waiting {
             responses: topics,
             ..FetchResponse::default()
         };
-        Response {
-            response,
-            slices,
-            throttling,
-        }
+        Response { response, slices, throttling }
     }
 
     /// The approximate size of the response, for the quota.
@@ -520,11 +490,7 @@ impl Waiting {
             session_id,
             ..FetchResponse::default()
         };
-        Response {
-            response,
-            slices: Vec::new(),
-            throttling: Some(throttling),
-        }
+        Response { response, slices: Vec::new(), throttling: Some(throttling) }
     }
 
     /// Records each partition's status in the session, and drops the partitions that an incremental response leaves out.
@@ -543,28 +509,23 @@ impl Waiting {
     ) -> FetchableTopicResponse {
         let inline_max = self.broker.config().sendfile_min_bytes;
         let partitions = reads.iter_mut().map(|read| {
-            read.response(inline_max, &self.limits, slices)
-                .unwrap_or_else(|err| {
-                    let (partition, SessionEntry { key, position, .. }) =
-                        (read.partition.as_deref(), &read.entry);
-                    let err = match partition {
-                        Some(partition) if !self.limits.is_repair => err.unless_repaired(partition),
-                        _ => err,
-                    };
-                    if err.is_ours() && !self.limits.is_repair {
-                        log_failure(&self.broker, partition, key, position.offset, &err);
-                    }
-                    error_response(key.index, &err, self.version, partition)
-                })
+            read.response(inline_max, &self.limits, slices).unwrap_or_else(|err| {
+                let (partition, SessionEntry { key, position, .. }) =
+                    (read.partition.as_deref(), &read.entry);
+                let err = match partition {
+                    Some(partition) if !self.limits.is_repair => err.unless_repaired(partition),
+                    _ => err,
+                };
+                if err.is_ours() && !self.limits.is_repair {
+                    log_failure(&self.broker, partition, key, position.offset, &err);
+                }
+                error_response(key.index, &err, self.version, partition)
+            })
         });
         let partitions: Vec<_> = partitions.collect();
         self.count(reads, &partitions);
         let key = &reads[0].entry.key;
-        FetchableTopicResponse {
-            topic: key.topic.0.clone(),
-            topic_id: key.topic_id,
-            partitions,
-        }
+        FetchableTopicResponse { topic: key.topic.0.clone(), topic_id: key.topic_id, partitions }
     }
 
     /// Adds the responses for partitions of one topic to the metrics. Partitions that were not found do not count.
@@ -643,14 +604,7 @@ impl Response {
             fetch_sessions::Refusal::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
             fetch_sessions::Refusal::TopicIds => ErrorCode::FetchSessionTopicIdError,
         };
-        let response = FetchResponse {
-            error_code: code.code(),
-            ..FetchResponse::default()
-        };
-        Self {
-            response,
-            slices: Vec::new(),
-            throttling: None,
-        }
+        let response = FetchResponse { error_code: code.code(), ..FetchResponse::default() };
+        Self { response, slices: Vec::new(), throttling: None }
     }
 }

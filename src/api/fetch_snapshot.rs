@@ -73,9 +73,7 @@ fn partition_response(
         Ok(Some((_, size))) if size <= position => refused(ErrorCode::PositionOutOfRange),
         Ok(Some((bytes, size))) => data
             .with_snapshot_id(
-                SnapshotId::default()
-                    .with_end_offset(id.end_offset)
-                    .with_epoch(id.epoch),
+                SnapshotId::default().with_end_offset(id.end_offset).with_epoch(id.epoch),
             )
             .with_size(i64::try_from(size).unwrap_or(i64::MAX))
             .with_position(requested.position)

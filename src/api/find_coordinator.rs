@@ -60,9 +60,9 @@ pub(crate) async fn handle(
 fn single(found: Coordinator) -> FindCoordinatorResponse {
     let message = match ErrorCode::try_from_code(found.error_code) {
         None => Some(StrBytes::from_static_str("NONE")),
-        Some(ErrorCode::CoordinatorNotAvailable) => Some(StrBytes::from_static_str(
-            "The coordinator is not available.",
-        )),
+        Some(ErrorCode::CoordinatorNotAvailable) => {
+            Some(StrBytes::from_static_str("The coordinator is not available."))
+        }
         Some(_) => found.error_message,
     };
     FindCoordinatorResponse::default()
@@ -141,11 +141,7 @@ fn leader(
     let partition = image.partition(topic_of(key_type)?, index?)?;
     let leader = image.brokers.get(&partition.leader)?;
     let endpoint = leader.endpoint(&ctx.listener)?;
-    Some((
-        leader.id,
-        broker.advertised_host(ctx, endpoint),
-        endpoint.port,
-    ))
+    Some((leader.id, broker.advertised_host(ctx, endpoint), endpoint.port))
 }
 
 /// Share groups' state is kept by `group:topic id:partition`, the id in Kafka's form of 22 characters.

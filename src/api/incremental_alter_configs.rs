@@ -56,11 +56,7 @@ pub(crate) fn change(resource: &AlterConfigsResource) -> Change<'_, Vec<Operatio
     Change {
         kind: resource.resource_type,
         name: &resource.resource_name,
-        configs: resource
-            .configs
-            .iter()
-            .map(|config| (&*config.name, value(config)))
-            .collect(),
+        configs: resource.configs.iter().map(|config| (&*config.name, value(config))).collect(),
         wanted: resource.configs.iter().map(operation).collect(),
     }
 }

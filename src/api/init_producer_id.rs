@@ -68,10 +68,7 @@ pub(crate) async fn handle(
 fn tell(broker: &Broker, ctx: &Context, transactional_id: &str, outcome: &Result<Producer, Error>) {
     let (peer, client_id) = (ctx.peer, ctx.client_id.as_deref());
     match outcome {
-        Ok(Producer {
-            id: producer_id,
-            epoch: producer_epoch,
-        }) => info!(
+        Ok(Producer { id: producer_id, epoch: producer_epoch }) => info!(
             ?transactional_id,
             producer_id, producer_epoch, %peer, client_id,
             "initialized a producer; producers with earlier epochs are fenced"
@@ -101,9 +98,7 @@ async fn init(
     }
     let is_known = req.producer_id.0 != NO_ID;
     if is_known != (req.producer_epoch != NO_EPOCH) {
-        return Err(Error::InvalidRequest(
-            "a producer id and an epoch belong together",
-        ));
+        return Err(Error::InvalidRequest("a producer id and an epoch belong together"));
     }
     let Some(transactional_id) = &req.transactional_id else {
         let id = broker.next_producer_id().await?;

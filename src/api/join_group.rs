@@ -24,14 +24,11 @@ pub(crate) async fn handle(
     let group_id = req.group_id.clone();
     let member_id = req.member_id.clone();
     let ask = ctx.sent(req);
-    let mut response = match broker
-        .call_group_for(ctx, Operation::READ, &group_id, ask)
-        .await
-    {
+    let mut response = match broker.call_group_for(ctx, Operation::READ, &group_id, ask).await {
         Ok(response) => response,
-        Err(code) => JoinGroupResponse::default()
-            .with_member_id(member_id)
-            .with_error_code(code.code()),
+        Err(code) => {
+            JoinGroupResponse::default().with_member_id(member_id).with_error_code(code.code())
+        }
     };
     let has_protocol = response.error_code == 0;
     response.protocol_name = response.protocol_name.filter(|_| has_protocol);

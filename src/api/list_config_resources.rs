@@ -44,16 +44,11 @@ pub(crate) fn handle(
             .with_error_code(ErrorCode::UnsupportedVersion.code());
     }
     let image = broker.image();
-    let resources = KINDS
-        .iter()
-        .filter(|kind| asked.contains(*kind))
-        .flat_map(|&kind| {
-            names(&image, kind).into_iter().map(move |name| {
-                ConfigResource::default()
-                    .with_resource_type(kind)
-                    .with_resource_name(name.into())
-            })
-        });
+    let resources = KINDS.iter().filter(|kind| asked.contains(*kind)).flat_map(|&kind| {
+        names(&image, kind).into_iter().map(move |name| {
+            ConfigResource::default().with_resource_type(kind).with_resource_name(name.into())
+        })
+    });
     ListConfigResourcesResponse::default().with_config_resources(resources.collect())
 }
 

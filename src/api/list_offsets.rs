@@ -103,11 +103,7 @@ pub(crate) async fn handle(
     let mut local: BTreeMap<Option<usize>, Vec<Lookup>> = BTreeMap::new();
     let mut remote = Vec::new();
     let mut topics = Vec::with_capacity(req.topics.len());
-    for topic in req
-        .topics
-        .into_iter()
-        .filter(|it| !it.partitions.is_empty())
-    {
+    for topic in req.topics.into_iter().filter(|it| !it.partitions.is_empty()) {
         let hosted = broker.partitions().topic(&topic.name);
         let seen = seen.entry(topic.name.clone()).or_default();
         seen.reserve(topic.partitions.len());
@@ -141,9 +137,7 @@ pub(crate) async fn handle(
             partitions.push(respond(ctx.version, index, found));
         }
         topics.push(
-            ListOffsetsTopicResponse::default()
-                .with_name(topic.name)
-                .with_partitions(partitions),
+            ListOffsetsTopicResponse::default().with_name(topic.name).with_partitions(partitions),
         );
         yield_if_due().await;
     }
@@ -287,16 +281,8 @@ impl Lookup {
     }
 
     fn at(&self, offset: i64) -> TimestampOffset {
-        let leader_epoch = self
-            .partition
-            .log()
-            .epoch_at(offset)
-            .or(Some(self.leader_epoch));
-        TimestampOffset {
-            timestamp: -1,
-            offset,
-            leader_epoch,
-        }
+        let leader_epoch = self.partition.log().epoch_at(offset).or(Some(self.leader_epoch));
+        TimestampOffset { timestamp: -1, offset, leader_epoch }
     }
 
     /// A record that the client cannot read yet has not been found.
@@ -332,10 +318,7 @@ fn respond(version: i16, index: i32, found: Found) -> ListOffsetsPartitionRespon
                 _ => -1,
             }),
         Ok(None) => response.with_timestamp(-1).with_offset(-1),
-        Err(err) => response
-            .with_error_code(err.code().code())
-            .with_timestamp(-1)
-            .with_offset(-1),
+        Err(err) => response.with_error_code(err.code().code()).with_timestamp(-1).with_offset(-1),
     }
 }
 

@@ -33,18 +33,15 @@ pub(crate) fn handle(
     }
     let image = broker.image();
     let topics = match &req.topics {
-        None => image
-            .topics()
-            .filter_map(|topic| ongoing(topic, topic.partitions.keys()))
-            .collect(),
+        None => {
+            image.topics().filter_map(|topic| ongoing(topic, topic.partitions.keys())).collect()
+        }
         Some(asked) => asked
             .iter()
             .filter_map(|asked| ongoing(image.topic(&asked.name)?, &asked.partition_indexes))
             .collect(),
     };
-    ListPartitionReassignmentsResponse::default()
-        .with_error_message(None)
-        .with_topics(topics)
+    ListPartitionReassignmentsResponse::default().with_error_message(None).with_topics(topics)
 }
 
 fn ongoing<'a>(
@@ -63,11 +60,7 @@ fn ongoing<'a>(
         return None;
     }
     let name = TopicName(StrBytes::from(topic.name.to_string()));
-    Some(
-        OngoingTopicReassignment::default()
-            .with_name(name)
-            .with_partitions(partitions),
-    )
+    Some(OngoingTopicReassignment::default().with_name(name).with_partitions(partitions))
 }
 
 fn describe(index: i32, partition: &PartitionInfo) -> OngoingPartitionReassignment {

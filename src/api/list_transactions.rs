@@ -68,9 +68,7 @@ pub(crate) async fn handle(
         }
     }
     listed.retain(|one| ctx.access.sees_transactional_id(&one.transactional_id));
-    response
-        .with_unknown_state_filters(unknown)
-        .with_transaction_states(listed)
+    response.with_unknown_state_filters(unknown).with_transaction_states(listed)
 }
 
 /// `None` if there is no such state; nothing is ever in the last two.

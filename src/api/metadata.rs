@@ -69,10 +69,8 @@ pub(crate) async fn handle(
                 topics.push(match found {
                     Ok(topic) => describe(&image, ctx, topic),
                     Err(Error::UnknownTopicOrPartition) if creates && asked.name.is_some() => {
-                        let name = asked
-                            .name
-                            .as_ref()
-                            .map_or_else(String::new, |it| it.to_string());
+                        let name =
+                            asked.name.as_ref().map_or_else(String::new, |it| it.to_string());
                         let err = match ctx.access.create_topic(&name) {
                             Ok(()) => {
                                 missing.push(name);
@@ -92,9 +90,7 @@ pub(crate) async fn handle(
                 image = broker.applied_image();
                 describe_again(&mut topics, &image, ctx);
             }
-            activity
-                .iter()
-                .for_each(|it| record_unavailable(it, &topics));
+            activity.iter().for_each(|it| record_unavailable(it, &topics));
             topics
         }
         _ => image
@@ -146,10 +142,7 @@ fn describe_again(topics: &mut [MetadataResponseTopic], image: &ClusterImage, ct
 fn record_unavailable(activity: &Activity, topics: &[MetadataResponseTopic]) {
     const RECORDED_MAX: usize = 3;
     let errors = topics.iter().filter_map(|topic| {
-        let of_partitions = topic
-            .partitions
-            .iter()
-            .map(|it| (it.partition_index, it.error_code));
+        let of_partitions = topic.partitions.iter().map(|it| (it.partition_index, it.error_code));
         let mut codes = [(-1, topic.error_code)].into_iter().chain(of_partitions);
         let (index, code) = codes.find(|(_, code)| *code != 0)?;
         Some((topic.name.as_ref()?, index, ErrorCode::try_from_code(code)?))
@@ -186,9 +179,7 @@ fn refuse_all(req: MetadataRequest, err: &Error) -> MetadataResponse {
             .with_name(Some(asked.name.unwrap_or_default()))
             .with_topic_id(asked.topic_id)
     });
-    MetadataResponse::default()
-        .with_topics(topics.collect())
-        .with_error_code(err.code().code())
+    MetadataResponse::default().with_topics(topics.collect()).with_error_code(err.code().code())
 }
 
 fn find<'a>(
@@ -282,9 +273,7 @@ fn describe_partition(
 fn refuse(asked: MetadataRequestTopic, err: &Error) -> MetadataResponseTopic {
     // Of a topic that was not found by its id, not even the name that was sent is repeated.
     let name = asked.name.filter(|_| !matches!(err, Error::UnknownTopicId));
-    let is_internal = name
-        .as_ref()
-        .is_some_and(|name| topic_name::is_internal(name));
+    let is_internal = name.as_ref().is_some_and(|name| topic_name::is_internal(name));
     MetadataResponseTopic::default()
         .with_error_code(err.code().code())
         .with_name(name)

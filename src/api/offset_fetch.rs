@@ -68,10 +68,8 @@ pub(crate) async fn handle(
 /// A consumer names its partitions when it starts to read them.
 fn note_start(broker: &Broker, ctx: &Context, group_id: &str, response: &OffsetFetchResponseGroup) {
     let image = broker.image();
-    let topics = response
-        .topics
-        .iter()
-        .filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
+    let topics =
+        response.topics.iter().filter_map(|it| Some((image.topic(&it.name)?, &it.partitions)));
     let offsets = topics.flat_map(|(topic, partitions)| {
         let known = partitions
             .iter()
@@ -128,9 +126,7 @@ fn as_single(
             .with_name(topic.name)
             .with_partitions(partitions.collect())
     });
-    OffsetFetchResponse::default()
-        .with_topics(topics.collect())
-        .with_error_code(group.error_code)
+    OffsetFetchResponse::default().with_topics(topics.collect()).with_error_code(group.error_code)
 }
 
 async fn fetch(
@@ -182,10 +178,7 @@ async fn fetch(
         Some(topics) => too_often(topics, is_new, size_max, &mut named.room),
         None => Vec::new(),
     };
-    let fetch = FetchOffsets {
-        group,
-        require_stable,
-    };
+    let fetch = FetchOffsets { group, require_stable };
     match fetch_current(broker, &group_id, fetch).await {
         Ok(mut answer) => {
             if asks_for_all {
@@ -219,10 +212,8 @@ async fn fetch_current(
 ) -> Result<OffsetFetchResponseGroup, ErrorCode> {
     let groups = broker.groups();
     if broker.may_be_replaced() {
-        let leader = groups
-            .leader_of(group_id)
-            .filter(Leader::is_local)
-            .ok_or(ErrorCode::NotCoordinator)?;
+        let leader =
+            groups.leader_of(group_id).filter(Leader::is_local).ok_or(ErrorCode::NotCoordinator)?;
         leader.confirm().await.or(Err(ErrorCode::NotCoordinator))?;
     }
     groups.call_group(group_id, request).await
@@ -293,9 +284,5 @@ fn error_codes(response: &OffsetFetchResponse, each: &mut dyn FnMut(i16)) {
         each(response.error_code);
     }
     error_codes!(response, each, [topics.partitions.error_code]);
-    error_codes!(
-        response,
-        each,
-        [groups.error_code, groups.topics.partitions.error_code]
-    );
+    error_codes!(response, each, [groups.error_code, groups.topics.partitions.error_code]);
 }

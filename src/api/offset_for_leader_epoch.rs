@@ -56,11 +56,7 @@ pub(crate) async fn handle(
         fields.extend(purge.map(|it| (tag::PURGES, it.encode())));
     }
     if let Some(log) = wanted(tag::PRODUCER_STATE) {
-        fields.extend(
-            producer_snapshot(log, ctx.now)
-                .await
-                .map(|it| (tag::PRODUCER_STATE, it)),
-        );
+        fields.extend(producer_snapshot(log, ctx.now).await.map(|it| (tag::PRODUCER_STATE, it)));
     }
     let topics = req.topics.into_iter().map(|topic| {
         let allowed = match is_broker {
@@ -80,9 +76,7 @@ pub(crate) async fn handle(
                 result(asked, end)
             })
             .collect();
-        OffsetForLeaderTopicResult::default()
-            .with_topic(topic.topic)
-            .with_partitions(partitions)
+        OffsetForLeaderTopicResult::default().with_topic(topic.topic).with_partitions(partitions)
     });
     OffsetForLeaderEpochResponse::default()
         .with_topics(topics.collect())
@@ -91,12 +85,7 @@ pub(crate) async fn handle(
 
 fn first_log(broker: &Broker, req: &OffsetForLeaderEpochRequest) -> Option<Arc<Log>> {
     let topic = req.topics.first()?;
-    Some(
-        broker
-            .partition(&topic.topic, topic.partitions.first()?.partition)
-            .ok()?
-            .log(),
-    )
+    Some(broker.partition(&topic.topic, topic.partitions.first()?.partition).ok()?.log())
 }
 
 /// Loading the producer state may wait for the disk.

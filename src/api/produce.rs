@@ -201,12 +201,7 @@ pub(crate) fn start(
         };
         let batches = topic.partition_data.into_iter();
         let batches = batches.map(|data| Batch::new(data, &found, acks));
-        TopicData {
-            batches: batches.collect(),
-            found,
-            id: topic.topic_id,
-            name: topic.name,
-        }
+        TopicData { batches: batches.collect(), found, id: topic.topic_id, name: topic.name }
     });
     let timeout = Duration::from_millis(u64::try_from(req.timeout_ms).unwrap_or(0));
     let mut request = Request {
@@ -229,10 +224,7 @@ pub(crate) fn start(
     {
         return request.append(broker, activity);
     }
-    Produced::Preparing(Preparing {
-        request,
-        verification,
-    })
+    Produced::Preparing(Preparing { request, verification })
 }
 
 impl Request {
@@ -267,10 +259,7 @@ impl Request {
                 }
                 match partition.announce(&header, bumps, now) {
                     Ok(guard) => {
-                        *origin = Origin::Transaction {
-                            standing: guard,
-                            bumps,
-                        };
+                        *origin = Origin::Transaction { standing: guard, bumps };
                         if let VerificationGuard::Verified { .. } = guard {
                             let name = Arc::clone(&partition.name().topic);
                             unverified.entry(name).or_default().insert(batch.index);
@@ -363,11 +352,7 @@ impl Request {
                     }
                 }
             }
-            TopicWrites {
-                writes,
-                id: topic.id,
-                name: topic.name,
-            }
+            TopicWrites { writes, id: topic.id, name: topic.name }
         });
         let topics: Vec<TopicWrites> = topics.collect();
 
@@ -392,9 +377,7 @@ impl Request {
             version: self.version,
             listener: self.listener,
         };
-        let is_committed = waiting
-            .writes()
-            .all(|write| write.is_committed(awaits_replicas));
+        let is_committed = waiting.writes().all(|write| write.is_committed(awaits_replicas));
         if !is_committed {
             waiting.flushes =
                 GroupCommit::begin(waiting.writes().filter_map(PartitionWrite::appended));
@@ -606,12 +589,7 @@ impl PartitionWrite {
             Err(error) => {
                 let partition = topic.and_then(|it| it.get(index).ok());
                 order.note_refusal(partition.as_deref(), &batch.records, &error, now);
-                return Self {
-                    index,
-                    partition: None,
-                    size: 0,
-                    outcome: Err(error),
-                };
+                return Self { index, partition: None, size: 0, outcome: Err(error) };
             }
         };
         let skipped = Err(Error::Nonsense("the batch has not been judged"));
@@ -625,22 +603,13 @@ impl PartitionWrite {
             let append = |checks| partition.append(&admitted, checks, acks == Acks::All, now);
             let appended = order.append((&partition, origin), admitted.batch.header(), append)?;
             let timestamp = admitted.batch.header().max_timestamp;
-            broker
-                .services
-                .history
-                .expired
-                .note(&partition, timestamp, now);
+            broker.services.history.expired.note(&partition, timestamp, now);
             Ok(appended)
         });
         if let Err(err) = &appended {
             order.note_refusal(Some(&partition), &batch.records, err, now);
         }
-        Self {
-            index,
-            outcome: appended,
-            size: batch.records.len(),
-            partition: Some(partition),
-        }
+        Self { index, outcome: appended, size: batch.records.len(), partition: Some(partition) }
     }
 
     fn is_committed(&self, replicated: bool) -> bool {
@@ -697,15 +666,8 @@ mod tests {
             E::NetworkException,
         ];
         for code in retriable {
-            assert_eq!(
-                verification_error(code).code(),
-                E::NotEnoughReplicas,
-                "{code:?}"
-            );
+            assert_eq!(verification_error(code).code(), E::NotEnoughReplicas, "{code:?}");
         }
-        assert_eq!(
-            verification_error(E::InvalidTxnState).code(),
-            E::InvalidTxnState
-        );
+        assert_eq!(verification_error(E::InvalidTxnState).code(), E::InvalidTxnState);
     }
 }

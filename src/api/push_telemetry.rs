@@ -41,10 +41,7 @@ async fn receive(
     activity: Option<&Activity>,
     req: PushTelemetryRequest,
 ) -> Result<(), ErrorCode> {
-    let (config, telemetry) = (
-        broker.fixed_config().telemetry(),
-        &broker.services.telemetry,
-    );
+    let (config, telemetry) = (broker.fixed_config().telemetry(), &broker.services.telemetry);
     let (principal, id) = (ctx.principal.as_str(), req.client_instance_id);
     if !config.is_enabled {
         return Err(ErrorCode::UnsupportedVersion);

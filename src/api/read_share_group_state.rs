@@ -32,11 +32,7 @@ pub(crate) async fn handle(
             let key = states.key(topic.topic_id, partition.partition);
             let asked = match is_again && !room.is_left() {
                 true => Err(again::REFUSED),
-                false => {
-                    states
-                        .call(Request::Read(key, partition.leader_epoch))
-                        .await
-                }
+                false => states.call(Request::Read(key, partition.leader_epoch)).await,
             };
             let result = PartitionResult::default().with_partition(partition.partition);
             let result = match asked {
@@ -62,9 +58,7 @@ pub(crate) async fn handle(
             partitions.push(result);
         }
         results.push(
-            ReadStateResult::default()
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions),
+            ReadStateResult::default().with_topic_id(topic.topic_id).with_partitions(partitions),
         );
     }
     ReadShareGroupStateResponse::default().with_results(results)

@@ -42,16 +42,10 @@ pub(crate) async fn handle(
                     error_code: ErrorCode::UnknownServerError.code(),
                     ..result
                 },
-                Err(code) => SummaryOfPartition {
-                    error_code: code.code(),
-                    ..result
-                },
+                Err(code) => SummaryOfPartition { error_code: code.code(), ..result },
             });
         }
-        results.push(SummaryOfTopic {
-            topic_id: topic.topic_id,
-            partitions,
-        });
+        results.push(SummaryOfTopic { topic_id: topic.topic_id, partitions });
     }
     ReadShareGroupStateSummaryResponse { results }
 }

@@ -39,20 +39,13 @@ pub(crate) async fn handle(
 
 async fn remove(controller: &ActiveController, req: RemoveRaftVoterRequest) -> Result<(), Error> {
     let (id, directory) = (req.voter_id, req.voter_directory_id);
-    kraft::check_change(
-        controller,
-        "Remove",
-        req.cluster_id.as_ref(),
-        (id, directory),
-    )?;
+    kraft::check_change(controller, "Remove", req.cluster_id.as_ref(), (id, directory))?;
     Ok(controller.decisions().remove_voter(id, directory).await??)
 }
 
 fn refused(err: &Error) -> RemoveRaftVoterResponse {
     let (code, message) = kraft::refusal(err);
-    RemoveRaftVoterResponse::default()
-        .with_error_code(code)
-        .with_error_message(message)
+    RemoveRaftVoterResponse::default().with_error_code(code).with_error_message(message)
 }
 
 impl_response!(RemoveRaftVoterResponse, quota: throttled, errors: [error_code]);

@@ -14,9 +14,7 @@ pub(crate) async fn handle(
     let answer = RenewDelegationTokenResponse::default();
     match renew(broker, ctx, &req).await {
         Ok(expires_at) => answer.with_expiry_timestamp_ms(expires_at),
-        Err(code) => answer
-            .with_error_code(code.code())
-            .with_expiry_timestamp_ms(-1),
+        Err(code) => answer.with_error_code(code.code()).with_expiry_timestamp_ms(-1),
     }
 }
 

@@ -33,17 +33,14 @@ pub(crate) async fn handle(
                 body: response.into_body(),
             }
         }
-        Err(code) => SchemaRegistryResponse {
-            error_code: code.code(),
-            ..SchemaRegistryResponse::default()
-        },
+        Err(code) => {
+            SchemaRegistryResponse { error_code: code.code(), ..SchemaRegistryResponse::default() }
+        }
     }
 }
 
 fn call(req: SchemaRegistryRequest) -> Option<Call> {
-    let mut http = http::Request::builder()
-        .method(req.method.as_str())
-        .uri(req.target.as_str());
+    let mut http = http::Request::builder().method(req.method.as_str()).uri(req.target.as_str());
     if let Some(accept) = &req.accept {
         http = http.header(header::ACCEPT, accept.as_str());
     }

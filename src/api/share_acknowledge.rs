@@ -48,10 +48,8 @@ pub(crate) async fn handle(
         Ok(leaves) => leaves,
         Err(refusal) => return refused(code_of(refusal)),
     };
-    let allowed = Allowed {
-        knows_renewals: RENEWALS <= ctx.version,
-        has_renewals: req.is_renew_ack,
-    };
+    let allowed =
+        Allowed { knows_renewals: RENEWALS <= ctx.version, has_renewals: req.is_renew_ack };
     let mut responses: Vec<ShareAcknowledgeTopicResponse> = Vec::new();
     let mut leaders = Vec::new();
     for (place, outcome) in acknowledge(broker, ctx, &member, &req.topics, allowed).await {

@@ -90,12 +90,7 @@ pub(crate) async fn handle(
         Ok(member) => member,
         Err(code) => return refused(code),
     };
-    let limits = [
-        req.max_bytes,
-        req.min_bytes,
-        req.max_records,
-        req.max_wait_ms,
-    ];
+    let limits = [req.max_bytes, req.min_bytes, req.max_records, req.max_wait_ms];
     if req.is_renew_ack && limits != [0; 4] {
         return refused(ErrorCode::InvalidRequest);
     }
@@ -111,10 +106,8 @@ pub(crate) async fn handle(
             return refused(code_of(refusal));
         }
     };
-    let allowed = Allowed {
-        knows_renewals: RENEWALS <= ctx.version,
-        has_renewals: req.is_renew_ack,
-    };
+    let allowed =
+        Allowed { knows_renewals: RENEWALS <= ctx.version, has_renewals: req.is_renew_ack };
     let acknowledged = acknowledge(broker, ctx, &member, &req.topics, allowed).await;
     let mut answer = Answer::default();
     for (place, outcome) in acknowledged {
@@ -145,10 +138,7 @@ pub(super) fn member(
     match (group_id, member_id) {
         (Some(group_id), Some(id)) if is_member_id(id) => {
             ctx.access.group(Operation::READ, group_id)?;
-            Ok(Member {
-                group_id: Arc::from(group_id),
-                id: Arc::from(id),
-            })
+            Ok(Member { group_id: Arc::from(group_id), id: Arc::from(id) })
         }
         _ => Err(ErrorCode::InvalidRequest),
     }
@@ -173,14 +163,7 @@ fn plan(
     let acknowledges = partitions.any(|partition| !partition.acknowledgement_batches.is_empty());
     let mut sessions = broker.shares().sessions();
     let from = SocketAddr::new(ctx.peer, ctx.port);
-    sessions.fetch(
-        member,
-        from,
-        req.share_session_epoch,
-        added,
-        forgotten,
-        acknowledges,
-    )
+    sessions.fetch(member, from, req.share_session_epoch, added, forgotten, acknowledges)
 }
 
 pub(super) fn code_of(refusal: Refusal) -> ErrorCode {
@@ -207,10 +190,8 @@ pub(super) async fn acknowledge(
             if partition.acknowledgement_batches.is_empty() {
                 continue;
             }
-            let place = TopicIdPartition {
-                topic_id: topic.topic_id,
-                index: partition.partition_index,
-            };
+            let place =
+                TopicIdPartition { topic_id: topic.topic_id, index: partition.partition_index };
             let answers = acknowledgement::read(&partition.acknowledgement_batches, allowed);
             let answers = answers.map_err(|_| Error::Share(ErrorCode::InvalidRequest));
             let stored = answers.and_then(|answers| {
@@ -357,18 +338,14 @@ async fn fetch(
 }
 
 /// The field's default names broker 0. franz-go would fetch the partition from there until its leader changes.
-pub(super) const NO_HINT: LeaderIdAndEpoch = LeaderIdAndEpoch {
-    leader_id: -1,
-    leader_epoch: -1,
-};
+pub(super) const NO_HINT: LeaderIdAndEpoch = LeaderIdAndEpoch { leader_id: -1, leader_epoch: -1 };
 
 /// Who leads instead, if that is why a partition is refused.
 pub(super) fn leader(err: &Error) -> Option<LeaderIdAndEpoch> {
     match err {
-        Error::Partition(PartitionError::NotLeader { leader, epoch }) => Some(LeaderIdAndEpoch {
-            leader_id: *leader,
-            leader_epoch: *epoch,
-        }),
+        Error::Partition(PartitionError::NotLeader { leader, epoch }) => {
+            Some(LeaderIdAndEpoch { leader_id: *leader, leader_epoch: *epoch })
+        }
         _ => None,
     }
 }
@@ -384,12 +361,10 @@ struct Answer {
 
 impl Answer {
     fn partition(&mut self, place: TopicIdPartition) -> &mut PartitionData {
-        self.partitions
-            .entry(place)
-            .or_insert_with(|| PartitionData {
-                partition_index: place.index,
-                ..PartitionData::default()
-            })
+        self.partitions.entry(place).or_insert_with(|| PartitionData {
+            partition_index: place.index,
+            ..PartitionData::default()
+        })
     }
 
     fn add_delivery(&mut self, place: TopicIdPartition, delivery: Delivery) {
@@ -434,11 +409,7 @@ impl Answer {
             node_endpoints,
             ..ShareFetchResponse::default()
         };
-        Acquired {
-            response,
-            slices: self.slices,
-            encoded: None,
-        }
+        Acquired { response, slices: self.slices, encoded: None }
     }
 }
 
@@ -473,9 +444,7 @@ impl Response for Acquired {
     }
 
     fn into_frame(self, header: &Header) -> Result<Frame, EncodeError> {
-        let encoded = self
-            .encoded
-            .map_or_else(|| self.response.encode(header), Ok)?;
+        let encoded = self.encoded.map_or_else(|| self.response.encode(header), Ok)?;
         Ok((encoded, self.slices))
     }
 }

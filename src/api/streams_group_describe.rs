@@ -52,10 +52,7 @@ pub(crate) async fn handle(
             group.topology_description_status = NOT_STORED;
         }
     }
-    StreamsGroupDescribeResponse {
-        throttle_time_ms: 0,
-        groups,
-    }
+    StreamsGroupDescribeResponse { throttle_time_ms: 0, groups }
 }
 
 /// May the client know of all topics that the application uses?

@@ -57,10 +57,7 @@ pub(crate) async fn handle(
     let sent = ctx.sent(req);
     match broker.groups().call_group(&group_id, sent).await {
         Ok(Heartbeat { response, missing }) if missing.is_empty() => response,
-        Ok(Heartbeat {
-            mut response,
-            missing,
-        }) => {
+        Ok(Heartbeat { mut response, missing }) => {
             let failures = create(broker, ctx, missing).await;
             if failures.is_empty() {
                 // They are there now.
@@ -94,10 +91,7 @@ fn refused(code: ErrorCode, why: Option<String>) -> StreamsGroupHeartbeatRespons
 
 fn check_names(topology: &StreamsGroupTopologyValue) -> Result<(), String> {
     let names: BTreeSet<&str> = topics(topology).collect();
-    let internal = names
-        .iter()
-        .copied()
-        .filter(|it| topic_name::is_internal(it));
+    let internal = names.iter().copied().filter(|it| topic_name::is_internal(it));
     let internal: Vec<&str> = internal.collect();
     if !internal.is_empty() {
         let names = internal.join(", ");
@@ -105,16 +99,11 @@ fn check_names(topology: &StreamsGroupTopologyValue) -> Result<(), String> {
             "Use of Kafka internal topics {names} in a Kafka Streams topology is prohibited."
         ));
     }
-    let invalid = names
-        .into_iter()
-        .filter(|it| topic_name::check(it).is_err());
+    let invalid = names.into_iter().filter(|it| topic_name::check(it).is_err());
     let invalid: Vec<&str> = invalid.collect();
     match invalid.is_empty() {
         true => Ok(()),
-        false => Err(format!(
-            "Topic names {} are not valid topic names.",
-            invalid.join(", ")
-        )),
+        false => Err(format!("Topic names {} are not valid topic names.", invalid.join(", "))),
     }
 }
 
@@ -125,10 +114,7 @@ async fn create(broker: &Broker, ctx: &Context, topics: Vec<NewTopic>) -> Vec<St
     let mut failures = Vec::new();
     if !forbidden.is_empty() {
         let names: Vec<&str> = forbidden.iter().map(|topic| &*topic.name).collect();
-        failures.push(format!(
-            "Unauthorized to CREATE on topics {}.",
-            names.join(", ")
-        ));
+        failures.push(format!("Unauthorized to CREATE on topics {}.", names.join(", ")));
     }
     if allowed.is_empty() {
         return failures;

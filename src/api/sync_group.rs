@@ -26,10 +26,7 @@ pub(crate) async fn handle(
     }
     let group_id = req.group_id.clone();
     let ask = ctx.sent(req);
-    match broker
-        .call_group_for(ctx, Operation::READ, &group_id, ask)
-        .await
-    {
+    match broker.call_group_for(ctx, Operation::READ, &group_id, ask).await {
         Ok(response) => response,
         // Clients do not expect the code here. A rebalance does not outlast its coordinator, so the member must join again.
         Err(ErrorCode::CoordinatorLoadInProgress) => {

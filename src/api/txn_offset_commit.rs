@@ -52,9 +52,7 @@ pub(crate) async fn handle(
         TOPIC_IDS.. => By::Id,
         _ => By::Name,
     };
-    let may_write = ctx
-        .access
-        .transactional_id(Operation::WRITE, &req.transactional_id);
+    let may_write = ctx.access.transactional_id(Operation::WRITE, &req.transactional_id);
     let allowed = may_write.and_then(|()| ctx.access.group(Operation::READ, &req.group_id));
     if let Err(forbidden) = allowed {
         let named = asked.iter().map(Named::new).collect();

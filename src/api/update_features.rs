@@ -53,19 +53,14 @@ pub(crate) async fn handle(
 
 async fn update(broker: &Broker, ctx: &Context, req: &UpdateFeaturesRequest) -> Result<(), Error> {
     ctx.access.cluster(Operation::ALTER)?;
-    let updates: Result<Vec<Update>, Refusal> = req
-        .feature_updates
-        .iter()
-        .map(|update| understood(ctx, update))
-        .collect();
+    let updates: Result<Vec<Update>, Refusal> =
+        req.feature_updates.iter().map(|update| understood(ctx, update)).collect();
     let updates = updates.map_err(failed)?;
     let updated = async {
         let controller = broker.controller()?;
         controller.update_features(updates, req.validate_only).await
     };
-    ctx.within(req.timeout_ms, updated)
-        .await??
-        .map_err(|refusal| failed(refusal).into())
+    ctx.within(req.timeout_ms, updated).await??.map_err(|refusal| failed(refusal).into())
 }
 
 fn understood(ctx: &Context, update: &FeatureUpdateKey) -> Result<Update, Refusal> {
@@ -82,11 +77,7 @@ fn understood(ctx: &Context, update: &FeatureUpdateKey) -> Result<Update, Refusa
             return Err(Refusal::new(Reason::InvalidUpdateVersion, why));
         }
     };
-    Ok(Update {
-        feature: update.feature.to_string(),
-        level: update.max_version_level,
-        direction,
-    })
+    Ok(Update { feature: update.feature.to_string(), level: update.max_version_level, direction })
 }
 
 fn failed(refusal: Refusal) -> Refusal {

@@ -40,10 +40,7 @@ pub(crate) async fn handle(
 
 async fn update(controller: &ActiveController, req: &UpdateRaftVoterRequest) -> Result<(), Error> {
     kraft::check_cluster_id(controller, req.cluster_id.as_ref())?;
-    match req
-        .current_leader_epoch
-        .cmp(&controller.decisions().quorum().epoch)
-    {
+    match req.current_leader_epoch.cmp(&controller.decisions().quorum().epoch) {
         Ordering::Less => return Err(partition::Error::FencedLeaderEpoch.into()),
         Ordering::Greater => return Err(partition::Error::UnknownLeaderEpoch.into()),
         Ordering::Equal => (),
@@ -53,9 +50,7 @@ async fn update(controller: &ActiveController, req: &UpdateRaftVoterRequest) -> 
     let range = &req.k_raft_version_feature;
     let (min, max) = (range.min_supported_version, range.max_supported_version);
     if min < 0 || max < min {
-        return Err(Error::InvalidRequest(
-            "the range of kraft.version is invalid",
-        ));
+        return Err(Error::InvalidRequest("the range of kraft.version is invalid"));
     }
     let listeners = req.listeners.iter().map(|it| (&it.name, &it.host, it.port));
     let voter = NewVoter {

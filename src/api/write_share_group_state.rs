@@ -35,9 +35,7 @@ pub(crate) async fn handle(
             partitions.push(result.with_error_code(code));
         }
         results.push(
-            WriteStateResult::default()
-                .with_topic_id(topic.topic_id)
-                .with_partitions(partitions),
+            WriteStateResult::default().with_topic_id(topic.topic_id).with_partitions(partitions),
         );
     }
     WriteShareGroupStateResponse::default().with_results(results)

@@ -62,11 +62,9 @@ pub(crate) async fn handle(
                 // A real broker trips over what is no epoch.
                 let outcome = match written {
                     _ if allowed.is_err() => Err(Error::Forbidden(CLUSTER)),
-                    Marker {
-                        producer_id: 0..,
-                        producer_epoch: 0..,
-                        ..
-                    } => markers::append(broker.groups(), &topic.name, index, &written),
+                    Marker { producer_id: 0.., producer_epoch: 0.., .. } => {
+                        markers::append(broker.groups(), &topic.name, index, &written)
+                    }
                     _ => Err(Error::Nonsense("a marker without an epoch")),
                 };
                 outcomes.push((index, outcome));
@@ -82,10 +80,7 @@ pub(crate) async fn handle(
     let deadline = ctx.received_at + broker.config().groups.offsets_commit_timeout;
     let outcomes = writes.iter().flat_map(|it| &it.outcomes);
     let appends = outcomes.filter_map(|(_, outcome)| {
-        outcome
-            .as_ref()
-            .ok()
-            .map(|(partition, appended)| (partition, appended))
+        outcome.as_ref().ok().map(|(partition, appended)| (partition, appended))
     });
     let flushes = GroupCommit::begin(appends);
     flushes.wait().await;
@@ -178,9 +173,7 @@ mod tests {
             ("listeners", "PLAINTEXT://127.0.0.1:0"),
             ("sordini.metrics.listener", ""),
         ]);
-        let running = crate::start(config.expect("a configuration"))
-            .await
-            .expect("a broker");
+        let running = crate::start(config.expect("a configuration")).await.expect("a broker");
         let turns = Arc::new(AtomicUsize::new(0));
         let others = tokio::spawn({
             let turns = Arc::clone(&turns);
@@ -208,17 +201,10 @@ mod tests {
             role: crate::request::Role::Broker,
             is_relayed: false,
         };
-        let topic = WritableTxnMarkerTopic {
-            name: "nope".into(),
-            partition_indexes: (0..COUNT).collect(),
-        };
-        let marker = WritableTxnMarker {
-            topics: vec![topic],
-            ..WritableTxnMarker::default()
-        };
-        let request = WriteTxnMarkersRequest {
-            markers: vec![marker],
-        };
+        let topic =
+            WritableTxnMarkerTopic { name: "nope".into(), partition_indexes: (0..COUNT).collect() };
+        let marker = WritableTxnMarker { topics: vec![topic], ..WritableTxnMarker::default() };
+        let request = WriteTxnMarkersRequest { markers: vec![marker] };
         let before = turns.load(Relaxed);
         let answer = handle(running.broker(), &ctx, request).await;
         let turns = turns.load(Relaxed) - before;

@@ -25,11 +25,7 @@ impl Identity {
     }
 
     pub(crate) fn of(principal: Principal) -> Self {
-        Self {
-            principal,
-            by_token: false,
-            expires_at: None,
-        }
+        Self { principal, by_token: false, expires_at: None }
     }
 }
 
@@ -54,12 +50,9 @@ impl Accounts<'_> {
                     iterations: u32::try_from(record.iterations).unwrap_or_default(),
                 })
             }
-            Self::Own(Some(OwnLogin::Scram {
-                hash: own,
-                user: known,
-                password,
-                ..
-            })) if (*own, known.as_str()) == (hash, user) => {
+            Self::Own(Some(OwnLogin::Scram { hash: own, user: known, password, .. }))
+                if (*own, known.as_str()) == (hash, user) =>
+            {
                 Some(Credential::salted_by_name(hash, user, Some(password)))
             }
             Self::Own(_) => None,
@@ -102,11 +95,7 @@ impl Accounts<'_> {
         // Many clusters have the id from an example. The id of a directory is random, and no client learns it before its login.
         let first_broker = image.brokers.values().next();
         let directory = first_broker.and_then(|broker| broker.log_dirs.iter().min());
-        let secret = format!(
-            "{}{}",
-            image.cluster_id,
-            directory.copied().unwrap_or_default()
-        );
+        let secret = format!("{}{}", image.cluster_id, directory.copied().unwrap_or_default());
         let mut accounts = image.credentials().iter();
         let usual = accounts.find(|((_, code), _)| *code == hash.code());
         let iterations = usual.and_then(|(_, account)| u32::try_from(account.iterations).ok());

@@ -201,12 +201,7 @@ impl Budget {
         // A release subtracts and then reads this bit. So either it sees the bit and admits, or `admit` here sees its bytes.
         self.waiting.fetch_or(class.bit(), SeqCst);
         self.admit(&mut queues);
-        Err(Turn {
-            budget: Arc::clone(self),
-            class,
-            id,
-            grant: receiver,
-        })
+        Err(Turn { budget: Arc::clone(self), class, id, grant: receiver })
     }
 
     /// Does a request wait that memory of these classes could serve?
@@ -254,20 +249,13 @@ impl Budget {
 
     /// Adds `size` to what the class holds, if the sum is at most `max` or the class holds nothing.
     fn take(&self, class: Class, size: usize, max: usize) -> bool {
-        let add = |held: usize| {
-            held.checked_add(size)
-                .filter(|sum| *sum <= max || held == 0)
-        };
+        let add = |held: usize| held.checked_add(size).filter(|sum| *sum <= max || held == 0);
         let held = &self.held[class as usize];
         held.fetch_update(SeqCst, SeqCst, add).is_ok()
     }
 
     fn grant(self: &Arc<Self>, class: Class, size: usize) -> Grant {
-        Grant {
-            budget: Arc::clone(self),
-            class,
-            size,
-        }
+        Grant { budget: Arc::clone(self), class, size }
     }
 
     fn share(&self, class: Class) -> usize {
@@ -332,11 +320,7 @@ impl Held {
 
 impl<'a> FromIterator<&'a Grant> for Held {
     fn from_iter<I: IntoIterator<Item = &'a Grant>>(grants: I) -> Held {
-        Held(
-            grants
-                .into_iter()
-                .fold(0, |bits, grant| bits | grant.class.bit()),
-        )
+        Held(grants.into_iter().fold(0, |bits, grant| bits | grant.class.bit()))
     }
 }
 
@@ -413,9 +397,7 @@ impl Pace {
 }
 
 fn default_size(memory: Option<usize>) -> usize {
-    memory.map_or(DEFAULT_MAX, |bytes| {
-        DEFAULT_MAX.min(bytes / DEFAULT_DIVISOR)
-    })
+    memory.map_or(DEFAULT_MAX, |bytes| DEFAULT_MAX.min(bytes / DEFAULT_DIVISOR))
 }
 
 #[cfg(test)]

@@ -142,10 +142,7 @@ impl Default for Cleaner {
                 stopped: false,
                 seen: Seen::default(),
             }),
-            owed: Mutex::new(Owed {
-                bytes: 0.0,
-                at: now,
-            }),
+            owed: Mutex::new(Owed { bytes: 0.0, at: now }),
         }
     }
 }
@@ -240,9 +237,7 @@ impl Cleaner {
             if home.directory.is_offline()
                 || home.directory.is_hung()
                 || self.leaves_alone(&place, repairs)
-                || moving
-                    .iter()
-                    .any(|moving| Arc::ptr_eq(moving.partition(), &partition))
+                || moving.iter().any(|moving| Arc::ptr_eq(moving.partition(), &partition))
             {
                 continue;
             }
@@ -268,23 +263,14 @@ impl Cleaner {
             }
             // One segment is copied at a time, and a disk that is low removes the replaced ones at once.
             let copy_max = (dirty.clean_bytes + dirty.dirty_bytes).min(config.segment_bytes.into());
-            let copy_bytes = self
-                .state()
-                .room_needed
-                .get(&place)
-                .map_or(0, |it| copy_max.min(*it));
+            let copy_bytes = self.state().room_needed.get(&place).map_or(0, |it| copy_max.min(*it));
             if !has_room(&home, copy_bytes) {
                 if !self.state().without_room.contains(&place) {
                     warn!(target: LOG, log = place.name, copy_bytes, "compaction waits until the disk has room for its copy");
                 }
                 without_room.insert(place);
             } else if dirtiest.as_ref().is_none_or(dirtier) {
-                dirtiest = Some(Job {
-                    place,
-                    partition,
-                    home,
-                    dirty,
-                });
+                dirtiest = Some(Job { place, partition, home, dirty });
             }
         }
         let mut state = self.state();
@@ -302,11 +288,7 @@ impl Cleaner {
 
     fn leaves_alone(&self, place: &Place, repairs: u64) -> bool {
         let mut state = self.state();
-        if state
-            .uncleanable
-            .get(place)
-            .is_some_and(|(_, before)| *before != repairs)
-        {
+        if state.uncleanable.get(place).is_some_and(|(_, before)| *before != repairs) {
             state.uncleanable.remove(place);
         }
         state.in_progress.contains(place) || state.uncleanable.contains_key(place)
@@ -314,22 +296,14 @@ impl Cleaner {
 
     fn clean(&self, broker: &Broker, job: &Job) -> Turn {
         let settings = settings(&broker.config());
-        let (started, left) = (
-            Instant::now(),
-            (job.dirty.dirty_bytes, job.home.log.repair_count()),
-        );
-        job.home
-            .log
-            .set_keeps_tombstones(is_being_copied(&broker.image(), &job.partition));
+        let (started, left) =
+            (Instant::now(), (job.dirty.dirty_bytes, job.home.log.repair_count()));
+        job.home.log.set_keeps_tombstones(is_being_copied(&broker.image(), &job.partition));
         let free_bytes = job.home.directory.known_space().map_or(0, |it| it.usable);
         let mut has_run_out = false;
         let mut pace = |bytes| {
             has_run_out = !has_room(&job.home, 0);
-            if has_run_out {
-                Flow::Stop
-            } else {
-                self.pace(broker, job, bytes)
-            }
+            if has_run_out { Flow::Stop } else { self.pace(broker, job, bytes) }
         };
         let mut compact = || {
             let log = &job.home.log;
@@ -399,10 +373,7 @@ impl Cleaner {
     /// Marks the log as uncleanable, unless the disk failed (the directory is then offline, which is logged) or retention has deleted
     /// the segment.
     fn failed(&self, place: Place, err: &Error, left: (u64, u64)) {
-        if matches!(
-            err,
-            Error::Io { .. } | Error::Offline { .. } | Error::Gone { .. }
-        ) {
+        if matches!(err, Error::Io { .. } | Error::Offline { .. } | Error::Gone { .. }) {
             return;
         }
         self.give_up(place, err, left);
@@ -461,13 +432,9 @@ impl Cleaner {
     /// The number of uncleanable logs in a directory, and their uncompacted bytes.
     pub(crate) fn uncleanable(&self, directory: &Directory) -> (usize, u64) {
         let state = self.state();
-        let here = state
-            .uncleanable
-            .iter()
-            .filter(|(place, _)| place.directory == directory.path());
-        here.fold((0, 0), |(count, sum), (_, (bytes, _))| {
-            (count + 1, sum + bytes)
-        })
+        let here =
+            state.uncleanable.iter().filter(|(place, _)| place.directory == directory.path());
+        here.fold((0, 0), |(count, sum), (_, (bytes, _))| (count + 1, sum + bytes))
     }
 }
 
@@ -476,29 +443,25 @@ impl Job {
     fn is_off(&self, broker: &Broker) -> bool {
         let moving = broker.partitions().relocations();
         self.home.log.name() != self.place.name
-            || moving
-                .iter()
-                .any(|moving| Arc::ptr_eq(moving.partition(), &self.partition))
+            || moving.iter().any(|moving| Arc::ptr_eq(moving.partition(), &self.partition))
     }
 }
 
 /// Whether a running broker has a replica that is catching up or being repaired. A removal of tombstones would spoil its copy.
 fn is_being_copied(image: &ClusterImage, partition: &Partition) -> bool {
     partition.is_read_for_repair(clock::now())
-        || image
-            .partition(&partition.name().topic, partition.name().index)
-            .is_some_and(|info| {
-                let is_online = |id| {
-                    image
-                        .brokers
-                        .get(&id)
-                        .zip(info.directory_of(id))
-                        .is_none_or(|(broker, it)| may_be_online(it, &broker.log_dirs))
-                };
-                info.replicas
-                    .iter()
-                    .any(|&id| !info.isr.contains(&id) && image.is_active(id) && is_online(id))
-            })
+        || image.partition(&partition.name().topic, partition.name().index).is_some_and(|info| {
+            let is_online = |id| {
+                image
+                    .brokers
+                    .get(&id)
+                    .zip(info.directory_of(id))
+                    .is_none_or(|(broker, it)| may_be_online(it, &broker.log_dirs))
+            };
+            info.replicas
+                .iter()
+                .any(|&id| !info.isr.contains(&id) && image.is_active(id) && is_online(id))
+        })
 }
 
 fn has_room(home: &Home, copy_bytes: u64) -> bool {

@@ -276,8 +276,7 @@ impl FetchSessions {
             (session.used_at, *id, session.reader)
         }));
         let oldest_use = uses.iter().map(|(used_at, ..)| *used_at).min()?;
-        self.evictable_at
-            .store(oldest_use + EVICTABLE_AFTER_MS, Relaxed);
+        self.evictable_at.store(oldest_use + EVICTABLE_AFTER_MS, Relaxed);
         // A follower may evict an active consumer. Without a session the follower would name all its partitions in each request.
         let evictable = uses.iter().filter(|(used_at, _, owner)| {
             EVICTABLE_AFTER_MS <= now - used_at
@@ -298,8 +297,7 @@ impl FetchSessions {
         let after = session.len();
         if after != before {
             // The addition wraps around if the session has shrunk.
-            self.partitions
-                .fetch_add(after.wrapping_sub(before), Relaxed);
+            self.partitions.fetch_add(after.wrapping_sub(before), Relaxed);
         }
         if after == 0 || before < after && self.partitions_max < self.partitions() {
             // The session has no partitions left, or too many. A response with session id 0 makes the client send a full fetch.
@@ -317,11 +315,7 @@ impl FetchSessions {
         if id == 0 {
             return;
         }
-        let removed = self
-            .table
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .remove(&id);
+        let removed = self.table.write().unwrap_or_else(PoisonError::into_inner).remove(&id);
         if let Some(mut session) = removed.as_deref().map(lock) {
             session.is_removed = true;
             self.partitions.fetch_sub(session.len(), Relaxed);
@@ -343,25 +337,20 @@ impl Plan {
     /// `None` without a session.
     pub(crate) fn recorder(&self) -> Option<Recorder<'_>> {
         let session = lock(self.session.as_deref()?);
-        Some(Recorder {
-            plan: self,
-            session,
-        })
+        Some(Recorder { plan: self, session })
     }
 
     fn without_session(
         positions: impl IntoIterator<Item = (TopicIdPartition, FetchPosition)>,
     ) -> Self {
-        let entries = (0..)
-            .zip(positions)
-            .map(|(order, (key, position))| SessionEntry {
-                order,
-                number: order,
-                key,
-                position,
-                sent_high_watermark: None,
-                interest: None,
-            });
+        let entries = (0..).zip(positions).map(|(order, (key, position))| SessionEntry {
+            order,
+            number: order,
+            key,
+            position,
+            sent_high_watermark: None,
+            interest: None,
+        });
         Self {
             session_id: 0,
             session: None,
@@ -397,11 +386,7 @@ mod tests {
 
     fn key(index: i32) -> TopicIdPartition {
         let topic = TopicName(StrBytes::from_static_str("t"));
-        TopicIdPartition {
-            topic,
-            topic_id: Uuid::nil(),
-            index,
-        }
+        TopicIdPartition { topic, topic_id: Uuid::nil(), index }
     }
 
     fn request(session_id: i32, epoch: i32, positions: &[(i32, i64)]) -> Request {
@@ -416,10 +401,7 @@ mod tests {
             (key(index), position)
         };
         Request {
-            reader: Reader {
-                isolation: Isolation::ReadUncommitted,
-                follower: None,
-            },
+            reader: Reader { isolation: Isolation::ReadUncommitted, follower: None },
             session_id,
             epoch,
             by_id: false,
@@ -473,33 +455,17 @@ mod tests {
     #[test]
     fn an_incremental_response_leaves_out_unchanged_partitions() {
         let sessions = FetchSessions::new(10, 100);
-        let plan = sessions
-            .plan(request(0, 0, &[(0, 5), (1, 5)]), 0, || 7)
-            .expect("a new session");
+        let plan = sessions.plan(request(0, 0, &[(0, 5), (1, 5)]), 0, || 7).expect("a new session");
         assert_eq!((plan.session_id, plan.incremental), (7, false));
-        assert!(
-            record_status(&plan, 0, IDLE),
-            "a full response names every partition"
-        );
+        assert!(record_status(&plan, 0, IDLE), "a full response names every partition");
         assert!(record_status(&plan, 1, IDLE));
 
-        let plan = sessions
-            .plan(request(7, 1, &[]), 0, || 8)
-            .expect("the next epoch");
+        let plan = sessions.plan(request(7, 1, &[]), 0, || 8).expect("the next epoch");
         assert_eq!(indexes(&plan), [0, 1]);
         assert!(!record_status(&plan, 0, IDLE));
-        assert!(record_status(
-            &plan,
-            1,
-            PartitionStatus {
-                high_watermark: 6,
-                ..IDLE
-            }
-        ));
+        assert!(record_status(&plan, 1, PartitionStatus { high_watermark: 6, ..IDLE }));
 
-        let plan = sessions
-            .plan(request(7, 2, &[]), 0, || 8)
-            .expect("the next epoch");
+        let plan = sessions.plan(request(7, 2, &[]), 0, || 8).expect("the next epoch");
         let failed = PartitionStatus {
             is_error: true,
             is_urgent: true,
@@ -508,21 +474,13 @@ mod tests {
             ..IDLE
         };
         assert!(record_status(&plan, 0, failed));
-        let plan = sessions
-            .plan(request(7, 3, &[]), 0, || 8)
-            .expect("the next epoch");
-        assert!(
-            record_status(&plan, 0, failed),
-            "an error is reported each time"
-        );
+        let plan = sessions.plan(request(7, 3, &[]), 0, || 8).expect("the next epoch");
+        assert!(record_status(&plan, 0, failed), "an error is reported each time");
     }
 
     #[test]
     fn an_unchanged_partition_is_not_read_again() {
-        let settled = PartitionStatus {
-            is_settled: true,
-            ..IDLE
-        };
+        let settled = PartitionStatus { is_settled: true, ..IDLE };
         let sessions = FetchSessions::new(10, 100);
         let first = sessions
             .plan(request(0, 0, &[(0, 5), (1, 5), (2, 5)]), 0, || 7)
@@ -539,10 +497,7 @@ mod tests {
         // An earlier request does not know the state that a later one has seen.
         record_status(&first, 1, settled);
         let other = Request {
-            reader: Reader {
-                isolation: Isolation::ReadCommitted,
-                follower: None,
-            },
+            reader: Reader { isolation: Isolation::ReadCommitted, follower: None },
             ..request(7, 3, &[])
         };
         let plan = sessions.plan(request(7, 3, &[]), 0, || 8);
@@ -554,23 +509,10 @@ mod tests {
     #[test]
     fn a_partition_with_data_goes_to_the_end() {
         let sessions = FetchSessions::new(10, 100);
-        sessions
-            .plan(request(0, 0, &[(0, 0), (1, 0), (2, 0)]), 0, || 7)
-            .expect("a new session");
-        let plan = sessions
-            .plan(request(7, 1, &[]), 0, || 8)
-            .expect("the next epoch");
-        record_status(
-            &plan,
-            0,
-            PartitionStatus {
-                has_records: true,
-                ..IDLE
-            },
-        );
-        let plan = sessions
-            .plan(request(7, 2, &[(1, 9)]), 0, || 8)
-            .expect("the next epoch");
+        sessions.plan(request(0, 0, &[(0, 0), (1, 0), (2, 0)]), 0, || 7).expect("a new session");
+        let plan = sessions.plan(request(7, 1, &[]), 0, || 8).expect("the next epoch");
+        record_status(&plan, 0, PartitionStatus { has_records: true, ..IDLE });
+        let plan = sessions.plan(request(7, 2, &[(1, 9)]), 0, || 8).expect("the next epoch");
         assert_eq!(indexes(&plan), [1, 2, 0]);
         assert_eq!(plan.entries[0].position.offset, 9);
     }
@@ -587,25 +529,11 @@ mod tests {
     #[test]
     fn epochs_count_up_and_a_wrong_one_changes_nothing() {
         let sessions = FetchSessions::new(10, 100);
-        sessions
-            .plan(request(0, 0, &[(0, 0)]), 0, || 7)
-            .expect("a new session");
-        assert_eq!(
-            id(sessions.plan(request(7, 2, &[]), 0, || 8)),
-            Err(Refusal::InvalidEpoch)
-        );
-        assert_eq!(
-            id(sessions.plan(request(9, 1, &[]), 0, || 8)),
-            Err(Refusal::NotFound)
-        );
-        assert_eq!(
-            id(sessions.plan(request(0, 1, &[]), 0, || 8)),
-            Err(Refusal::NotFound)
-        );
-        let by_id = Request {
-            by_id: true,
-            ..request(7, 1, &[])
-        };
+        sessions.plan(request(0, 0, &[(0, 0)]), 0, || 7).expect("a new session");
+        assert_eq!(id(sessions.plan(request(7, 2, &[]), 0, || 8)), Err(Refusal::InvalidEpoch));
+        assert_eq!(id(sessions.plan(request(9, 1, &[]), 0, || 8)), Err(Refusal::NotFound));
+        assert_eq!(id(sessions.plan(request(0, 1, &[]), 0, || 8)), Err(Refusal::NotFound));
+        let by_id = Request { by_id: true, ..request(7, 1, &[]) };
         assert_eq!(id(sessions.plan(by_id, 0, || 8)), Err(Refusal::TopicIds));
         assert!(sessions.plan(request(7, 1, &[]), 0, || 8).is_ok());
     }
@@ -613,20 +541,11 @@ mod tests {
     #[test]
     fn a_full_fetch_ends_the_session_it_names() {
         let sessions = FetchSessions::new(10, 100);
-        sessions
-            .plan(request(0, 0, &[(0, 0)]), 0, || 7)
-            .expect("a new session");
-        let plan = sessions
-            .plan(request(7, 0, &[(0, 0)]), 0, || 8)
-            .expect("another session");
+        sessions.plan(request(0, 0, &[(0, 0)]), 0, || 7).expect("a new session");
+        let plan = sessions.plan(request(7, 0, &[(0, 0)]), 0, || 8).expect("another session");
         assert_eq!(plan.session_id, 8);
-        assert_eq!(
-            id(sessions.plan(request(7, 1, &[]), 0, || 9)),
-            Err(Refusal::NotFound)
-        );
-        let plan = sessions
-            .plan(request(8, -1, &[(0, 0)]), 0, || 9)
-            .expect("a last response");
+        assert_eq!(id(sessions.plan(request(7, 1, &[]), 0, || 9)), Err(Refusal::NotFound));
+        let plan = sessions.plan(request(8, -1, &[(0, 0)]), 0, || 9).expect("a last response");
         assert_eq!(plan.session_id, 0);
         assert_eq!((sessions.len(), sessions.partitions()), (0, 0));
     }
@@ -634,13 +553,8 @@ mod tests {
     #[test]
     fn forgetting_all_partitions_ends_the_session() {
         let sessions = FetchSessions::new(10, 100);
-        sessions
-            .plan(request(0, 0, &[(0, 0)]), 0, || 7)
-            .expect("a new session");
-        let forget = Request {
-            forgotten: vec![key(0)],
-            ..request(7, 1, &[])
-        };
+        sessions.plan(request(0, 0, &[(0, 0)]), 0, || 7).expect("a new session");
+        let forget = Request { forgotten: vec![key(0)], ..request(7, 1, &[]) };
         assert_eq!(id(sessions.plan(forget, 0, || 8)), Ok(0));
         assert_eq!(sessions.len(), 0);
     }
@@ -648,16 +562,10 @@ mod tests {
     #[test]
     fn with_all_slots_taken_only_an_idle_session_is_evicted() {
         let sessions = FetchSessions::new(1, 100);
-        sessions
-            .plan(request(0, 0, &[(0, 0)]), 0, || 7)
-            .expect("a new session");
-        let busy = sessions
-            .plan(request(0, 0, &[(1, 0)]), 119_999, || 8)
-            .expect("a plan");
+        sessions.plan(request(0, 0, &[(0, 0)]), 0, || 7).expect("a new session");
+        let busy = sessions.plan(request(0, 0, &[(1, 0)]), 119_999, || 8).expect("a plan");
         assert_eq!(busy.session_id, 0, "served without a session");
-        let late = sessions
-            .plan(request(0, 0, &[(1, 0)]), 120_000, || 8)
-            .expect("a plan");
+        let late = sessions.plan(request(0, 0, &[(1, 0)]), 120_000, || 8).expect("a plan");
         assert_eq!((late.session_id, sessions.len()), (8, 1));
     }
 
@@ -665,10 +573,7 @@ mod tests {
     fn a_follower_takes_the_slot_of_a_consumer_and_not_the_other_way_round() {
         let sessions = FetchSessions::new(1, 100);
         let by_follower = || Request {
-            reader: Reader {
-                isolation: Isolation::LogEnd,
-                follower: Some(Follower::default()),
-            },
+            reader: Reader { isolation: Isolation::LogEnd, follower: Some(Follower::default()) },
             ..request(0, 0, &[(0, 0)])
         };
         let open = |request, id| {
@@ -699,17 +604,11 @@ mod tests {
     #[test]
     fn the_partitions_of_all_sessions_are_bounded() {
         let sessions = FetchSessions::new(10, 2);
-        let plan = sessions
-            .plan(request(0, 0, &[(0, 0), (1, 0)]), 0, || 7)
-            .expect("fits");
+        let plan = sessions.plan(request(0, 0, &[(0, 0), (1, 0)]), 0, || 7).expect("fits");
         assert_eq!(plan.session_id, 7);
-        let plan = sessions
-            .plan(request(0, 0, &[(2, 0)]), 0, || 8)
-            .expect("a plan");
+        let plan = sessions.plan(request(0, 0, &[(2, 0)]), 0, || 8).expect("a plan");
         assert_eq!(plan.session_id, 0);
-        let plan = sessions
-            .plan(request(7, 1, &[(2, 0)]), 0, || 8)
-            .expect("a plan");
+        let plan = sessions.plan(request(7, 1, &[(2, 0)]), 0, || 8).expect("a plan");
         assert_eq!((plan.session_id, indexes(&plan)), (0, vec![0, 1, 2]));
         assert_eq!(sessions.partitions(), 0);
     }

@@ -43,10 +43,7 @@ fn must_wait(topic: &NewTopic, outcome: Result<(), Refusal>) -> bool {
         Ok(()) => info!(topic = name, "created, as KAFKA_CREATE_TOPICS says"),
         Err(refusal) if refusal.reason == Reason::TopicAlreadyExists => (),
         Err(refusal) if refusal.reason == Reason::InvalidReplicationFactor => {
-            warn!(
-                topic = name,
-                "KAFKA_CREATE_TOPICS waits for more brokers: {refusal}"
-            );
+            warn!(topic = name, "KAFKA_CREATE_TOPICS waits for more brokers: {refusal}");
             return true;
         }
         Err(refusal) => warn!(topic = name, "KAFKA_CREATE_TOPICS: {refusal}"),

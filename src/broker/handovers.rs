@@ -87,9 +87,7 @@ async fn drain(mut handovers: Vec<&Handover>) {
 async fn exchange(broker: &Broker, drained: &PartitionIds) -> Option<PendingHandovers> {
     let topics = drained.iter().map(|&(topic_id, index)| {
         let partition = PartitionData::default().with_partition_index(index);
-        TopicData::default()
-            .with_topic_id(topic_id)
-            .with_partitions(vec![partition])
+        TopicData::default().with_topic_id(topic_id).with_partitions(vec![partition])
     });
     let request = AlterPartitionRequest::default()
         .with_broker_id(BrokerId(broker.node_id()))

@@ -129,9 +129,7 @@ async fn call(broker: &Broker) -> Result<(), String> {
         match topics.last_mut() {
             Some(topic) if topic.topic_id == *topic_id => topic.partitions.push(partition),
             _ => topics.push(
-                TopicData::default()
-                    .with_topic_id(*topic_id)
-                    .with_partitions(vec![partition]),
+                TopicData::default().with_topic_id(*topic_id).with_partitions(vec![partition]),
             ),
         }
     }
@@ -225,10 +223,7 @@ fn take_over(
 
 /// A broker that is alive, and lags all the same, may be unable to reach this one. Its own log says so as well.
 fn tell_of_laggard(broker: &Broker, id: i32) {
-    let address = broker
-        .router()
-        .address_of(broker.node_id())
-        .unwrap_or_default();
+    let address = broker.router().address_of(broker.node_id()).unwrap_or_default();
     if broker.image().is_active(id) && broker.is_new_fault(&format!("{id} lags")) {
         warn!(
             target: LOG,

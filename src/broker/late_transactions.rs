@@ -23,17 +23,10 @@ mod tests {
     #[test]
     fn a_transaction_is_late_when_its_time_is_over_and_known() {
         let late_before = 1_000_000;
-        for (last_timestamp, want) in [
-            (999_999, true),
-            (1_000_000, false),
-            (1, true),
-            (0, false),
-            (-1, false),
-        ] {
-            let oldest = Ongoing {
-                first_offset: 0,
-                last_timestamp,
-            };
+        for (last_timestamp, want) in
+            [(999_999, true), (1_000_000, false), (1, true), (0, false), (-1, false)]
+        {
+            let oldest = Ongoing { first_offset: 0, last_timestamp };
             assert_eq!(is_late(Some(oldest), late_before), want, "{last_timestamp}");
         }
         assert!(!is_late(None, late_before));

@@ -59,18 +59,11 @@ impl Listeners {
     pub(crate) fn new(
         bound: BTreeMap<String, SocketAddr>,
     ) -> (Self, mpsc::UnboundedReceiver<Listener>) {
-        let open = bound
-            .into_iter()
-            .map(|(name, address)| (name, Open::at(address)));
+        let open = bound.into_iter().map(|(name, address)| (name, Open::at(address)));
         let open = Mutex::new(open.collect());
         let (bound, to_serve) = mpsc::unbounded_channel();
         let is_changed = AtomicBool::new(false);
-        let listeners = Self {
-            open,
-            reserved: Mutex::new(Some(Vec::new())),
-            bound,
-            is_changed,
-        };
+        let listeners = Self { open, reserved: Mutex::new(Some(Vec::new())), bound, is_changed };
         (listeners, to_serve)
     }
 
@@ -117,10 +110,7 @@ impl Listeners {
         let removed: Vec<(String, Open)> = {
             let mut open = lock(&self.open);
             let names: Vec<String> = open.keys().filter(is_removed).cloned().collect();
-            names
-                .iter()
-                .filter_map(|name| open.remove_entry(name))
-                .collect()
+            names.iter().filter_map(|name| open.remove_entry(name)).collect()
         };
         for (listener, open) in &removed {
             open.is_over.send_replace(true);

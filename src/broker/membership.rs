@@ -112,10 +112,7 @@ fn request(registration: &Registration, intact: Option<&Intact>) -> BrokerRegist
         .with_log_dirs(registration.log_dirs.clone())
         .with_previous_broker_epoch(registration.previous_epoch)
         .with_unknown_tagged_fields(
-            intact
-                .map(|it| (tag::LOG_REPORTS, it.encode()))
-                .into_iter()
-                .collect(),
+            intact.map(|it| (tag::LOG_REPORTS, it.encode())).into_iter().collect(),
         )
 }
 
@@ -129,11 +126,7 @@ impl Broker {
         if self.disks().all_directories().any(|it| it.is_hung()) {
             return Err("a log directory hangs, which the node's log names");
         }
-        let has_leader = || {
-            self.link()
-                .own()
-                .is_some_and(|it| 0 <= it.decisions().quorum().leader)
-        };
+        let has_leader = || self.link().own().is_some_and(|it| 0 <= it.decisions().quorum().leader);
         match self.fixed_config().is_broker {
             true if self.is_fenced() => Err("the active controller has fenced the broker"),
             false if !has_leader() => Err("the quorum has no active controller"),
@@ -150,26 +143,17 @@ impl Broker {
         registration: Registration,
     ) -> Result<Result<(), Refusal>, Error> {
         let intact = Intact::of(self.partitions().directories().iter().map(Arc::as_ref));
-        may_block(|| {
-            self.partitions()
-                .note_incarnation(registration.incarnation_id)
-        });
+        may_block(|| self.partitions().note_incarnation(registration.incarnation_id));
         let registered = match self.link().is_alone() {
             true => {
                 let controller = self.link().decisions()?;
                 // If there are other brokers, lost logs must be reported before any leader is elected.
                 let ready = self.image().brokers.keys().all(|id| *id == self.node_id());
                 let known = self.image().brokers.get(&self.node_id()).map(|it| it.epoch);
-                let registration = Registration {
-                    ready,
-                    ..registration
-                };
+                let registration = Registration { ready, ..registration };
                 controller.admit_broker(known, registration, intact).await?
             }
-            false => {
-                self.call_to_register(&request(&registration, intact.as_ref()))
-                    .await?
-            }
+            false => self.call_to_register(&request(&registration, intact.as_ref())).await?,
         };
         Ok(registered.map(|epoch| self.set_epoch(epoch)))
     }
@@ -199,10 +183,7 @@ impl Broker {
                 {
                     return Ok(Err(Refusal::new(
                         Reason::DuplicateBrokerRegistration,
-                        format!(
-                            "{} is alive and has the same node.id",
-                            self.describe_duplicate()
-                        ),
+                        format!("{} is alive and has the same node.id", self.describe_duplicate()),
                     )));
                 }
                 code if code == duplicate => {
@@ -252,9 +233,7 @@ impl Broker {
     pub(crate) async fn may_serve(&self) -> Result<Result<(), Refusal>, Error> {
         if self.link().is_alone() && self.is_fenced() {
             let controller = self.link().decisions()?;
-            let unfenced = controller
-                .unfence_broker(self.node_id(), self.epoch())
-                .await?;
+            let unfenced = controller.unfence_broker(self.node_id(), self.epoch()).await?;
             self.partitions().applied(self.image().offset).await;
             return Ok(unfenced);
         }
@@ -264,10 +243,7 @@ impl Broker {
 
     /// Whether the image has this broker as fenced, or not at all.
     pub(crate) fn is_fenced(&self) -> bool {
-        self.image()
-            .brokers
-            .get(&self.node_id())
-            .is_none_or(|own| own.fenced)
+        self.image().brokers.get(&self.node_id()).is_none_or(|own| own.fenced)
     }
 
     async fn wait_for_registration(&self, matches: fn(&cluster::Broker) -> bool) {
@@ -340,9 +316,7 @@ impl Broker {
                 Ok(response) => {
                     self.contact().note(sent);
                     let fields = &response.unknown_tagged_fields;
-                    self.membership
-                        .witness
-                        .set_wanted(fields.contains_key(&tag::WITNESS_REPORTS));
+                    self.membership.witness.set_wanted(fields.contains_key(&tag::WITNESS_REPORTS));
                     if let Some(deletions) = BrokerReport::decode(fields) {
                         self.advance_start_offsets(deletions);
                     }
@@ -417,9 +391,7 @@ impl Broker {
         };
         loop {
             // A new witness shortens a lease that would have lasted a whole session.
-            let pause = left()
-                .unwrap_or_default()
-                .clamp(FAST_HEARTBEAT_INTERVAL, LEASE_CHECK_MAX);
+            let pause = left().unwrap_or_default().clamp(FAST_HEARTBEAT_INTERVAL, LEASE_CHECK_MAX);
             tokio::time::sleep(pause).await;
             if left().is_err() {
                 return;
@@ -441,8 +413,7 @@ impl Broker {
             } else if controller.decisions().voters().knows_all_decisions()
                 || controller.has_lost_majority().await
             {
-                self.contact()
-                    .with_lease(|lease| lease.extend(sent, clock::steady_now()));
+                self.contact().with_lease(|lease| lease.extend(sent, clock::steady_now()));
             }
         }
     }
@@ -452,17 +423,13 @@ impl Broker {
         let mut logs = self.partitions().watch_reported();
         loop {
             let has_reports = !logs.borrow_and_update().is_empty();
-            if let Some(controller) = self
-                .link()
-                .own()
-                .filter(|_| has_reports && self.link().is_alone())
+            if let Some(controller) =
+                self.link().own().filter(|_| has_reports && self.link().is_alone())
             {
                 let (id, reports) = (self.node_id(), self.partitions().reports());
                 // A failed controller stops the node, so the error needs no handling here.
-                if let Ok(deletions) = controller
-                    .decisions()
-                    .report_logs(id, self.epoch(), reports)
-                    .await
+                if let Ok(deletions) =
+                    controller.decisions().report_logs(id, self.epoch(), reports).await
                 {
                     self.advance_start_offsets(deletions);
                 }
@@ -494,10 +461,7 @@ impl Broker {
     }
 
     async fn heartbeat(&self) -> Result<BrokerHeartbeatResponse, Error> {
-        let applied = self
-            .partitions()
-            .applied_image()
-            .map_or(-1, |image| image.offset);
+        let applied = self.partitions().applied_image().map_or(-1, |image| image.offset);
         // A replica without a log would be elected as soon as this broker is unfenced.
         let stays_fenced = self.is_fenced() && self.partitions().has_untold_loss(&self.image());
         let directories = self.partitions().directories().iter();

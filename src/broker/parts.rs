@@ -73,12 +73,7 @@ impl Broker {
             parts.unusable,
             config.num_recovery_threads_per_data_dir,
             Box::new(config_of),
-            fetchers(
-                &parts.config,
-                &epoch,
-                parts.link.router(),
-                &parts.outgoing.brokers,
-            ),
+            fetchers(&parts.config, &epoch, parts.link.router(), &parts.outgoing.brokers),
             now,
         )?;
         partitions.limit_relocations(super::reconfigure::relocation_rate(&config));

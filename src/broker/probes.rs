@@ -50,10 +50,7 @@ impl Probes {
         let builder = thread::Builder::new().name("probes".to_owned());
         builder.spawn(run)?;
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let thread = Arc::new(Thread {
-            runtime: runtime.handle().clone(),
-            _running: running,
-        });
+        let thread = Arc::new(Thread { runtime: runtime.handle().clone(), _running: running });
         // The thread waits for it.
         let _ = hand_over.send(runtime);
         *current = Arc::downgrade(&thread);

@@ -26,14 +26,9 @@ impl Overrides {
     fn of(image: &ClusterImage, node_id: i32) -> Self {
         let of = |name: &str| {
             let found = image.config(ResourceKind::Broker, name);
-            found
-                .map(|overrides| BTreeMap::clone(overrides))
-                .unwrap_or_default()
+            found.map(|overrides| BTreeMap::clone(overrides)).unwrap_or_default()
         };
-        Self {
-            all: of(""),
-            own: of(&node_id.to_string()),
-        }
+        Self { all: of(""), own: of(&node_id.to_string()) }
     }
 }
 
@@ -45,9 +40,7 @@ impl Broker {
         if *applied == overrides {
             return;
         }
-        let (config, ignored) = self
-            .fixed_config()
-            .following(&overrides.all, &overrides.own);
+        let (config, ignored) = self.fixed_config().following(&overrides.all, &overrides.own);
         for one in ignored {
             error!(target: LOG, "ignoring a stored dynamic configuration that is not valid: {one}");
         }
@@ -67,8 +60,7 @@ impl Broker {
         self.listeners.follow(&config, &self.certificates);
         self.partitions().reconfigure();
         self.partitions().fetchers().limit(config.fetching.limits);
-        self.partitions()
-            .limit_relocations(relocation_rate(&config));
+        self.partitions().limit_relocations(relocation_rate(&config));
         *applied = overrides;
     }
 

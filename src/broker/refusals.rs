@@ -86,11 +86,7 @@ impl Broker {
     pub(crate) fn count_refusals(&self) {
         let (kinds, others) = lock(&self.refusals).take();
         for (kind, count) in kinds {
-            let Kind {
-                topic,
-                client_id,
-                code,
-            } = kind;
+            let Kind { topic, client_id, code } = kind;
             let code = ErrorCode::try_from_code(code).map(|code| format!("{code:?}"));
             warn!(topic, client_id, code, "{count} more batches were refused");
         }
@@ -110,19 +106,14 @@ mod tests {
     use super::*;
 
     fn kind(topic: &str) -> Kind {
-        Kind {
-            topic: topic.to_owned(),
-            client_id: "client".to_owned(),
-            code: 87,
-        }
+        Kind { topic: topic.to_owned(), client_id: "client".to_owned(), code: 87 }
     }
 
     #[test]
     fn the_first_of_a_kind_is_told_of_at_once_and_the_others_by_their_number() {
         let mut refusals = Refusals::default();
-        let told: Vec<bool> = ["a", "a", "b", "a"]
-            .map(|topic| refusals.is_first(kind(topic)))
-            .into();
+        let told: Vec<bool> =
+            ["a", "a", "b", "a"].map(|topic| refusals.is_first(kind(topic))).into();
         assert_eq!(told, [true, false, true, false]);
         assert_eq!(refusals.take(), (vec![(kind("a"), 2)], 0));
         // Of `a` somebody has just been told, `b` was long ago.

@@ -18,9 +18,7 @@ impl Broker {
         let (id, image) = (self.node_id(), self.image());
         let partitions = image.topics().flat_map(|it| it.partitions.values());
         if let count @ 1.. = partitions.filter(|it| is_catching_up(id, it)).count() {
-            return Err(format!(
-                "the broker is not in the ISR of {count} partition(s)"
-            ));
+            return Err(format!("the broker is not in the ISR of {count} partition(s)"));
         }
         let brokers = image.brokers.values().filter(|it| it.is_active());
         let brokers = brokers.filter(|_| self.fixed_config().is_broker);
@@ -48,24 +46,16 @@ impl Broker {
         };
         let needed = image.topics().map(|topic| {
             let partitions = topic.partitions.iter();
-            partitions
-                .filter(|(index, info)| is_needed(&topic.name, **index, info))
-                .count()
+            partitions.filter(|(index, info)| is_needed(&topic.name, **index, info)).count()
         });
         if let count @ 1.. = needed.sum::<usize>() {
-            return Err(format!(
-                "{count} partition(s) would have too few in-sync replicas"
-            ));
+            return Err(format!("{count} partition(s) would have too few in-sync replicas"));
         }
         let voters = self.fellow_voters();
-        let called = self
-            .call_others(voters.iter().copied(), Role::Controller, None)
-            .await;
+        let called = self.call_others(voters.iter().copied(), Role::Controller, None).await;
         let is_current = |it: &Response| it.has_vote && image.offset <= it.offset;
         let missing = called.into_iter().filter(|(_, called)| {
-            !called
-                .as_ref()
-                .is_ok_and(|it| it.as_ref().is_none_or(is_current))
+            !called.as_ref().is_ok_and(|it| it.as_ref().is_none_or(is_current))
         });
         let missing: Vec<i32> = missing.map(|(id, _)| id).collect();
         let others = voters.len().saturating_sub(1 + missing.len());
@@ -95,20 +85,14 @@ impl Broker {
         let called = self.call_others(voters.into_iter(), Role::Controller, Some(self.node_id()));
         for (other, called) in called.await {
             match called {
-                Ok(Some(Response {
-                    error: Some(why), ..
-                })) => {
-                    return Err(format!(
-                        "controller {other} does not reach this node: {why}"
-                    ));
+                Ok(Some(Response { error: Some(why), .. })) => {
+                    return Err(format!("controller {other} does not reach this node: {why}"));
                 }
                 Ok(Some(response)) if other == leader && self.image().offset < response.offset => {
                     return Err("the controller is behind the active one".to_owned());
                 }
                 Err(why) if other == leader => {
-                    return Err(format!(
-                        "this node does not reach the active controller: {why}"
-                    ));
+                    return Err(format!("this node does not reach the active controller: {why}"));
                 }
                 _ => (),
             }
@@ -118,15 +102,8 @@ impl Broker {
 
     /// All voters if this node is one of several, and otherwise none.
     fn fellow_voters(&self) -> Vec<i32> {
-        let ids: Vec<i32> = self
-            .link()
-            .voters()
-            .map_or(Vec::new(), |it| it.ids().collect());
-        if ids.contains(&self.node_id()) {
-            ids
-        } else {
-            Vec::new()
-        }
+        let ids: Vec<i32> = self.link().voters().map_or(Vec::new(), |it| it.ids().collect());
+        if ids.contains(&self.node_id()) { ids } else { Vec::new() }
     }
 
     async fn call_others(
@@ -169,11 +146,7 @@ mod tests {
             (0, 2, 2, false),
             (0, 1, 1, true),
         ] {
-            assert_eq!(
-                suffice(others, min, all),
-                expected,
-                "{others} of {all}, minimum {min}"
-            );
+            assert_eq!(suffice(others, min, all), expected, "{others} of {all}, minimum {min}");
         }
     }
 }

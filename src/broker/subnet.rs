@@ -48,8 +48,7 @@ fn interfaces() -> Vec<(IpAddr, IpAddr)> {
         v4.or(address?.as_sockaddr_in6().map(|it| it.ip().into()))
     };
     let all = getifaddrs().into_iter().flatten();
-    all.filter_map(|it| ip(it.address).zip(ip(it.netmask)))
-        .collect()
+    all.filter_map(|it| ip(it.address).zip(ip(it.netmask))).collect()
 }
 
 fn gateways() -> Vec<IpAddr> {
@@ -60,9 +59,7 @@ fn gateways() -> Vec<IpAddr> {
 /// The kernel prints an IPv4 address as a number in this machine's byte order.
 fn gateways_in(v4: &str, v6: &str) -> Vec<IpAddr> {
     let column = |line: &str, at| u128::from_str_radix(line.split_whitespace().nth(at)?, 16).ok();
-    let v4 = v4
-        .lines()
-        .filter_map(|line| u32::try_from(column(line, 2)?).ok());
+    let v4 = v4.lines().filter_map(|line| u32::try_from(column(line, 2)?).ok());
     let v6 = v6.lines().filter_map(|line| column(line, 4));
     let v4 = v4.map(|it| IpAddr::from(Ipv4Addr::from(it.to_ne_bytes())));
     v4.chain(v6.map(|it| Ipv6Addr::from(it).into())).collect()
@@ -75,11 +72,8 @@ mod tests {
     #[test]
     fn only_other_containers_get_the_containers_address() {
         let ip = |text: &str| text.parse::<IpAddr>().unwrap();
-        let interfaces = [
-            ("127.0.0.1", "255.0.0.0"),
-            ("172.17.0.2", "255.255.0.0"),
-            ("fd00::2", "ffff::"),
-        ];
+        let interfaces =
+            [("127.0.0.1", "255.0.0.0"), ("172.17.0.2", "255.255.0.0"), ("fd00::2", "ffff::")];
         let interfaces = interfaces.map(|(own, mask)| (ip(own), ip(mask)));
         let gateways = gateways_in(
             &format!(
@@ -93,13 +87,7 @@ mod tests {
             [own("172.17.0.3"), own("fd00::3")],
             [Some(ip("172.17.0.2")), Some(ip("fd00::2"))]
         );
-        for peer in [
-            "127.0.0.9",
-            "172.17.0.1",
-            "172.17.0.2",
-            "192.168.65.1",
-            "fd00::1",
-        ] {
+        for peer in ["127.0.0.9", "172.17.0.1", "172.17.0.2", "192.168.65.1", "fd00::1"] {
             assert_eq!(own(peer), None, "{peer}");
         }
     }

@@ -52,10 +52,9 @@ fn word_count(command: &Command, word: &str) -> Option<usize> {
     let name = word.split_once('=').map_or(word, |(name, _)| name);
     let option = match find_option(&[command], name) {
         Some((option, ..)) => option,
-        None => command.get_arguments().find(|it| {
-            it.get_short()
-                .is_some_and(|short| name == format!("-{short}"))
-        })?,
+        None => command
+            .get_arguments()
+            .find(|it| it.get_short().is_some_and(|short| name == format!("-{short}")))?,
     };
     Some(1 + usize::from(option.get_action().takes_values() && name == word))
 }

@@ -24,20 +24,14 @@ pub(super) struct Respelled {
 /// `words` begins with the program's name. A command line without a subcommand stays as it is.
 pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
     let Some(tool) = words.get(1).and_then(|name| program.find_subcommand(name)) else {
-        return Respelled {
-            words,
-            ignored: Vec::new(),
-        };
+        return Respelled { words, ignored: Vec::new() };
     };
     // Kafka's tools with subcommands have a stricter parser.
     let ignores_words = super::kafka_name(tool).is_some()
         && !tool.has_subcommands()
         && tool.get_positionals().next().is_none();
     let mut words = words.into_iter();
-    let mut all = Respelled {
-        words: words.by_ref().take(2).collect(),
-        ignored: Vec::new(),
-    };
+    let mut all = Respelled { words: words.by_ref().take(2).collect(), ignored: Vec::new() };
     let mut words = (1..).zip(words).peekable();
     let (mut commands, mut flags, mut may_be_value) = (vec![tool], Vec::new(), false);
     while let Some((position, word)) = words.next() {
@@ -67,9 +61,9 @@ pub(super) fn respell(program: &Command, words: Vec<OsString>) -> Respelled {
                 flags.push(long);
                 None
             }
-            None if takes_one => words
-                .next_if(|(_, next)| !is_option(&commands, next))
-                .map(|it| it.1),
+            None if takes_one => {
+                words.next_if(|(_, next)| !is_option(&commands, next)).map(|it| it.1)
+            }
             value => value.map(OsString::from),
         };
         if let Some(value) = value {
@@ -87,32 +81,24 @@ pub(super) fn find_option<'a, 'w>(
     word: &'w str,
 ) -> Option<(&'a Arg, &'a str, Option<&'w str>)> {
     let word = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
-    let (name, value) = word
-        .split_once('=')
-        .map_or((word, None), |(name, value)| (name, Some(value)));
+    let (name, value) =
+        word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
     let mut options = commands.iter().rev().flat_map(|it| it.get_arguments());
     options.find_map(|option| {
-        let mut names = option
-            .get_long()
-            .into_iter()
-            .chain(option.get_all_aliases().unwrap_or_default());
+        let mut names =
+            option.get_long().into_iter().chain(option.get_all_aliases().unwrap_or_default());
         Some((option, names.find(|it| *it == name)?, value))
     })
 }
 
 fn is_negation(word: &str) -> bool {
-    ["false", "no", "off", "0"]
-        .iter()
-        .any(|it| it.eq_ignore_ascii_case(word))
+    ["false", "no", "off", "0"].iter().any(|it| it.eq_ignore_ascii_case(word))
 }
 
 fn is_option(commands: &[&Command], word: &OsString) -> bool {
     let word = word.to_str().unwrap_or_default();
-    let mut shorts = commands
-        .iter()
-        .flat_map(|it| it.get_arguments())
-        .filter_map(Arg::get_short)
-        .chain(['h']);
+    let mut shorts =
+        commands.iter().flat_map(|it| it.get_arguments()).filter_map(Arg::get_short).chain(['h']);
     word.starts_with("--")
         || find_option(commands, word).is_some()
         || shorts.any(|it| word == format!("-{it}"))

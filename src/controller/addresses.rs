@@ -15,10 +15,7 @@ pub(super) struct Addresses {
 impl Addresses {
     pub(super) fn new(config: &Config) -> Self {
         Self {
-            listener: config
-                .controller_listeners
-                .first()
-                .map(|it| it.name.clone()),
+            listener: config.controller_listeners.first().map(|it| it.name.clone()),
             static_voters: config.controller_quorum_voters.clone(),
         }
     }
@@ -37,17 +34,13 @@ impl ActiveController {
         let is_static = image.voters(listener).next().is_none();
         let has_static_voters = is_static && self.quorum_listener() == Some(listener);
         let static_voters = self.addresses.static_voters.iter();
-        let static_voters = static_voters
-            .filter(|_| has_static_voters)
-            .map(|it| (it.id, &*it.host, it.port));
+        let static_voters =
+            static_voters.filter(|_| has_static_voters).map(|it| (it.id, &*it.host, it.port));
         let registered = image.controllers.values().filter_map(|known| {
             let endpoint = known.end_points.iter().find(|it| it.name == listener)?;
             Some((known.controller_id, &*endpoint.host, endpoint.port))
         });
-        let all = static_voters
-            .chain(image.voters(listener))
-            .chain(registered);
-        all.map(|(id, host, port)| (id, host.to_owned(), port))
-            .collect()
+        let all = static_voters.chain(image.voters(listener)).chain(registered);
+        all.map(|(id, host, port)| (id, host.to_owned(), port)).collect()
     }
 }

@@ -172,10 +172,7 @@ impl Runner<'_> {
     async fn round(&mut self) -> Option<Duration> {
         let controller = self.controller;
         let (image, config) = self.follow();
-        if !self
-            .balancer
-            .observe(&image, config.balancer(), clock::steady_now())
-        {
+        if !self.balancer.observe(&image, config.balancer(), clock::steady_now()) {
             *lock(&controller.balancing.status) = None;
             self.logged.status(&Status::default());
             return None;
@@ -204,12 +201,8 @@ impl Runner<'_> {
     }
 
     async fn call(&mut self, call: Call) -> Result<Status, Error> {
-        let planned = self
-            .plan(move |balancer, input| balancer.call(input, &call))
-            .await;
-        let round = planned
-            .ok_or(ControllerError::Stopped)?
-            .map_err(Refusal::invalid_request)?;
+        let planned = self.plan(move |balancer, input| balancer.call(input, &call)).await;
+        let round = planned.ok_or(ControllerError::Stopped)?.map_err(Refusal::invalid_request)?;
         self.apply(round.actions).await?;
         Ok(round.status)
     }
@@ -220,10 +213,8 @@ impl Runner<'_> {
         plan: impl FnOnce(&mut Balancer, Input<'_>) -> T + Send + 'static,
     ) -> Option<T> {
         let (image, config) = self.follow();
-        let (reports, ended) = (
-            self.controller.loads.current(&image),
-            self.controller.ended_brokers(&image),
-        );
+        let (reports, ended) =
+            (self.controller.loads.current(&image), self.controller.ended_brokers(&image));
         let mut balancer = std::mem::take(&mut self.balancer);
         let planned = task::spawn_blocking(move || {
             let settings: &Settings = config.balancer();
@@ -253,10 +244,7 @@ impl Runner<'_> {
             .map_or_else(Configs::new, |it| Configs::clone(it));
         if dynamic != self.config.0 {
             // The node logs the values that it ignores.
-            let (config, _) = self
-                .controller
-                .fixed_config
-                .following(&dynamic, &Configs::new());
+            let (config, _) = self.controller.fixed_config.following(&dynamic, &Configs::new());
             self.config = (dynamic, Arc::new(config));
         }
         (image, Arc::clone(&self.config.1))
@@ -265,10 +253,7 @@ impl Runner<'_> {
     async fn apply(&self, actions: Actions) -> Result<(), ControllerError> {
         if !actions.is_empty() {
             let image = self.controller.image();
-            logging::actions(
-                &image,
-                &self.controller.decisions().apply_balancing(actions).await?,
-            );
+            logging::actions(&image, &self.controller.decisions().apply_balancing(actions).await?);
         }
         Ok(())
     }

@@ -21,13 +21,8 @@ impl ConfigValidator {
     /// `config` has no dynamic overrides yet.
     pub(crate) fn new(config: Arc<ArcSwap<Config>>) -> Self {
         let entries = config.load().describe_topic(&BTreeMap::new()).into_iter();
-        let static_values = entries
-            .filter_map(|it| Some((it.name, it.value?)))
-            .collect();
-        Self {
-            config,
-            static_values,
-        }
+        let static_values = entries.filter_map(|it| Some((it.name, it.value?))).collect();
+        Self { config, static_values }
     }
 }
 
@@ -74,10 +69,7 @@ impl ConfigRules for ConfigValidator {
     }
 
     fn forbids_unclean_elections(&self, topic: &str) -> bool {
-        !self
-            .config
-            .load()
-            .topic_allows(topic, TopicChange::ElectUncleanly)
+        !self.config.load().topic_allows(topic, TopicChange::ElectUncleanly)
     }
 
     fn is_rebuilt_from_bucket(&self, topic: &str) -> bool {

@@ -22,11 +22,8 @@ pub(crate) struct Fencings {
 
 impl Cause {
     /// One of each variant.
-    pub(crate) const ALL: [Cause; 3] = [
-        Cause::ProcessEnded,
-        Cause::SessionExpired,
-        Cause::Witnessed(Vec::new()),
-    ];
+    pub(crate) const ALL: [Cause; 3] =
+        [Cause::ProcessEnded, Cause::SessionExpired, Cause::Witnessed(Vec::new())];
 
     pub(crate) fn label(&self) -> &'static str {
         match self {

@@ -63,9 +63,7 @@ impl ActiveController {
                     .filter(|it| it.task.is_some() && it.begun.elapsed() < STALE_NAME_MAX);
                 let addresses =
                     new.filter_map(|it| Some(it.broker.endpoint(&self.brokers.0)?.address()));
-                addresses
-                    .map(|it| async move { probe::connect(&it).await })
-                    .collect()
+                addresses.map(|it| async move { probe::connect(&it).await }).collect()
             };
             let mut all_accept = true;
             while let Some(connection) = probes.join_next().await {
@@ -139,11 +137,8 @@ impl Search {
 pub(super) fn own_endpoints(image: &ClusterImage, broker: &Broker) -> Vec<Endpoint> {
     let others = image.brokers.values().filter(|it| it.id != broker.id);
     let others = others.flat_map(|it| &it.endpoints);
-    let is_own = |own: &&Endpoint| {
-        others
-            .clone()
-            .all(|it| (it.port, &it.host) != (own.port, &own.host))
-    };
+    let is_own =
+        |own: &&Endpoint| others.clone().all(|it| (it.port, &it.host) != (own.port, &own.host));
     let is_loopback = |it: &Endpoint| {
         it.host == "localhost" || it.host.parse().is_ok_and(|it: IpAddr| it.is_loopback())
     };
@@ -198,11 +193,7 @@ mod tests {
 
     #[test]
     fn an_address_that_may_lead_to_another_process_is_no_evidence() {
-        check(
-            &["shared", "kafka1"],
-            &["shared", "kafka2"],
-            &["kafka1:9092"],
-        );
+        check(&["shared", "kafka1"], &["shared", "kafka2"], &["kafka1:9092"]);
         check(&["localhost", "kafka1"], &["kafka2"], &["kafka1:9092"]);
         check(&["127.0.0.1"], &["127.0.0.2"], &["127.0.0.1:9092"]);
     }

@@ -69,18 +69,15 @@ fn is_whole_cluster(config: &Config, image: &ClusterImage) -> bool {
 /// The unset key, if its default gives `topic` fewer replicas than Kafka's default would.
 pub(crate) fn key_left_out(config: &Config, topic: &NewTopic) -> Option<&'static str> {
     let (key, factor) = match &*topic.name {
-        topic_name::OFFSETS => (
-            OFFSETS_REPLICATION_FACTOR,
-            config.groups.offsets_topic_replication_factor,
-        ),
-        topic_name::TRANSACTIONS => (
-            STATE_LOG_REPLICATION_FACTOR,
-            config.transactions.state_log_replication_factor,
-        ),
-        topic_name::SHARE_STATE => (
-            SHARE_STATE_REPLICATION_FACTOR,
-            config.share.state_topic_replication_factor,
-        ),
+        topic_name::OFFSETS => {
+            (OFFSETS_REPLICATION_FACTOR, config.groups.offsets_topic_replication_factor)
+        }
+        topic_name::TRANSACTIONS => {
+            (STATE_LOG_REPLICATION_FACTOR, config.transactions.state_log_replication_factor)
+        }
+        topic_name::SHARE_STATE => {
+            (SHARE_STATE_REPLICATION_FACTOR, config.share.state_topic_replication_factor)
+        }
         _ => return None,
     };
     (topic.replication_factor < factor).then_some(key)
@@ -104,9 +101,7 @@ pub(super) fn higher_min_isr(
     image: &ClusterImage,
     topic: &Topic,
 ) -> Option<usize> {
-    let current = image
-        .config(ResourceKind::Topic, &topic.name)?
-        .get(MIN_ISR)?;
+    let current = image.config(ResourceKind::Topic, &topic.name)?.get(MIN_ISR)?;
     let (_, new) = new_topic(config, image, &topic.name)?
         .configs
         .into_iter()
@@ -209,10 +204,7 @@ mod tests {
         check(&[], &[1], (1, 1, 1));
         check(&["TRANSACTION_STATE_LOG_MIN_ISR=2"], &[1], (1, 1, 2));
         check(
-            &[
-                "OFFSETS_TOPIC_REPLICATION_FACTOR=3",
-                "TRANSACTION_STATE_LOG_REPLICATION_FACTOR=2",
-            ],
+            &["OFFSETS_TOPIC_REPLICATION_FACTOR=3", "TRANSACTION_STATE_LOG_REPLICATION_FACTOR=2"],
             &[1],
             (3, 2, 2),
         );
@@ -243,11 +235,7 @@ mod tests {
             image.replay(offset, &broker).expect("a broker");
         }
         let replicas = Replicas::of(&config.expect("a configuration"), &image);
-        let got = (
-            replicas.offsets,
-            replicas.state_log,
-            replicas.state_log_min_isr,
-        );
+        let got = (replicas.offsets, replicas.state_log, replicas.state_log_min_isr);
         assert_eq!(got, want);
     }
 }

@@ -51,14 +51,7 @@ impl Loads {
     pub(crate) fn take(&self, id: i32, broker_epoch: i64, report: Report) {
         let (at, report) = (clock::steady_now(), Arc::new(report));
         self.received.send_modify(|all| {
-            all.insert(
-                id,
-                Received {
-                    broker_epoch,
-                    at,
-                    report,
-                },
-            );
+            all.insert(id, Received { broker_epoch, at, report });
         });
     }
 
@@ -89,19 +82,13 @@ impl Loads {
         let since = clock::steady_now() - AGE_MAX_MS;
         self.received.send_if_modified(|all| {
             all.retain(|id, it| {
-                image
-                    .brokers
-                    .get(id)
-                    .is_some_and(|broker| broker.epoch <= it.broker_epoch)
+                image.brokers.get(id).is_some_and(|broker| broker.epoch <= it.broker_epoch)
                     && since <= it.at
             });
             false
         });
         let received = self.received.borrow();
-        received
-            .iter()
-            .map(|(id, it)| (*id, Arc::clone(&it.report)))
-            .collect()
+        received.iter().map(|(id, it)| (*id, Arc::clone(&it.report))).collect()
     }
 
     pub(super) fn forget(&self) {

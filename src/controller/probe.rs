@@ -22,10 +22,9 @@ pub(super) enum Connection {
 /// Opens a TCP connection and closes it. This needs no certificate and no credentials, which a controller may lack.
 pub(super) async fn connect(address: &str) -> Connection {
     match tokio::time::timeout(TIMEOUT, Stream::connect(address, &Security::default())).await {
-        Ok(Ok(stream)) => stream
-            .socket()
-            .peer_addr()
-            .map_or(Connection::Failed, Connection::Accepted),
+        Ok(Ok(stream)) => {
+            stream.socket().peer_addr().map_or(Connection::Failed, Connection::Accepted)
+        }
         Ok(Err(Failure::Connect(err))) if err.kind() == ErrorKind::ConnectionRefused => {
             Connection::Refused
         }

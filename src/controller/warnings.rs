@@ -289,10 +289,7 @@ mod tests {
 
     fn create_on(image: &mut ClusterImage, offset: i64, name: &str, replicas: &[i32]) {
         let topic_id = Uuid::from_u128(offset.unsigned_abs().into());
-        let topic = MetadataRecord::Topic(TopicRecord {
-            name: name.to_owned(),
-            topic_id,
-        });
+        let topic = MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id });
         let partition = MetadataRecord::Partition(PartitionRecord {
             topic_id,
             replicas: replicas.to_vec(),

@@ -28,9 +28,7 @@ impl DiskReads {
     /// The index of the partition's directory, for [`Self::run`].
     pub(crate) fn disk_of(&self, partition: &Partition) -> Option<usize> {
         let home = partition.home();
-        self.0
-            .iter()
-            .position(|(it, _)| Arc::ptr_eq(it, &home.directory))
+        self.0.iter().position(|(it, _)| Arc::ptr_eq(it, &home.directory))
     }
 
     /// Runs `read` on a blocking thread, when it has its turn at `disk`. Without a disk it starts at once.

@@ -109,18 +109,14 @@ impl Leader<'_> {
         let data = PartitionProduceData::default()
             .with_index(self.index)
             .with_records(Some(batch.bytes().clone()));
-        let topic = TopicProduceData::default()
-            .with_name(self.name())
-            .with_partition_data(vec![data]);
+        let topic =
+            TopicProduceData::default().with_name(self.name()).with_partition_data(vec![data]);
         let request = ProduceRequest::default()
             .with_acks(-1)
             .with_timeout_ms(i32::try_from(ProduceRequest::TIMEOUT.as_millis()).unwrap_or(i32::MAX))
             .with_topic_data(vec![topic]);
         let response = self.call(&request).await?;
-        let results = response
-            .responses
-            .into_iter()
-            .flat_map(|it| it.partition_responses);
+        let results = response.responses.into_iter().flat_map(|it| it.partition_responses);
         only(results, |it| it.error_code).map(drop)
     }
 
@@ -183,9 +179,7 @@ impl Leader<'_> {
             .with_current_leader_epoch(self.leader_epoch)
             .with_fetch_offset(offset)
             .with_partition_max_bytes(max_bytes);
-        let topic = FetchTopic::default()
-            .with_topic(self.name())
-            .with_partitions(vec![partition]);
+        let topic = FetchTopic::default().with_topic(self.name()).with_partitions(vec![partition]);
         let request = request.with_topics(vec![topic]);
         let response = self.host.router().call(route, &request).await?;
         let results = response.responses.into_iter().flat_map(|it| it.partitions);
@@ -226,8 +220,7 @@ impl Leader<'_> {
         replica_id: i32,
         timestamp: i64,
     ) -> Result<i64, ErrorCode> {
-        self.list_offset_at(Route::Leader(self), replica_id, timestamp)
-            .await
+        self.list_offset_at(Route::Leader(self), replica_id, timestamp).await
     }
 
     async fn list_offset_at(
@@ -240,9 +233,8 @@ impl Leader<'_> {
             .with_partition_index(self.index)
             .with_current_leader_epoch(self.leader_epoch)
             .with_timestamp(timestamp);
-        let topic = ListOffsetsTopic::default()
-            .with_name(self.name())
-            .with_partitions(vec![partition]);
+        let topic =
+            ListOffsetsTopic::default().with_name(self.name()).with_partitions(vec![partition]);
         let request = ListOffsetsRequest::default()
             .with_replica_id(BrokerId(replica_id))
             .with_topics(vec![topic]);
@@ -273,9 +265,8 @@ impl Leader<'_> {
 
     /// A tagged field of OffsetForLeaderEpoch. A follower sends it beside its NOT_LEADER_OR_FOLLOWER.
     async fn request_field(&self, broker: i32, tag: i32) -> Result<Option<Bytes>, ErrorCode> {
-        let request = self
-            .epoch_request(self.leader_epoch)
-            .with_unknown_tagged_field(tag, Bytes::new());
+        let request =
+            self.epoch_request(self.leader_epoch).with_unknown_tagged_field(tag, Bytes::new());
         let call = self.host.router().call(Route::Broker(broker), &request);
         Ok(call.await?.unknown_tagged_fields.remove(&tag))
     }
@@ -302,9 +293,7 @@ impl Leader<'_> {
         let isr = partition.ok_or(ErrorCode::FencedLeaderEpoch)?.isr.iter();
         for &follower in isr.filter(|id| ![self.id, self.host.node_id()].contains(id)) {
             let listed = self.list_offset_at(Route::Broker(follower), CONSUMER, LATEST);
-            match timeout(CONFIRM_TIMEOUT, listed)
-                .await
-                .unwrap_or(Err(ErrorCode::RequestTimedOut))
+            match timeout(CONFIRM_TIMEOUT, listed).await.unwrap_or(Err(ErrorCode::RequestTimedOut))
             {
                 Ok(_) => return Err(ErrorCode::NotLeaderOrFollower),
                 Err(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownLeaderEpoch) => (),
@@ -320,12 +309,8 @@ impl Leader<'_> {
             return Ok(None);
         }
         let topic = self.host.partitions().topic_by_id(self.topic_id);
-        let partition = topic
-            .ok_or(ErrorCode::UnknownTopicOrPartition)?
-            .get(self.index);
-        partition
-            .map(Some)
-            .map_err(|missing| Error::from(missing).code())
+        let partition = topic.ok_or(ErrorCode::UnknownTopicOrPartition)?.get(self.index);
+        partition.map(Some).map_err(|missing| Error::from(missing).code())
     }
 
     async fn append(
@@ -337,9 +322,9 @@ impl Leader<'_> {
         let admitted = admission::admit(batch.bytes().clone(), &partition.rules(), now)?;
         let appended = partition.append(&admitted, Origin::Client, true, now)?;
         let (records, size) = (batch.header().record_count, batch.bytes().len());
-        self.host.metrics().count(&self.topic, |counts| {
-            counts.appended(u64::from(records.unsigned_abs()), size)
-        });
+        self.host
+            .metrics()
+            .count(&self.topic, |counts| counts.appended(u64::from(records.unsigned_abs()), size));
         let deadline = Instant::now() + ProduceRequest::TIMEOUT;
         partition.committed(&appended, true, deadline).await
     }

@@ -121,8 +121,7 @@ impl Link {
 
     /// Whether this node has a controller whose directory hangs.
     pub(crate) fn is_metadata_hung(&self) -> bool {
-        self.own()
-            .is_some_and(|own| own.decisions().directory().is_hung())
+        self.own().is_some_and(|own| own.decisions().directory().is_hung())
     }
 
     /// Returns the response of the active one among the other voters. A voter whose directory hangs does not learn which that is.
@@ -200,11 +199,7 @@ impl Link {
             .with_topics(vec![topic]);
         let response = self.call(request).await?;
         let mut partitions = response.topics.iter().flat_map(|it| &it.partitions);
-        Ok(refused(
-            partitions
-                .next()
-                .map_or(response.error_code, |it| it.error_code),
-        ))
+        Ok(refused(partitions.next().map_or(response.error_code, |it| it.error_code)))
     }
 
     /// Notes where replicas of this broker are.
@@ -232,12 +227,9 @@ impl Link {
     ) -> Result<Result<(), Refusal>, Error> {
         let directories = places.iter().map(|place| {
             let partition = PartitionData::default().with_partition_index(place.index);
-            let topic = TopicData::default()
-                .with_topic_id(place.topic_id)
-                .with_partitions(vec![partition]);
-            DirectoryData::default()
-                .with_id(place.directory)
-                .with_topics(vec![topic])
+            let topic =
+                TopicData::default().with_topic_id(place.topic_id).with_partitions(vec![partition]);
+            DirectoryData::default().with_id(place.directory).with_topics(vec![topic])
         });
         let request = AssignReplicasToDirsRequest::default()
             .with_broker_id(BrokerId(id))
@@ -317,9 +309,7 @@ fn unwrapped(response: EnvelopeResponse) -> Result<Bytes, String> {
             Some(code) => format!("{code:?}"),
             None => response.error_code.to_string(),
         };
-        return Err(format!(
-            "the active controller does not take the request: {code}"
-        ));
+        return Err(format!("the active controller does not take the request: {code}"));
     }
     let data = response.response_data.unwrap_or_default();
     let size = i32::try_from(data.len()).unwrap_or(i32::MAX);

@@ -63,12 +63,7 @@ impl Host {
             // The sender outlives this call, so this does not fail.
             let _ = blocks.subscribe().wait_for(|block| block.is_wanted).await;
             match self.allocate_producer_ids().await {
-                Ok(left) => blocks.send_modify(|block| {
-                    *block = Block {
-                        left,
-                        is_wanted: false,
-                    }
-                }),
+                Ok(left) => blocks.send_modify(|block| *block = Block { left, is_wanted: false }),
                 Err(err) => {
                     if self.is_new_fault("no producer ids") {
                         warn!(target: LOG, %err, "the controller gives no producer ids: new idempotent and transactional producers wait");
@@ -93,9 +88,7 @@ impl Host {
     }
 
     async fn allocate_producer_ids(&self) -> Result<Range<i64>, Error> {
-        let allocated = self
-            .link
-            .allocate_producer_ids(self.node_id(), self.epoch());
+        let allocated = self.link.allocate_producer_ids(self.node_id(), self.epoch());
         let block = allocated.await??;
         Ok(block.first..block.first + block.count)
     }

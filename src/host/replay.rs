@@ -50,19 +50,13 @@ pub(crate) struct Turn<'a> {
 
 impl Default for Reader {
     fn default() -> Self {
-        Self {
-            turn: Semaphore::new(1),
-            progress: Mutex::default(),
-        }
+        Self { turn: Semaphore::new(1), progress: Mutex::default() }
     }
 }
 
 impl Reader {
     pub(crate) async fn turn(&self) -> Turn<'_> {
-        Turn {
-            reader: self,
-            _permit: self.turn.acquire().await.expect("it is never closed"),
-        }
+        Turn { reader: self, _permit: self.turn.acquire().await.expect("it is never closed") }
     }
 
     /// Whether the replica has reached the end of the log at some time.

@@ -118,13 +118,7 @@ impl Router {
 
     /// Where other brokers reach the broker `id`, as `host:port`.
     pub(crate) fn address_of(&self, id: i32) -> Option<String> {
-        Some(
-            self.image()
-                .brokers
-                .get(&id)?
-                .endpoint(&self.listener)?
-                .address(),
-        )
+        Some(self.image().brokers.get(&id)?.endpoint(&self.listener)?.address())
     }
 
     /// Waits until a controller is active.
@@ -246,19 +240,15 @@ impl Router {
     pub(crate) async fn lost(&self, route: Route<'_>) {
         let mut images = self.watch_image();
         let _ = match route {
-            Route::Leader(leader) => images
-                .wait_for(|image| !leader.leads_in(image))
-                .await
-                .map(drop),
+            Route::Leader(leader) => {
+                images.wait_for(|image| !leader.leads_in(image)).await.map(drop)
+            }
             Route::Broker(id) => {
                 let state =
                     |image: &ClusterImage| image.brokers.get(&id).map(|it| (it.epoch, it.fenced));
                 let before = state(&images.borrow());
                 let unfenced = before.map(|(epoch, _)| (epoch, false));
-                images
-                    .wait_for(|image| ![before, unfenced].contains(&state(image)))
-                    .await
-                    .map(drop)
+                images.wait_for(|image| ![before, unfenced].contains(&state(image))).await.map(drop)
             }
             Route::Controller(location) => return self.active.moved_from(location).await,
             Route::Voter(_) => std::future::pending().await,

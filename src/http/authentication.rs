@@ -73,11 +73,7 @@ impl Authenticator {
         };
         let (listener, peer) = (&self.listener, client.address);
         self.broker.metrics().listener(listener).refused_login(None);
-        let activity = Activity::new(
-            &self.broker.services.events,
-            peer,
-            &listener.as_str().into(),
-        );
+        let activity = Activity::new(&self.broker.services.events, peer, &listener.as_str().into());
         activity.record_failed_login("HTTP", &why);
         if self.broker.should_log(peer.ip(), &why) {
             info!(%peer, listener, "the authentication of an HTTP request has failed: {why}");
@@ -145,8 +141,5 @@ fn check_token(sasl: &Sasl, token: &Secret) -> Result<Identity, String> {
         _ => return Err("the listener does not offer OAUTHBEARER".to_owned()),
     };
     let claims = claims.map_err(|invalid| invalid.reason)?;
-    Ok(Identity {
-        expires_at: Some(claims.expires_at),
-        ..Identity::user(&claims.user)
-    })
+    Ok(Identity { expires_at: Some(claims.expires_at), ..Identity::user(&claims.user) })
 }

@@ -26,11 +26,7 @@ const LIVE: &str = "/health/live";
 const PROBES: [(Probe, &str, &str); 3] = [
     (Probe::Ready, "/health/ready", "ready\n"),
     (Probe::Rollout, "/health/rollout", "the rollout may go on\n"),
-    (
-        Probe::Restart,
-        "/health/restart",
-        "the node may be restarted\n",
-    ),
+    (Probe::Restart, "/health/restart", "the node may be restarted\n"),
 ];
 
 /// Each scrape holds its whole response in memory. Further scrapes wait.

@@ -6,14 +6,8 @@ use axum::http::{HeaderMap, header, uri::Authority};
 use config::{Config, HttpListener};
 
 /// Nobody can register a name in these domains.
-const PRIVATE_DOMAINS: [&str; 6] = [
-    ".localhost",
-    ".local",
-    ".internal",
-    ".svc",
-    ".home.arpa",
-    ".localdomain",
-];
+const PRIVATE_DOMAINS: [&str; 6] =
+    [".localhost", ".local", ".internal", ".svc", ".home.arpa", ".localdomain"];
 
 /// The names that a request may have in `Host`. A page that points its own name at this address (DNS rebinding) has another.
 pub(super) struct Hosts {
@@ -26,18 +20,12 @@ impl Hosts {
     pub(super) fn new(config: &Config, listener: &HttpListener) -> Self {
         let advertised = config.advertised_listeners.iter().map(|it| &it.host);
         let names = advertised.chain(&listener.hosts);
-        Self {
-            names: names.map(|name| name.to_ascii_lowercase()).collect(),
-            allows_private: false,
-        }
+        Self { names: names.map(|name| name.to_ascii_lowercase()).collect(), allows_private: false }
     }
 
     /// Also the names that public DNS cannot hold, such as a container's alias or a Kubernetes service.
     pub(super) fn with_private_names(self) -> Self {
-        Self {
-            allows_private: true,
-            ..self
-        }
+        Self { allows_private: true, ..self }
     }
 
     /// A request without the header is allowed: browsers send one.
@@ -76,10 +64,7 @@ mod tests {
 
     #[test]
     fn a_public_name_must_be_known() {
-        let hosts = Hosts {
-            names: vec!["kafka.example.com".to_owned()],
-            allows_private: true,
-        };
+        let hosts = Hosts { names: vec!["kafka.example.com".to_owned()], allows_private: true };
         for (host, is_allowed) in [
             ("KAFKA.example.com.:8081", true),
             ("schema-registry:8081", true),

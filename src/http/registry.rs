@@ -77,20 +77,14 @@ async fn handle(
     let (is_read, mut known) = (head.method.is_safe(), Known::default());
     let served = service.serve(&client, head, &mut body, &mut known).await;
     // A connection that is closed with unread bytes is reset, and the client would not see the error.
-    let _ = timeout(BODY_TIMEOUT, async {
-        while let Some(Ok(_)) = body.frame().await {}
-    })
-    .await;
+    let _ = timeout(BODY_TIMEOUT, async { while let Some(Ok(_)) = body.frame().await {} }).await;
     let mut response = served.unwrap_or_else(|err| err.response());
     let status = response.status();
     if !status.is_success() {
         service.record_error(&client, &known, is_read, &response);
     }
     let headers = response.headers_mut();
-    headers.insert(
-        header::X_CONTENT_TYPE_OPTIONS,
-        HeaderValue::from_static("nosniff"),
-    );
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if status == StatusCode::UNAUTHORIZED {
         let challenge = HeaderValue::from_static("Basic realm=\"schema registry\"");
         headers.insert(header::WWW_AUTHENTICATE, challenge);
@@ -164,9 +158,6 @@ async fn read(body: &mut Body) -> Result<Bytes, Error> {
             format_args!("The request's body is larger than {BODY_SIZE_MAX} bytes."),
         )),
         Ok(Err(_)) => Err(Error::new(400, "The request's body is incomplete.")),
-        Err(_) => Err(Error::new(
-            408,
-            "The request's body has not arrived in time.",
-        )),
+        Err(_) => Err(Error::new(408, "The request's body has not arrived in time.")),
     }
 }

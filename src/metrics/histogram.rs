@@ -21,10 +21,7 @@ pub struct Histogram {
 
 impl Default for Histogram {
     fn default() -> Histogram {
-        Histogram {
-            counts: array::from_fn(|_| AtomicU64::new(0)),
-            sum: AtomicU64::new(0),
-        }
+        Histogram { counts: array::from_fn(|_| AtomicU64::new(0)), sum: AtomicU64::new(0) }
     }
 }
 
@@ -71,10 +68,7 @@ pub(crate) struct Window {
 
 impl Default for Window {
     fn default() -> Window {
-        Window {
-            older: Box::new([0; BUCKET_COUNT]),
-            newer: Box::new([0; BUCKET_COUNT]),
-        }
+        Window { older: Box::new([0; BUCKET_COUNT]), newer: Box::new([0; BUCKET_COUNT]) }
     }
 }
 
@@ -155,10 +149,7 @@ mod tests {
             .chain((17..=EXPONENT_MAX).flat_map(|e| [1 << e, (1 << e) + 1, (2u64 << e) - 1]))
         {
             let middle = middle(bucket(value));
-            assert!(
-                middle.abs_diff(value) <= value / 8,
-                "{value} in a bucket around {middle}"
-            );
+            assert!(middle.abs_diff(value) <= value / 8, "{value} in a bucket around {middle}");
         }
         assert_eq!(bucket(u64::MAX), BUCKET_COUNT - 1);
     }

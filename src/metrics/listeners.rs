@@ -152,15 +152,7 @@ impl Listener {
         to.gauge(&list::ACCEPTOR_BLOCKED, &labels, 100.0 * blocked.min(1.0));
         to.counter(&list::CONNECTIONS_CREATED, &labels, created as f64);
         to.counter(&list::CONNECTIONS_CLOSED, &labels, closed as f64);
-        to.counter(
-            &list::CONNECTIONS_EXPIRED,
-            &labels,
-            self.expired.load(Relaxed) as f64,
-        );
-        to.counter(
-            &list::CONNECTIONS_REFUSED,
-            &labels,
-            self.refused.load(Relaxed) as f64,
-        );
+        to.counter(&list::CONNECTIONS_EXPIRED, &labels, self.expired.load(Relaxed) as f64);
+        to.counter(&list::CONNECTIONS_REFUSED, &labels, self.refused.load(Relaxed) as f64);
     }
 }

@@ -25,10 +25,9 @@ pub(super) fn scrape(to: &mut Scrape<'_>) {
         scrape_stat(to, &stat);
     }
     if let Some(io) = kernel_file("/proc/self/io") {
-        for (metric, field) in [
-            (&list::DISK_READ_BYTES, "read_bytes: "),
-            (&list::DISK_WRITE_BYTES, "write_bytes: "),
-        ] {
+        for (metric, field) in
+            [(&list::DISK_READ_BYTES, "read_bytes: "), (&list::DISK_WRITE_BYTES, "write_bytes: ")]
+        {
             let value = io.lines().find_map(|line| line.strip_prefix(field));
             if let Some(bytes) = value.and_then(|value| value.parse().ok()) {
                 to.counter(metric, &[], bytes);
@@ -54,11 +53,7 @@ fn scrape_stat(to: &mut Scrape<'_>, stat: &Stat) {
         to.gauge(&list::PROCESS_THREADS, &[], threads);
     }
     if let (Some(started), Some(booted)) = (stat.field(22), boot_time()) {
-        to.gauge(
-            &list::PROCESS_START_TIME,
-            &[],
-            booted + started / TICKS_PER_SECOND,
-        );
+        to.gauge(&list::PROCESS_START_TIME, &[], booted + started / TICKS_PER_SECOND);
     }
     if let Some(bytes) = stat.field(23) {
         to.gauge(&list::PROCESS_VIRTUAL_MEMORY, &[], bytes);
@@ -95,11 +90,7 @@ impl Stat {
 
 fn boot_time() -> Option<f64> {
     let stat = kernel_file("/proc/stat")?;
-    stat.lines()
-        .find_map(|line| line.strip_prefix("btime "))?
-        .trim()
-        .parse()
-        .ok()
+    stat.lines().find_map(|line| line.strip_prefix("btime "))?.trim().parse().ok()
 }
 
 fn page_size() -> Option<f64> {

@@ -157,9 +157,7 @@ impl Api {
     }
 
     pub(crate) fn served_in(&self, served: Served, stages: Stages) {
-        let version = usize::try_from(served.version)
-            .unwrap_or(0)
-            .min(VERSION_COUNT - 1);
+        let version = usize::try_from(served.version).unwrap_or(0).min(VERSION_COUNT - 1);
         self.requests[version].fetch_add(1, Relaxed);
         self.total_time.record(micros(served.total));
         let mut local = served.total;
@@ -220,33 +218,16 @@ fn scrape_sum(to: &mut Scrape<'_>, name: &str, apis: &[&Api]) {
     let sum = |of: fn(&Api) -> &Histogram| Snapshot::of(apis.iter().map(|api| of(api)));
     for (metric, times) in [
         (&list::TOTAL_TIME, sum(|api| &api.total_time)),
-        (
-            &list::REQUEST_QUEUE_TIME,
-            sum(|api| &api.request_queue_time),
-        ),
+        (&list::REQUEST_QUEUE_TIME, sum(|api| &api.request_queue_time)),
         (&list::LOCAL_TIME, sum(|api| &api.local_time)),
         (&list::REMOTE_TIME, sum(|api| &api.remote_time)),
-        (
-            &list::RESPONSE_QUEUE_TIME,
-            sum(|api| &api.response_queue_time),
-        ),
-        (
-            &list::RESPONSE_SEND_TIME,
-            sum(|api| &api.response_send_time),
-        ),
+        (&list::RESPONSE_QUEUE_TIME, sum(|api| &api.response_queue_time)),
+        (&list::RESPONSE_SEND_TIME, sum(|api| &api.response_send_time)),
     ] {
         to.times(metric, &labels, &times);
     }
-    to.sizes(
-        &list::REQUEST_BYTES,
-        &labels,
-        &sum(|api| &api.request_bytes),
-    );
-    to.sizes(
-        &list::RESPONSE_BYTES,
-        &labels,
-        &sum(|api| &api.response_bytes),
-    );
+    to.sizes(&list::REQUEST_BYTES, &labels, &sum(|api| &api.request_bytes));
+    to.sizes(&list::RESPONSE_BYTES, &labels, &sum(|api| &api.response_bytes));
 }
 
 /// As Kafka spells its errors in metrics: `UNKNOWN_TOPIC_OR_PARTITION`.

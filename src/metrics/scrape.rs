@@ -172,9 +172,7 @@ impl<'a> Scrape<'a> {
     ) {
         let usage = &mut self.usage[Subject::ClientMetrics as usize];
         let mut own = String::new();
-        let own_labels = own_labels
-            .iter()
-            .map(|(name, value)| (*name, value.as_ref()));
+        let own_labels = own_labels.iter().map(|(name, value)| (*name, value.as_ref()));
         push_labels(&mut own, own_labels);
         for (name, labels, value) in series {
             if Subject::ClientMetrics.bytes_max() <= usage.bytes {
@@ -223,15 +221,9 @@ impl<'a> Scrape<'a> {
     ) {
         let key = (metric.index, format!("{labels:?}"));
         let window = self.windows.entry(key).or_default();
-        let shown = window.look(
-            histogram,
-            QUANTILES.map(|(quantile, _)| quantile),
-            self.turn,
-        );
+        let shown = window.look(histogram, QUANTILES.map(|(quantile, _)| quantile), self.turn);
         for (place, (_, name)) in QUANTILES.iter().enumerate() {
-            let value = shown
-                .quantiles
-                .map_or(f64::NAN, |values| values[place] as f64 / per_unit);
+            let value = shown.quantiles.map_or(f64::NAN, |values| values[place] as f64 / per_unit);
             self.add(metric, "", &[labels, &[("quantile", name)]].concat(), value);
         }
         self.add(metric, "_sum", labels, histogram.sum as f64 / per_unit);
@@ -245,13 +237,7 @@ impl<'a> Scrape<'a> {
         if usage.series_left_out == 0 {
             let lines = &mut self.lines[metric.index];
             let before = lines.len();
-            push_line(
-                lines,
-                [metric.name, suffix],
-                "",
-                labels.iter().copied(),
-                value,
-            );
+            push_line(lines, [metric.name, suffix], "", labels.iter().copied(), value);
             usage.bytes += lines.len() - before;
             if usage.bytes <= subject.bytes_max() {
                 if matches!(subject, Subject::Node) && recorder_holds(metric, value) {
@@ -271,11 +257,7 @@ impl<'a> Scrape<'a> {
             // Outside of the limits: these series matter most when a limit is reached.
             self.usage = Default::default();
             let labels = [("subject", subject.name())];
-            self.gauge(
-                &list::SERIES_LEFT_OUT,
-                &labels,
-                usage.series_left_out as f64,
-            );
+            self.gauge(&list::SERIES_LEFT_OUT, &labels, usage.series_left_out as f64);
         }
         let recorder = PrometheusBuilder::new().build_recorder();
         for series in self.pending {
@@ -287,10 +269,7 @@ impl<'a> Scrape<'a> {
         let mut parts = vec![sorted(&recorder.handle().render())];
         for (metric, lines) in list::ALL.iter().zip(self.lines) {
             if !lines.is_empty() {
-                push_part(
-                    &mut parts,
-                    heading(metric.name, &metric.help(), metric.kind),
-                );
+                push_part(&mut parts, heading(metric.name, &metric.help(), metric.kind));
                 push_part(&mut parts, lines);
             }
         }
@@ -338,11 +317,7 @@ fn sorted(rendered: &str) -> String {
     });
     let mut metrics: Vec<Vec<&str>> = metrics.collect();
     metrics.sort_unstable();
-    metrics
-        .iter()
-        .flatten()
-        .flat_map(|line| [line, "\n"])
-        .collect()
+    metrics.iter().flatten().flat_map(|line| [line, "\n"]).collect()
 }
 
 fn recorder_holds(metric: &Metric, value: f64) -> bool {

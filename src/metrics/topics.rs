@@ -103,11 +103,7 @@ impl Topics {
 
     pub(super) fn traffic(&self, topic: &str) -> Traffic {
         let topics = self.by_name.read().unwrap_or_else(PoisonError::into_inner);
-        topics
-            .live
-            .get(topic)
-            .map(Counts::traffic)
-            .unwrap_or_default()
+        topics.live.get(topic).map(Counts::traffic).unwrap_or_default()
     }
 
     pub(super) fn total_traffic(&self) -> Traffic {

@@ -22,12 +22,7 @@ pub(super) async fn watch(broker: Arc<Broker>) {
     loop {
         let image = Arc::clone(&images.borrow_and_update());
         // Most changes concern no broker, and must cost no lookup.
-        if !image
-            .brokers
-            .values()
-            .map(Arc::as_ptr)
-            .eq(brokers.iter().map(Arc::as_ptr))
-        {
+        if !image.brokers.values().map(Arc::as_ptr).eq(brokers.iter().map(Arc::as_ptr)) {
             brokers = image.brokers.values().cloned().collect();
             let warnings = warnings(&broker).await;
             let logged = std::mem::replace(&mut *lock(&broker.address_warnings), warnings.clone());

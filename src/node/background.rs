@@ -73,26 +73,16 @@ pub(crate) async fn start(broker: &Arc<Broker>) -> Vec<JoinHandle<()>> {
         every(broker, connection::SAMPLE_INTERVAL, look_after_clients),
         every(broker, MINUTE, Broker::count_refusals),
         every(broker, config.log_retention_check_interval, retain),
-        every(
-            broker,
-            config.transactions.producer_id_expiration_check_interval,
-            expire_producers,
-        ),
-        every(
-            broker,
-            config.replica_high_watermark_checkpoint_interval,
-            |broker| broker.partitions().write_high_watermarks(),
-        ),
-        every(
-            broker,
-            config.log_flush_offset_checkpoint_interval,
-            |broker| checkpoint(broker, Directory::checkpoint_recovery_points),
-        ),
-        every(
-            broker,
-            config.log_flush_start_offset_checkpoint_interval,
-            |broker| checkpoint(broker, Directory::checkpoint_start_offsets),
-        ),
+        every(broker, config.transactions.producer_id_expiration_check_interval, expire_producers),
+        every(broker, config.replica_high_watermark_checkpoint_interval, |broker| {
+            broker.partitions().write_high_watermarks()
+        }),
+        every(broker, config.log_flush_offset_checkpoint_interval, |broker| {
+            checkpoint(broker, Directory::checkpoint_recovery_points)
+        }),
+        every(broker, config.log_flush_start_offset_checkpoint_interval, |broker| {
+            checkpoint(broker, Directory::checkpoint_start_offsets)
+        }),
     ]
 }
 
@@ -150,10 +140,7 @@ async fn watch_for_hangs(broker: Arc<Broker>) {
     };
     let close_blocked = || broker.connections.close_blocked();
     let damaged = || broker.services.scrub.damaged_logs();
-    match broker
-        .disks()
-        .watch_for_hangs(damaged, close_blocked, resume)
-        .await {}
+    match broker.disks().watch_for_hangs(damaged, close_blocked, resume).await {}
 }
 
 async fn run_timers(broker: Arc<Broker>) {
@@ -251,11 +238,7 @@ fn finish_pending(broker: &Broker) {
     let mut pending = Vec::new();
     for directory in broker.partitions().responsive() {
         let logs = directory.pending_logs();
-        flush(
-            broker,
-            directory,
-            logs.iter().filter(|it| it.flush_due(now)),
-        );
+        flush(broker, directory, logs.iter().filter(|it| it.flush_due(now)));
         pending.extend(logs);
     }
     let now = clock::now();
@@ -315,10 +298,7 @@ fn retain(broker: &Broker) {
     let mut postponed = Vec::new();
     for partition in unsuspended(broker) {
         let topic = &partition.name().topic;
-        if !broker
-            .fixed_config()
-            .topic_allows(topic, TopicChange::ApplyRetention)
-        {
+        if !broker.fixed_config().topic_allows(topic, TopicChange::ApplyRetention) {
             continue;
         }
         let (log, now) = (partition.log(), clock::now());

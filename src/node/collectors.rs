@@ -75,11 +75,7 @@ pub(crate) fn register_quorum(broker: &Arc<Broker>, following: Option<&Task>) {
 
 fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     for (listener, end) in broker.certificates.ends() {
-        to.gauge(
-            &list::CERTIFICATE_END,
-            &[("listener", &listener)],
-            end as f64,
-        );
+        to.gauge(&list::CERTIFICATE_END, &[("listener", &listener)], end as f64);
     }
     for (listener, at) in broker.certificates.list_expiries() {
         to.gauge(&list::CRL_EXPIRY, &[("listener", &listener)], at as f64);
@@ -91,10 +87,7 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     exporter::scrape(broker, to);
     if let Some(authorization) = broker.authorization() {
         to.gauge(&list::ACLS, &[], broker.image().acls.len() as f64);
-        let counts = [
-            ("allowed", &authorization.allowed),
-            ("denied", &authorization.denied),
-        ];
+        let counts = [("allowed", &authorization.allowed), ("denied", &authorization.denied)];
         for (decision, count) in counts {
             let count = count.load(Relaxed) as f64;
             to.counter(&list::AUTHORIZATIONS, &[("answer", decision)], count);
@@ -106,24 +99,16 @@ fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
 
     let sessions = &broker.fetch_sessions;
     to.gauge(&list::FETCH_SESSION_COUNT, &[], sessions.len() as f64);
-    to.gauge(
-        &list::FETCH_SESSION_PARTITION_COUNT,
-        &[],
-        sessions.partitions() as f64,
-    );
+    to.gauge(&list::FETCH_SESSION_PARTITION_COUNT, &[], sessions.partitions() as f64);
     let evictions = sessions.evictions() as f64;
     to.counter(&list::FETCH_SESSION_EVICTIONS, &[], evictions);
 }
 
 fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
     let partitions = broker.partitions().all();
-    let topics: HashSet<&str> = partitions
-        .iter()
-        .map(|partition| &*partition.name().topic)
-        .collect();
-    broker
-        .metrics()
-        .retain_topics(|topic| topics.contains(topic));
+    let topics: HashSet<&str> =
+        partitions.iter().map(|partition| &*partition.name().topic).collect();
+    broker.metrics().retain_topics(|topic| topics.contains(topic));
 
     let image = broker.image();
     let late_before = late_before(&broker.config(), clock::now());
@@ -148,11 +133,7 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
     }
     to.gauge(&list::PARTITION_COUNT, &[], partitions.len() as f64);
     let producers = partitions.iter().map(|it| it.log().producer_count());
-    to.gauge(
-        &list::PRODUCER_ID_COUNT,
-        &[],
-        producers.sum::<usize>() as f64,
-    );
+    to.gauge(&list::PRODUCER_ID_COUNT, &[], producers.sum::<usize>() as f64);
     // Dashboards take the number of these series for the number of brokers.
     if broker.config().is_broker {
         to.gauge(&list::LEADER_COUNT, &[], led as f64);
@@ -173,11 +154,7 @@ fn scrape_partitions(broker: &Broker, to: &mut Scrape<'_>) {
         to.counter(metric, &[], count.load(Relaxed) as f64);
     }
     to.gauge(&list::PARTITIONS_WITH_LATE_TRANSACTIONS, &[], late as f64);
-    to.gauge(
-        &list::OFFLINE_REPLICA_COUNT,
-        &[],
-        broker.partitions().offline_count() as f64,
-    );
+    to.gauge(&list::OFFLINE_REPLICA_COUNT, &[], broker.partitions().offline_count() as f64);
 
     let opened = broker.partitions().directories().iter();
     let opened = opened.map(|directory| (directory.path(), directory.is_offline()));
@@ -219,14 +196,8 @@ fn scrape_led(partition: &Partition, leadership: &Leadership, to: &mut Scrape<'_
     let labels = [("topic", &*name.topic), ("partition", &*index)];
     for (metric, value) in [
         (&list::PARTITION_REPLICAS, leadership.replicas.len() as f64),
-        (
-            &list::PARTITION_AT_MIN_ISR,
-            is_at_min_isr(leadership).into(),
-        ),
-        (
-            &list::PARTITION_UNDER_MIN_ISR,
-            leadership.is_under_min_isr().into(),
-        ),
+        (&list::PARTITION_AT_MIN_ISR, is_at_min_isr(leadership).into()),
+        (&list::PARTITION_UNDER_MIN_ISR, leadership.is_under_min_isr().into()),
     ] {
         to.gauge(metric, &labels, value);
     }
@@ -240,40 +211,16 @@ fn scrape_cleaner(broker: &Broker, to: &mut Scrape<'_>) {
     let cleaner = &broker.cleaner;
     let seen = cleaner.seen();
     let dead = cleaner.is_dead() && !broker.is_stopping();
-    to.gauge(
-        &list::CLEANER_DEAD_THREAD_COUNT,
-        &[],
-        f64::from(u8::from(dead)),
-    );
+    to.gauge(&list::CLEANER_DEAD_THREAD_COUNT, &[], f64::from(u8::from(dead)));
     // Kafka rounds the percentages.
     let percent = |ratio: f64| (100.0 * ratio).round();
-    to.gauge(
-        &list::CLEANER_RECOPY_PERCENT,
-        &[],
-        percent(seen.recopy_ratio),
-    );
-    to.gauge(
-        &list::CLEANER_MAX_BUFFER_UTILIZATION_PERCENT,
-        &[],
-        percent(seen.map_utilization),
-    );
-    to.gauge(
-        &list::CLEANER_MAX_CLEAN_TIME,
-        &[],
-        seen.took.as_secs() as f64,
-    );
+    to.gauge(&list::CLEANER_RECOPY_PERCENT, &[], percent(seen.recopy_ratio));
+    to.gauge(&list::CLEANER_MAX_BUFFER_UTILIZATION_PERCENT, &[], percent(seen.map_utilization));
+    to.gauge(&list::CLEANER_MAX_CLEAN_TIME, &[], seen.took.as_secs() as f64);
     let delay = seen.max_delay_ms / 1000;
     to.gauge(&list::CLEANER_MAX_COMPACTION_DELAY, &[], delay as f64);
-    to.gauge(
-        &list::CLEANER_MAX_DIRTY_PERCENT,
-        &[],
-        percent(seen.max_dirty_ratio),
-    );
-    to.gauge(
-        &list::CLEANER_TIME_SINCE_LAST_RUN,
-        &[],
-        cleaner.since_last_look().as_millis() as f64,
-    );
+    to.gauge(&list::CLEANER_MAX_DIRTY_PERCENT, &[], percent(seen.max_dirty_ratio));
+    to.gauge(&list::CLEANER_TIME_SINCE_LAST_RUN, &[], cleaner.since_last_look().as_millis() as f64);
     for directory in broker.partitions().directories() {
         let path = directory.path().to_string_lossy();
         let labels = [("logDirectory", &*path)];

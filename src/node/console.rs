@@ -88,11 +88,7 @@ impl Node for ConsoleNode {
             };
             // Before the check: a password that changes meanwhile must end this login.
             let account = user.map(|user| (self.authenticator.account(&user), user));
-            let identity = self
-                .authenticator
-                .authenticate(visitor, credentials)
-                .await
-                .ok()?;
+            let identity = self.authenticator.authenticate(visitor, credentials).await.ok()?;
             let authenticator = Arc::clone(&self.authenticator);
             let is_valid = move || match &account {
                 Some((account, user)) => authenticator.account(user) == *account,

@@ -79,7 +79,7 @@ impl Health {
         broker.readiness()?;
         if self.is_split.load(Relaxed) {
             return Err(
-                "a broker with the same zookeeper.connect belongs to another cluster".to_owned(),
+                "a broker with the same zookeeper.connect belongs to another cluster".to_owned()
             );
         }
         match probe {

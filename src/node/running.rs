@@ -55,11 +55,7 @@ impl Running {
     /// Tells two other brokers why this one [has failed](Self::failed), for their consoles. It takes at most 500 ms.
     #[doc(hidden)]
     pub async fn announce(&self, failure: &Failure) {
-        Box::pin(last_states::share_last(
-            &self.broker.services,
-            failure.to_string(),
-        ))
-        .await;
+        Box::pin(last_states::share_last(&self.broker.services, failure.to_string())).await;
     }
 
     /// Stops the broker: completes in-flight requests and closes the logs, so that the next start needs no recovery.
@@ -78,10 +74,7 @@ impl Running {
             own.decisions().shutdown().await;
         }
         broker.begin_stop();
-        if tokio::time::timeout(DRAIN_MAX, broker.connections.gone())
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(DRAIN_MAX, broker.connections.gone()).await.is_err() {
             warn!(
                 target: LOG,
                 connections = broker.connections.count(),

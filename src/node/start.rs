@@ -141,24 +141,14 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     keys.have_read().await;
     formatting::restore_meta(&disk, &config, now)?;
     let known_id = known_cluster_id(&*disk, &config)?;
-    let addresses: BTreeMap<String, SocketAddr> = listeners
-        .iter()
-        .map(|listener| (listener.name.to_string(), listener.address()))
-        .collect();
-    let (controllers, listeners): (Vec<_>, Vec<_>) = listeners
-        .into_iter()
-        .partition(|listener| listener.role == Role::Controller);
+    let addresses: BTreeMap<String, SocketAddr> =
+        listeners.iter().map(|listener| (listener.name.to_string(), listener.address())).collect();
+    let (controllers, listeners): (Vec<_>, Vec<_>) =
+        listeners.into_iter().partition(|listener| listener.role == Role::Controller);
     let own: Vec<SocketAddr> = controllers.iter().map(|it| it.address()).collect();
     let voters = match config.is_controller {
         true => Some(
-            quorum::voters(
-                &*disk,
-                &config,
-                known_id.clone(),
-                &own,
-                &outgoing.controllers,
-            )
-            .await?,
+            quorum::voters(&*disk, &config, known_id.clone(), &own, &outgoing.controllers).await?,
         ),
         false => None,
     };
@@ -193,9 +183,8 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
     let remote_storage = config.tiering.as_ref().zip(directories.first());
     let remote_storage =
         remote_storage.map(|(tiering, first)| RemoteStorage::open(tiering, first.path()));
-    let remote_storage = remote_storage
-        .transpose()
-        .map_err(|err| StartError::Tiering(err.to_string()))?;
+    let remote_storage =
+        remote_storage.transpose().map_err(|err| StartError::Tiering(err.to_string()))?;
 
     let (open, added) = Listeners::new(addresses);
     let brokers_endpoints = open.endpoints(&config.advertised_listeners);
@@ -226,13 +215,8 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         (Some(controller), images, active)
     } else {
         let setup = following(&config, cluster_id, &directories, &outgoing.controllers);
-        let metadata::Followed {
-            images,
-            active,
-            task,
-        } = metadata::follow(setup)
-            .await
-            .map_err(StartError::Metadata)?;
+        let metadata::Followed { images, active, task } =
+            metadata::follow(setup).await.map_err(StartError::Metadata)?;
         check_logs_belong_to(&images.current(), config.node_id, &directories)
             .map_err(StartError::Metadata)?;
         followed = Some(task);
@@ -298,13 +282,7 @@ async fn open(disk: Arc<dyn Disk>, mut config: Config) -> Result<Running, StartE
         // That of Python waits for the line of a broker with ZooKeeper.
         info!(target: LOG, "[KafkaServer id={}] started", broker.node_id());
     }
-    Ok(Running {
-        broker,
-        metrics_address,
-        registry_address,
-        console_address,
-        tasks,
-    })
+    Ok(Running { broker, metrics_address, registry_address, console_address, tasks })
 }
 
 /// Registers, opens the logs, and returns when the cluster lets the broker serve. Without a majority of the controllers it waits.
@@ -344,12 +322,8 @@ async fn join_cluster(
 
 /// A directory that has failed since it was opened. The controller only says that it has stopped then.
 fn failed_directory(directories: &[Arc<Directory>]) -> Option<StartError> {
-    let failed = directories
-        .iter()
-        .find(|directory| directory.is_offline())?;
-    Some(StartError::Directory(storage::error::Error::Offline {
-        dir: failed.path().to_owned(),
-    }))
+    let failed = directories.iter().find(|directory| directory.is_offline())?;
+    Some(StartError::Directory(storage::error::Error::Offline { dir: failed.path().to_owned() }))
 }
 
 /// The registration that this broker sends to the controller.
@@ -386,9 +360,7 @@ fn registration(broker: &Broker, endpoints: Vec<Endpoint>) -> Registration {
 /// The epoch this broker had when it last stopped in good order. All directories must say the same: one that
 /// was not left clean may have lost records.
 fn previous_epoch(directories: &[Arc<Directory>]) -> i64 {
-    let mut epochs = directories
-        .iter()
-        .map(|directory| directory.previous_broker_epoch());
+    let mut epochs = directories.iter().map(|directory| directory.previous_broker_epoch());
     match epochs.next().flatten() {
         Some(first) if epochs.all(|epoch| epoch == Some(first)) => first,
         _ => -1,
@@ -400,10 +372,9 @@ fn check_keys(config: &Config) -> Result<(), StartError> {
     for (listener, sasl) in &config.sasl {
         for offer in sasl.mechanisms.values() {
             if let Users::Kerberos(service) = &offer.users {
-                service.check().map_err(|source| StartError::Keys {
-                    listener: listener.clone(),
-                    source,
-                })?;
+                service
+                    .check()
+                    .map_err(|source| StartError::Keys { listener: listener.clone(), source })?;
             }
         }
     }
@@ -451,10 +422,7 @@ fn open_directories(
     files_max: usize,
     now: i64,
 ) -> Result<(Vec<Arc<Directory>>, Vec<PathBuf>), StartError> {
-    let identity = Identity {
-        cluster_id: cluster_id.to_owned(),
-        node_id: config.node_id,
-    };
+    let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     let open = |path: &Path| -> Result<Directory, storage::error::Error> {
         directory::create(&**disk, path)?;
         Directory::open(Arc::clone(disk), path, &identity, files_max, now)
@@ -485,10 +453,7 @@ fn following(
         address: format!("{}:{}", voter.host, voter.port),
     });
     let others = config.controller_quorum_bootstrap_servers.iter();
-    let others = others.map(|address| metadata::Address {
-        id: None,
-        address: address.clone(),
-    });
+    let others = others.map(|address| metadata::Address { id: None, address: address.clone() });
     metadata::Setup {
         node_id: config.node_id,
         cluster_id,

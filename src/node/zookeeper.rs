@@ -85,9 +85,8 @@ impl Member {
             };
             discovery::start_alone(&zookeeper, why, sign)?;
             if is_new {
-                config.cluster_id = config
-                    .chosen_cluster_id()
-                    .or(Some(new_cluster_id(disk, config)?));
+                config.cluster_id =
+                    config.chosen_cluster_id().or(Some(new_cluster_id(disk, config)?));
             }
             return Ok(None);
         }
@@ -189,20 +188,13 @@ impl Member {
         }
         let ids = || self.discovered.iter().copied();
         let mut images = broker.router().watch_image();
-        let _ = timeout(
-            limit,
-            images.wait_for(|it| ids().all(|id| is_ready(it, id))),
-        )
-        .await;
+        let _ = timeout(limit, images.wait_for(|it| ids().all(|id| is_ready(it, id)))).await;
         ids().filter(|id| !is_ready(&broker.image(), *id)).collect()
     }
 
     /// The system chooses the port if none is recorded, or another program has taken it. The other nodes read it from the list.
     async fn quorum(&self) -> Quorum {
-        let (host, recorded) = (
-            &self.entry.host,
-            self.membership.clone().unwrap_or_default(),
-        );
+        let (host, recorded) = (&self.entry.host, self.membership.clone().unwrap_or_default());
         let is_taken =
             recorded.port != 0 && accepts(&host_and_port(host, recorded.port.into())).await;
         Quorum {
@@ -227,21 +219,16 @@ impl Member {
         let new = NewNode {
             id: node_id,
             entry: self.entry.clone(),
-            own_ports: own_ports
-                .chain(config.metrics_listener.map(|it| it.port()))
-                .collect(),
+            own_ports: own_ports.chain(config.metrics_listener.map(|it| it.port())).collect(),
             history: match has_had_peers {
                 true => History::Member(membership.map(|it| it.incarnation)),
-                false => History::Alone(Cluster {
-                    id: cluster_id.clone(),
-                    incarnation: Uuid::new_v4(),
-                }),
+                false => {
+                    History::Alone(Cluster { id: cluster_id.clone(), incarnation: Uuid::new_v4() })
+                }
             },
         };
         let found = discovery::run(&self.zookeeper, new).await?;
-        let cluster_id = found
-            .as_ref()
-            .map_or(cluster_id, |it| it.cluster_id.clone());
+        let cluster_id = found.as_ref().map_or(cluster_id, |it| it.cluster_id.clone());
         config.cluster_id = config.chosen_cluster_id().or(Some(cluster_id));
         if let Some(found) = found {
             self.node_id = found.node_id;
@@ -283,20 +270,16 @@ async fn controller_host(config: &Config, zookeeper: &ZooKeeper) -> String {
     let interfaces = interface_addresses();
     let own = match named.map(|it| it.ip()) {
         // Some files give every container the address of the Docker host as its name.
-        Some(ip) if !ip.is_loopback() && !interfaces.contains(&ip) => interfaces
-            .into_iter()
-            .find(|it| it.is_ipv4() && !it.is_loopback())
-            .or(Some(ip)),
+        Some(ip) if !ip.is_loopback() && !interfaces.contains(&ip) => {
+            interfaces.into_iter().find(|it| it.is_ipv4() && !it.is_loopback()).or(Some(ip))
+        }
         named => named,
     };
     own.map_or_else(|| "localhost".to_owned(), |it| it.to_string())
 }
 
 fn interface_addresses() -> Vec<IpAddr> {
-    let addresses = getifaddrs()
-        .into_iter()
-        .flatten()
-        .filter_map(|it| it.address);
+    let addresses = getifaddrs().into_iter().flatten().filter_map(|it| it.address);
     let ip = |it: SockaddrStorage| {
         let v4 = it.as_sockaddr_in().map(|it| IpAddr::from(it.ip()));
         v4.or_else(|| Some(it.as_sockaddr_in6()?.ip().into()))

@@ -67,10 +67,7 @@ impl DescriptorBudget {
         let directories = directories.max(1);
         let shared = limit.saturating_sub(OTHERS);
         let files = (shared / 2 / directories).clamp(FILES_MIN, FILES_MAX);
-        Self {
-            files,
-            connections: shared.saturating_sub(files * directories).max(1),
-        }
+        Self { files, connections: shared.saturating_sub(files * directories).max(1) }
     }
 }
 

@@ -53,11 +53,7 @@ mod tests {
             ("b", 599_999, false),
             ("a", 600_000, true),
         ] {
-            assert_eq!(
-                throttle.should_log_at(message, now_ms),
-                should_log,
-                "{now_ms}"
-            );
+            assert_eq!(throttle.should_log_at(message, now_ms), should_log, "{now_ms}");
         }
     }
 

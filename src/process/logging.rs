@@ -48,11 +48,7 @@ struct Log {
 
 impl Log {
     fn of(filter: String) -> Log {
-        Log {
-            levels: Levels::of_filter(&filter),
-            filter,
-            reload: None,
-        }
+        Log { levels: Levels::of_filter(&filter), filter, reload: None }
     }
 }
 
@@ -82,10 +78,7 @@ pub fn init() {
             builder.init();
             Box::new(move |filter| _ = handle.reload(filter))
         };
-    *log() = Log {
-        reload: Some(reload),
-        ..Log::of(filter)
-    };
+    *log() = Log { reload: Some(reload), ..Log::of(filter) };
     if let Some(refused) = refused {
         tracing::warn!(target: LOG, "{refused}, logging at level info");
     }
@@ -121,10 +114,9 @@ fn filter(variable: impl Fn(&str) -> Option<String>) -> (String, Option<String>)
         if let Some(value) = variable(name) {
             return match EnvFilter::try_new(&value) {
                 Ok(_) => (value, None),
-                Err(err) => (
-                    DEFAULT.to_owned(),
-                    Some(format!("cannot read {name}={value} ({err})")),
-                ),
+                Err(err) => {
+                    (DEFAULT.to_owned(), Some(format!("cannot read {name}={value} ({err})")))
+                }
             };
         }
     }
@@ -158,14 +150,8 @@ mod tests {
         );
         check(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "INFO")], DEFAULT);
         check(&[("KAFKA_LOG4J_ROOT_LOGLEVEL", "loud")], DEFAULT);
-        check(
-            &[("RUST_LOG", "warn"), ("KAFKA_LOG4J_ROOT_LOGLEVEL", "DEBUG")],
-            "warn",
-        );
-        check(
-            &[("SORDINI_LOG", "sordini=debug"), ("RUST_LOG", "warn")],
-            "sordini=debug",
-        );
+        check(&[("RUST_LOG", "warn"), ("KAFKA_LOG4J_ROOT_LOGLEVEL", "DEBUG")], "warn");
+        check(&[("SORDINI_LOG", "sordini=debug"), ("RUST_LOG", "warn")], "sordini=debug");
     }
 
     #[test]

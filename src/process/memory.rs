@@ -22,11 +22,7 @@ pub(crate) fn limit() -> Option<usize> {
         soft(Resource::RLIMIT_DATA),
     ];
     // No limit shows as a number near 2^63 or 2^64.
-    let least = limits
-        .into_iter()
-        .flatten()
-        .filter(|it| *it < 1 << 62)
-        .min();
+    let least = limits.into_iter().flatten().filter(|it| *it < 1 << 62).min();
     least.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
@@ -34,9 +30,7 @@ type Read<'a> = &'a dyn Fn(&Path) -> Option<String>;
 
 fn of_machine(read: Read<'_>) -> Option<u64> {
     let text = read(Path::new("/proc/meminfo"))?;
-    let total = text
-        .lines()
-        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
     let kib: u64 = total.trim_end_matches("kB").trim().parse().ok()?;
     kib.checked_mul(1024)
 }
@@ -58,14 +52,10 @@ fn of_control_groups(read: Read<'_>) -> Option<u64> {
         };
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
         let paths = groups.flat_map(|group| {
-            files
-                .iter()
-                .map(move |file| Path::new(mount).join(group).join(file))
+            files.iter().map(move |file| Path::new(mount).join(group).join(file))
         });
         // Without a limit, v2 has `max`.
-        paths
-            .filter_map(|path| read(&path)?.trim().parse::<u64>().ok())
-            .min()
+        paths.filter_map(|path| read(&path)?.trim().parse::<u64>().ok()).min()
     };
     groups.lines().filter_map(of_group).min()
 }

@@ -51,14 +51,8 @@ impl Mount<'_> {
     /// May the user have meant it for data? In doubt yes: a needless warning costs less than the records.
     fn may_be_for_data(&self) -> bool {
         const SYSTEM: [&str; 4] = ["/dev", "/proc", "/run", "/sys"];
-        const SETTINGS: [&str; 6] = [
-            "certs",
-            "config",
-            "docker-entrypoint-initdb.d",
-            "scripts",
-            "secrets",
-            "ssl",
-        ];
+        const SETTINGS: [&str; 6] =
+            ["certs", "config", "docker-entrypoint-initdb.d", "scripts", "secrets", "ssl"];
         self.is_writable
             && self.outlives_container()
             && !SYSTEM.iter().any(|it| self.point.starts_with(it))
@@ -127,9 +121,7 @@ pub fn why_unusable(dir: &Path, failed: Option<&Path>) -> Option<String> {
             ),
             false => String::new(),
         };
-        return Some(format!(
-            "{shown} is on a file system that is mounted read-only{systemd}"
-        ));
+        return Some(format!("{shown} is on a file system that is mounted read-only{systemd}"));
     }
     (refusal == Errno::EACCES).then(|| why_denied(dir, &found, metadata.uid()))
 }
@@ -200,9 +192,7 @@ fn sandbox_in(mountinfo: &str, path: &Path) -> Option<Sandbox> {
     if top.source.contains("/systemd-private-") {
         return Some(Sandbox::PrivateTmp);
     }
-    top.source
-        .contains("/inaccessible/")
-        .then_some(Sandbox::Hidden)
+    top.source.contains("/inaccessible/").then_some(Sandbox::Hidden)
 }
 
 /// The mount points of the user's volumes, unless there are none or `path` is in one.
@@ -236,10 +226,7 @@ fn visible<'a>(mounts: &'a [Mount<'a>], path: &Path) -> Option<&'a Mount<'a>> {
     let mut above = Vec::from_iter(mounts.iter().filter(|it| path.starts_with(&it.point)));
     above.sort_by_key(|it| it.point.as_os_str().len());
     let mut top = *above.first()?;
-    while let Some(next) = above
-        .iter()
-        .find(|it| it.parent == top.id && it.id != top.id)
-    {
+    while let Some(next) = above.iter().find(|it| it.parent == top.id && it.id != top.id) {
         top = next;
     }
     Some(top)
@@ -265,10 +252,7 @@ mod tests {
         let with_volume = format!(r"{without_volume}10 2 8:2 / /my\040disk rw");
         for path in ["/logs", "/anonymous", "/of-image", "/empty/a", "/memory"].map(Path::new) {
             assert_eq!(missed_volumes(&without_volume, path), None);
-            assert_eq!(
-                missed_volumes(&with_volume, path).as_deref(),
-                Some("/my disk")
-            );
+            assert_eq!(missed_volumes(&with_volume, path).as_deref(), Some("/my disk"));
         }
         assert_eq!(missed_volumes(&with_volume, Path::new("/my disk/a")), None);
     }

@@ -13,10 +13,7 @@ pub(crate) struct Peak {
 
 impl Peak {
     pub(crate) fn new(now: Instant) -> Self {
-        Self {
-            turned_at: now,
-            longest: [Duration::ZERO; 2],
-        }
+        Self { turned_at: now, longest: [Duration::ZERO; 2] }
     }
 
     /// Old times expire only by this call, so the caller records zero if nothing has happened.

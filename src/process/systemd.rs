@@ -48,17 +48,11 @@ pub async fn report_start() -> Infallible {
 }
 
 pub fn report_serving() {
-    notify(&[
-        NotifyState::Ready,
-        NotifyState::Status("the node has started"),
-    ]);
+    notify(&[NotifyState::Ready, NotifyState::Status("the node has started")]);
 }
 
 pub fn report_stopping() {
-    notify(&[
-        NotifyState::Stopping,
-        NotifyState::Status("the node is stopping"),
-    ]);
+    notify(&[NotifyState::Stopping, NotifyState::Status("the node is stopping")]);
 }
 
 /// `systemctl status` keeps the text after the process has exited.

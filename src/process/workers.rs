@@ -112,10 +112,7 @@ fn watch(runtime: &Handle, queue: &Arc<RunQueue>) {
 
 fn record_delays(queue: &RunQueue, due: Instant, now: Instant) {
     let mut delays = lock(&DELAYS);
-    let delays = delays.get_or_insert(Delays {
-        task: Peak::new(now),
-        watchdog: Peak::new(now),
-    });
+    let delays = delays.get_or_insert(Delays { task: Peak::new(now), watchdog: Peak::new(now) });
     delays.task.record(queue.take_longest_delay(), now);
     delays.watchdog.record(now - due, now);
 }

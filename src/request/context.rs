@@ -113,9 +113,7 @@ impl Context {
         if deadline <= Instant::now() {
             return Err(Error::TimedOut);
         }
-        tokio::time::timeout_at(deadline.into(), work)
-            .await
-            .map_err(|_| Error::TimedOut)
+        tokio::time::timeout_at(deadline.into(), work).await.map_err(|_| Error::TimedOut)
     }
 }
 
@@ -127,11 +125,7 @@ mod tests {
     fn librdkafka_is_known_below_its_bindings() {
         for (name, version, software) in [
             ("librdkafka", "2.12.1", Software::Librdkafka),
-            (
-                "confluent-kafka-python",
-                "2.16.0-rdkafka-2.16.0",
-                Software::Librdkafka,
-            ),
+            ("confluent-kafka-python", "2.16.0-rdkafka-2.16.0", Software::Librdkafka),
             ("apache-kafka-java", "4.4.0", Software::Other),
             ("", "", Software::Other),
         ] {

@@ -196,10 +196,7 @@ impl Error {
     pub(crate) fn of_transaction(code: i16) -> Option<Self> {
         match ErrorCode::try_from_code(code) {
             None if code == 0 => None,
-            code => Some(Self::Transaction(
-                code.unwrap_or(ErrorCode::UnknownServerError),
-                None,
-            )),
+            code => Some(Self::Transaction(code.unwrap_or(ErrorCode::UnknownServerError), None)),
         }
     }
 
@@ -325,16 +322,14 @@ impl Error {
     pub(crate) fn is_ordinary(&self) -> bool {
         matches!(
             (self, self.code()),
-            (
-                Self::Transaction(ErrorCode::NotEnoughReplicas, _) | Self::Overtaking,
-                _
-            ) | (
-                _,
-                ErrorCode::UnknownTopicOrPartition
-                    | ErrorCode::UnknownTopicId
-                    | ErrorCode::NotLeaderOrFollower
-                    | ErrorCode::RequestTimedOut
-            )
+            (Self::Transaction(ErrorCode::NotEnoughReplicas, _) | Self::Overtaking, _)
+                | (
+                    _,
+                    ErrorCode::UnknownTopicOrPartition
+                        | ErrorCode::UnknownTopicId
+                        | ErrorCode::NotLeaderOrFollower
+                        | ErrorCode::RequestTimedOut
+                )
         )
     }
 
@@ -345,10 +340,9 @@ impl Error {
             Kind::NoRoom | Kind::Hung => false,
             _ if matches!(self, Self::RemoteUnavailable | Self::Repairing) => false,
             Kind::Corrupt => true,
-            _ => matches!(
-                self.code(),
-                ErrorCode::KafkaStorageError | ErrorCode::UnknownServerError
-            ),
+            _ => {
+                matches!(self.code(), ErrorCode::KafkaStorageError | ErrorCode::UnknownServerError)
+            }
         }
     }
 
@@ -373,10 +367,7 @@ impl Error {
     /// The offset is in the log, but only in remote storage.
     pub(crate) fn is_not_local(&self) -> bool {
         use partition::Error::Storage;
-        matches!(
-            self,
-            Self::Partition(Storage(storage::error::Error::NotLocal { .. }))
-        )
+        matches!(self, Self::Partition(Storage(storage::error::Error::NotLocal { .. })))
     }
 
     /// Was the request refused by the log itself, or on the way to it?
@@ -470,9 +461,7 @@ impl Error {
             },
             Self::SchemaViolations(faults) => {
                 let faults = faults.iter();
-                return faults
-                    .map(|(index, fault)| (*index, fault.to_string()))
-                    .collect();
+                return faults.map(|(index, fault)| (*index, fault.to_string())).collect();
             }
             _ => return Vec::new(),
         };

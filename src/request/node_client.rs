@@ -56,10 +56,7 @@ mod tests {
         for (client_id, client) in [
             ("sordini-broker-12", Some(NodeClient::Broker)),
             ("broker-1-fetcher-0-backlog", Some(NodeClient::Fetcher)),
-            (
-                "sordini-broker-1-multiplexer",
-                Some(NodeClient::Multiplexer),
-            ),
+            ("sordini-broker-1-multiplexer", Some(NodeClient::Multiplexer)),
             ("sordini-witness-3", Some(NodeClient::Witness)),
             ("broker-1-monitor", None),
             ("sordini-broker-", None),

@@ -96,10 +96,7 @@ impl Quotas {
         let of_clients = |key: &Key| !key.is_of_addresses() && rules.has(*key);
         let has_clients = Key::ALL.iter().any(of_clients);
         let has_addresses = rules.has_addresses();
-        self.followed.store(Arc::new(Followed {
-            quotas: quotas.clone(),
-            rules,
-        }));
+        self.followed.store(Arc::new(Followed { quotas: quotas.clone(), rules }));
         self.has_clients.store(has_clients, Relaxed);
         self.has_addresses.store(has_addresses, Relaxed);
     }
@@ -114,10 +111,7 @@ impl Quotas {
         if !self.has_clients.load(Relaxed) {
             return None;
         }
-        let client = Client {
-            user: principal.clone(),
-            id: client_id.cloned().unwrap_or_default(),
-        };
+        let client = Client { user: principal.clone(), id: client_id.cloned().unwrap_or_default() };
         Some(Arc::new(QuotaUsage::new(Arc::clone(self), client, size)))
     }
 

@@ -64,10 +64,7 @@ pub(super) fn admit(
             config.max_connections
         },
         from_one_ip: own_limit.unwrap_or(config.max_connections_per_ip),
-        of_listener: config
-            .limits_of(listener)
-            .max_connections
-            .unwrap_or(usize::MAX),
+        of_listener: config.limits_of(listener).max_connections.unwrap_or(usize::MAX),
     };
     let (exceeded, held) = match broker.connections.acquire(peer.ip(), listener, limits) {
         None => (Limit::Count, None),
@@ -108,11 +105,7 @@ pub(super) fn is_for_nodes(config: &Config, listener: &str, role: Role) -> bool 
 
 impl Admission {
     fn new(permit: ConnectionPermit, exceeded: Option<Limit>) -> Self {
-        Self {
-            permit,
-            exceeded,
-            unexpired: None,
-        }
+        Self { permit, exceeded, unexpired: None }
     }
 
     /// For a provisional connection, a future that returns whether it is still provisional after its timeout.
@@ -143,11 +136,7 @@ impl Admission {
 }
 
 fn record_refusal(broker: &Broker, listener: &str, peer: SocketAddr, exceeded: Limit) {
-    broker
-        .metrics()
-        .listener(listener)
-        .refused
-        .fetch_add(1, Relaxed);
+    broker.metrics().listener(listener).refused.fetch_add(1, Relaxed);
     match exceeded {
         Limit::Count if broker.should_log(peer.ip(), TOO_MANY) => {
             info!(target: LOG, %peer, "{TOO_MANY}")

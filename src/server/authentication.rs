@@ -172,9 +172,7 @@ async fn converse(stream: &mut Stream, entrance: &Entrance<'_>) -> Result<Entere
 }
 
 fn misplaced(request: &str) -> Ended {
-    Ended::Protocol(format!(
-        "{request} came before a login, on a listener that needs one"
-    ))
+    Ended::Protocol(format!("{request} came before a login, on a listener that needs one"))
 }
 
 /// Messages after a handshake of version 0.
@@ -198,9 +196,7 @@ async fn bare(
             }
         };
         let size = u32::try_from(answer.len()).unwrap_or(u32::MAX);
-        stream
-            .send(&[&size.to_be_bytes()[..], &answer].concat())
-            .await?;
+        stream.send(&[&size.to_be_bytes()[..], &answer].concat()).await?;
         if let Some(login) = login {
             return Ok(login);
         }
@@ -262,11 +258,7 @@ fn handshake_answer(code: Option<ErrorCode>, offers: Option<&Sasl>) -> SaslHands
     let offers = offers.into_iter().flat_map(|sasl| sasl.mechanisms.keys());
     SaslHandshakeResponse::default()
         .with_error_code(code.map_or(0, |code| code.code()))
-        .with_mechanisms(
-            offers
-                .map(|it| StrBytes::from_static_str(it.name()))
-                .collect(),
-        )
+        .with_mechanisms(offers.map(|it| StrBytes::from_static_str(it.name())).collect())
 }
 
 /// How a login has ended, if it has.
@@ -282,9 +274,8 @@ fn authenticate_answer(
         Outcome::Continue(message) => (answer.with_auth_bytes(message.into()), None),
         Outcome::Done(login, message) => {
             let lifetime_ms = login.ends_at.map_or(0, |end| (end - now_ms).max(0));
-            let answer = answer
-                .with_auth_bytes(message.into())
-                .with_session_lifetime_ms(lifetime_ms);
+            let answer =
+                answer.with_auth_bytes(message.into()).with_session_lifetime_ms(lifetime_ms);
             (answer, Some(Ok(login)))
         }
         Outcome::Refused(mechanism, refused) => {

@@ -352,8 +352,7 @@ impl Connection {
             }
             // The pace of a client is measured by what has been read, so nothing is left to gather while others wait.
             let gathers = 0 < self.inbox.missing() && !self.memory.is_contended();
-            self.stream
-                .anticipate(if gathers { self.inbox.missing() } else { 0 })?;
+            self.stream.anticipate(if gathers { self.inbox.missing() } else { 0 })?;
             let is_reading = !is_stopping && self.outbox.len() < WAITING_MAX;
             active_at = tokio::select! {
                 biased;
@@ -404,14 +403,9 @@ impl Connection {
                     continue;
                 }
             };
-            let period = if self.memory.is_empty() {
-                BUFFER_TIMEOUT
-            } else {
-                TICK
-            };
+            let period = if self.memory.is_empty() { BUFFER_TIMEOUT } else { TICK };
             if period < idle.deadline().duration_since(active_at.into()) {
-                idle.as_mut()
-                    .reset((active_at + period.min(self.idle_max)).into());
+                idle.as_mut().reset((active_at + period.min(self.idle_max)).into());
             }
         }
     }
@@ -484,11 +478,7 @@ impl Connection {
     async fn serve_frame(&mut self, frame: bytes::Bytes) -> Result<(), Close> {
         let size = frame.len();
         // A call outlives the reads that follow it, and must not keep their buffer alive.
-        let frame = if self.is_multiplexed {
-            bytes::Bytes::copy_from_slice(&frame)
-        } else {
-            frame
-        };
+        let frame = if self.is_multiplexed { bytes::Bytes::copy_from_slice(&frame) } else { frame };
         // In a cluster the request may have to be forwarded to the controller unchanged.
         let forwardable = (!self.broker.link().is_alone()).then(|| frame.clone());
         let checked = request::check(frame).map_err(|err| self.invalid(&err))?;
@@ -497,10 +487,7 @@ impl Connection {
         let grant = self.reserve_decoded(&checked, size).await?;
         let mut request = checked.decode().map_err(|err| self.invalid(&err))?;
         if let Some(met) = self.check_session(&request) {
-            let header = Header {
-                client_id: None,
-                ..request.header
-            };
+            let header = Header { client_id: None, ..request.header };
             drop((request, forwardable, grant));
             self.memory.finish(&mut self.inbox);
             return Box::pin(self.reauthenticate(&header, met)).await;
@@ -602,10 +589,8 @@ fn count_software(
 ) {
     let (name, version) = (&body.client_software_name, &body.client_software_version);
     if token.get().is_none()
-        && let Some(new) = broker
-            .metrics()
-            .listener(&activity.listener)
-            .count_software(name, version)
+        && let Some(new) =
+            broker.metrics().listener(&activity.listener).count_software(name, version)
     {
         token.get_or_init(|| new);
         activity.set_software(name, version);
@@ -651,10 +636,7 @@ mod tests {
     #[test]
     fn a_connection_without_an_idle_timeout_is_checked_daily() {
         let now = Instant::now();
-        assert_eq!(
-            next_idle_check(now, Duration::ZERO, Duration::MAX),
-            now + BUFFER_TIMEOUT
-        );
+        assert_eq!(next_idle_check(now, Duration::ZERO, Duration::MAX), now + BUFFER_TIMEOUT);
         let day = Duration::from_secs(24 * 3600);
         for idle_for in [BUFFER_TIMEOUT, day, 365 * day] {
             let next = next_idle_check(now, idle_for, Duration::MAX);

@@ -216,25 +216,15 @@ pub(super) fn versions(
     req: ApiVersionsRequest,
     activity: &Activity,
 ) -> Option<Bytes> {
-    let ctx = Context {
-        version: header.version,
-        client_id: header.client_id.clone(),
-        ..ctx.clone()
-    };
+    let ctx =
+        Context { version: header.version, client_id: header.client_id.clone(), ..ctx.clone() };
     let req = ApiVersionsRequest {
         cluster_id: None,
         node_id: ApiVersionsRequest::default().node_id,
         ..req
     };
     let response = api_versions::handle(broker, &ctx, req);
-    Reply::new(
-        broker,
-        (header, &Inputs::default()),
-        Some(activity),
-        None,
-        response,
-    )
-    .into_bytes()
+    Reply::new(broker, (header, &Inputs::default()), Some(activity), None, response).into_bytes()
 }
 
 fn produce(
@@ -259,22 +249,15 @@ fn produce(
         Produced::Flushing(waiting) => {
             let broker = Arc::clone(broker);
             Dispatched::InOrder(Box::pin(async move {
-                produced(
-                    &broker,
-                    &header,
-                    None,
-                    usage.as_ref(),
-                    waiting.flush().await,
-                )
+                produced(&broker, &header, None, usage.as_ref(), waiting.flush().await)
             }))
         }
         Produced::Waiting(waiting) => {
             let (broker, activity) = (Arc::clone(broker), activity.cloned());
             // Charged now: the records are in the log, whether or not the client waits for the response.
             let throttling = usage.map(|usage| usage.produced(true));
-            let throttle_time_ms = throttling
-                .as_ref()
-                .map_or(0, |it| throttle_time::in_ms(it.throttle_time));
+            let throttle_time_ms =
+                throttling.as_ref().map_or(0, |it| throttle_time::in_ms(it.throttle_time));
             let pending = Box::pin(async move {
                 let mut response = waiting.respond(&broker).await;
                 response.throttle_time_ms = throttle_time_ms;
@@ -329,11 +312,7 @@ fn fetch(
             };
             if let Some(api) = api {
                 api.answered_with(|each| {
-                    error_codes!(
-                        response,
-                        each,
-                        [error_code, responses.partitions.error_code]
-                    );
+                    error_codes!(response, each, [error_code, responses.partitions.error_code]);
                 });
             }
             let encoded = protocol::response::encode_fetch(&header, response);

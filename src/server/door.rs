@@ -24,10 +24,7 @@ pub(super) async fn enter(
     asks_for_login: bool,
 ) -> Result<Guest, Failure> {
     let Some(tls) = tls else {
-        return Ok(Guest {
-            stream: Stream::Plain(socket),
-            principal: Principal::anonymous(),
-        });
+        return Ok(Guest { stream: Stream::Plain(socket), principal: Principal::anonymous() });
     };
     let stream = Stream::accept(socket, tls).await?;
     let shown = stream.certificates().filter(|_| !asks_for_login);

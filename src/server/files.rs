@@ -70,11 +70,8 @@ async fn copy_files(
     slices: &[Slice],
     progress: &Progress,
 ) -> io::Result<()> {
-    let mut block = Block {
-        bytes: vec![0; encoded.size().min(TLS_WRITE_MAX)],
-        filled: 0,
-        progress,
-    };
+    let mut block =
+        Block { bytes: vec![0; encoded.size().min(TLS_WRITE_MAX)], filled: 0, progress };
     let mut written = 0;
     for hole in &encoded.holes {
         block.push(stream, &encoded.head[written..hole.at]).await?;
@@ -148,9 +145,8 @@ async fn send_files(
         let slice = &slices[hole.index];
         let mut sent = 0;
         while sent < hole.size {
-            let n = socket
-                .async_io(Interest::WRITABLE, || slice.send(socket.as_fd(), sent))
-                .await?;
+            let n =
+                socket.async_io(Interest::WRITABLE, || slice.send(socket.as_fd(), sent)).await?;
             if n == 0 {
                 return Err(truncated());
             }

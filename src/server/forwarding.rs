@@ -66,10 +66,7 @@ fn is_refused_here(broker: &Broker, ctx: &Context, request: &Request) -> bool {
             changes.any(|change| change.is_refused_here(broker, ctx))
         }
         Body::Codec(Req::IncrementalAlterConfigs(req)) => {
-            let mut changes = req
-                .resources
-                .iter()
-                .map(api::incremental_alter_configs::change);
+            let mut changes = req.resources.iter().map(api::incremental_alter_configs::change);
             changes.any(|change| change.is_refused_here(broker, ctx))
         }
         _ => api::common::tokens::is_refused(ctx, request.header.api_key),
@@ -106,15 +103,10 @@ pub(super) fn forward(
                 Ok(remote) => {
                     let response = link.forward(&remote, frame.clone(), &ctx);
                     let response = tokio::time::timeout_at((deadline + GRACE).into(), response);
-                    response
-                        .await
-                        .unwrap_or_default()
-                        .map(|response| match response {
-                            Ok(response) => {
-                                relay(&broker, &ctx, &request.header, activity, response)
-                            }
-                            Err(why) => Reply::Close(why),
-                        })
+                    response.await.unwrap_or_default().map(|response| match response {
+                        Ok(response) => relay(&broker, &ctx, &request.header, activity, response),
+                        Err(why) => Reply::Close(why),
+                    })
                 }
                 Err(_) => return serve_here(&broker, ctx, request, activity).await,
             };
@@ -132,9 +124,7 @@ async fn serve_here(
     request: Request,
     activity: Option<&Arc<Activity>>,
 ) -> Reply {
-    dispatch(broker, ctx, request, activity, Held::default())
-        .reply()
-        .await
+    dispatch(broker, ctx, request, activity, Held::default()).reply().await
 }
 
 /// How long the client gives the controllers.

@@ -119,18 +119,10 @@ impl Outbox {
     ) {
         let unordered = self.unordered.get_or_insert_with(|| {
             let (sender, finished) = unbounded_channel();
-            Box::new(Unordered {
-                sender,
-                finished,
-                count: 0,
-            })
+            Box::new(Unordered { sender, finished, count: 0 })
         });
         unordered.count += 1;
-        let completion = Completion {
-            sender: unordered.sender.clone(),
-            meter,
-            reply: None,
-        };
+        let completion = Completion { sender: unordered.sender.clone(), meter, reply: None };
         run_queue::spawn_detached(async move {
             let mut completion = completion;
             tokio::select! {
@@ -232,10 +224,7 @@ mod tests {
     async fn a_ready_response_does_not_overtake_a_waiting_one() {
         let (send, receive) = tokio::sync::oneshot::channel();
         let mut outbox = Outbox::default();
-        outbox.push_pending(
-            meter(),
-            Box::pin(async { receive.await.expect("the sender lives") }),
-        );
+        outbox.push_pending(meter(), Box::pin(async { receive.await.expect("the sender lives") }));
         outbox.push(meter(), reply("second"));
         tokio::select! {
             biased;

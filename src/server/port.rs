@@ -22,10 +22,7 @@ impl Port {
     /// has them.
     pub(crate) async fn reserve(host: &str, port: u16, sockets: Sockets) -> io::Result<Self> {
         let addresses: Vec<SocketAddr> = match host {
-            "" => vec![
-                (Ipv6Addr::UNSPECIFIED, port).into(),
-                (Ipv4Addr::UNSPECIFIED, port).into(),
-            ],
+            "" => vec![(Ipv6Addr::UNSPECIFIED, port).into(), (Ipv4Addr::UNSPECIFIED, port).into()],
             host => tokio::net::lookup_host((host, port)).await?.collect(),
         };
         let mut failed = io::Error::new(io::ErrorKind::NotFound, "the host name has no address");

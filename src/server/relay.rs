@@ -64,30 +64,18 @@ pub(super) async fn serve_remote(
         }
         let user = User {
             principal: Principal::parse(&req.principal).ok_or(ErrorCode::InvalidRequest)?,
-            address: req
-                .client_address
-                .parse()
-                .or(Err(ErrorCode::InvalidRequest))?,
+            address: req.client_address.parse().or(Err(ErrorCode::InvalidRequest))?,
             by_token: req.by_token,
         };
         let request = match req.query.map(|name| name.to_string()) {
-            Some(name) => Request::Query {
-                name,
-                body: req.body,
-            },
+            Some(name) => Request::Query { name, body: req.body },
             None => Request::Kafka(req.body),
         };
         serve(broker, &user, &req.listener, request).await
     };
     match served.await {
-        Ok(body) => ConsoleResponse {
-            error_code: 0,
-            body,
-        },
-        Err(code) => ConsoleResponse {
-            error_code: code.code(),
-            body: Bytes::new(),
-        },
+        Ok(body) => ConsoleResponse { error_code: 0, body },
+        Err(code) => ConsoleResponse { error_code: code.code(), body: Bytes::new() },
     }
 }
 
@@ -115,27 +103,15 @@ pub(crate) async fn serve_for_kafka(
         ));
     }
     let checked = request::check(frame.clone()).map_err(io::Error::other)?;
-    let &Header {
-        api_key,
-        version,
-        correlation_id,
-        ..
-    } = checked.header();
+    let &Header { api_key, version, correlation_id, .. } = checked.header();
     RequestHeader::decode(&mut frame, api_key.request_header_version(version))
         .map_err(io::Error::other)?;
     let response =
-        broker
-            .router()
-            .call_written(Route::Broker(id), (api_key, version), &frame, KAFKA_TIMEOUT);
+        broker.router().call_written(Route::Broker(id), (api_key, version), &frame, KAFKA_TIMEOUT);
     let body = response.await.map_err(io::Error::other)?;
-    let tagged_fields: &[u8] = if api_key.response_header_version(version) == 0 {
-        &[]
-    } else {
-        &[0]
-    };
-    Ok([&correlation_id.to_be_bytes()[..], tagged_fields, &body]
-        .concat()
-        .into())
+    let tagged_fields: &[u8] =
+        if api_key.response_header_version(version) == 0 { &[] } else { &[0] };
+    Ok([&correlation_id.to_be_bytes()[..], tagged_fields, &body].concat().into())
 }
 
 async fn serve_frame(
@@ -149,9 +125,7 @@ async fn serve_frame(
     if !Role::Broker.serves(header.api_key) || versions::BETWEEN_BROKERS.contains(&header.api_key) {
         return Err(ErrorCode::InvalidRequest);
     }
-    let usage = broker
-        .quotas
-        .usage(&user.principal, header.client_id.as_ref(), frame.len());
+    let usage = broker.quotas.usage(&user.principal, header.client_id.as_ref(), frame.len());
     let ctx = Context {
         version: header.version,
         client_id: header.client_id.clone(),

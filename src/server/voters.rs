@@ -112,10 +112,7 @@ async fn answer(
     let invalid = |err: String| io::Error::new(io::ErrorKind::InvalidData, err);
     loop {
         admission.check()?;
-        while let Some(request) = inbox
-            .next(FRAME_MAX)
-            .map_err(|err| invalid(err.to_string()))?
-        {
+        while let Some(request) = inbox.next(FRAME_MAX).map_err(|err| invalid(err.to_string()))? {
             let answer = voters.handle(request).await;
             let answer = answer.map_err(|err| invalid(err.to_string()))?;
             stream.send(&answer).await?;
@@ -144,10 +141,7 @@ async fn log_in(stream: &mut Stream, sasl: &Sasl) -> Option<Login> {
     match authentication::log_in(stream, &entrance).await {
         Ok(entered) => Some(entered.login),
         Err(ended) => {
-            debug!(
-                ?ended,
-                "a login came before this controller had metadata, and has failed"
-            );
+            debug!(?ended, "a login came before this controller had metadata, and has failed");
             None
         }
     }
@@ -179,10 +173,7 @@ impl Door {
             );
         }
         // Super users do not change while the node runs.
-        is_allowed.then_some(Admission {
-            ends_at,
-            is_authorized: &|| true,
-        })
+        is_allowed.then_some(Admission { ends_at, is_authorized: &|| true })
     }
 }
 
@@ -203,10 +194,7 @@ impl Early {
             });
             task::spawn(accept(listener, voters.clone(), door, is_over.subscribe()))
         });
-        Self {
-            tasks: tasks.collect(),
-            is_over,
-        }
+        Self { tasks: tasks.collect(), is_over }
     }
 
     /// Gives the listeners back. The connections of other controllers stay.

@@ -39,9 +39,7 @@ const LOG: &str = "sordini::broker::start::coordinators";
 
 /// Whether a client has ever looked for the coordinator of a group or of a transaction, which creates its topic.
 pub(crate) fn are_in_use(image: &ClusterImage) -> bool {
-    [topic_name::OFFSETS, topic_name::TRANSACTIONS]
-        .iter()
-        .any(|name| image.topic(name).is_some())
+    [topic_name::OFFSETS, topic_name::TRANSACTIONS].iter().any(|name| image.topic(name).is_some())
 }
 
 pub(super) fn groups(
@@ -57,16 +55,12 @@ pub(super) fn groups(
     let begin = move |job: Job<GroupCoordinator>| {
         let (groups, index) = (Arc::clone(&job.runtime), job.partition.name().index);
         match job.task {
-            Task::Resolve(task) => drop(groups.host().spawn(resolver.clone().resolve(
-                job.runtime,
-                index,
-                task,
-            ))),
-            Task::Initialize(_) => drop(
-                groups
-                    .host()
-                    .spawn(persister::initialize(Arc::clone(&shares), job)),
-            ),
+            Task::Resolve(task) => {
+                drop(groups.host().spawn(resolver.clone().resolve(job.runtime, index, task)))
+            }
+            Task::Initialize(_) => {
+                drop(groups.host().spawn(persister::initialize(Arc::clone(&shares), job)))
+            }
             Task::Report(rebalance) => {
                 let cause = Cause::of(&rebalance.cause);
                 lock(&events.starts).note_rebalance(&rebalance.group_id, cause);
@@ -104,10 +98,5 @@ pub(super) fn shares(host: &Arc<Host>) -> Arc<Runtime<ShareCoordinator>> {
             }
         }));
     };
-    Runtime::new(
-        topic_name::SHARE_STATE,
-        Arc::clone(host),
-        ShareCoordinator::default,
-        begin,
-    )
+    Runtime::new(topic_name::SHARE_STATE, Arc::clone(host), ShareCoordinator::default, begin)
 }

@@ -167,9 +167,7 @@ impl Registry {
     ) -> Vec<(String, Invalid)> {
         let snapshot = self.catch_up().await;
         let snapshot = snapshot.unwrap_or_else(|_| self.snapshot.load_full());
-        let faults = blocking(&self.proposing, move || {
-            subjects::uncheckable(&snapshot, topics)
-        });
+        let faults = blocking(&self.proposing, move || subjects::uncheckable(&snapshot, topics));
         faults.await.unwrap_or_default()
     }
 
@@ -210,12 +208,7 @@ impl Call {
         principal: Principal,
         host: IpAddr,
     ) -> Result<Self, rest::Error> {
-        Ok(Self {
-            request: Request::parse(&http)?,
-            http,
-            principal,
-            host,
-        })
+        Ok(Self { request: Request::parse(&http)?, http, principal, host })
     }
 
     pub(crate) fn subject(&self, state: &State) -> Option<String> {
@@ -223,10 +216,7 @@ impl Call {
     }
 
     fn permissions(&self, host: &Host) -> Permissions {
-        Permissions::new(
-            host,
-            host.access(&self.principal, self.host, ApiKey::SchemaRegistry),
-        )
+        Permissions::new(host, host.access(&self.principal, self.host, ApiKey::SchemaRegistry))
     }
 }
 
@@ -239,11 +229,7 @@ struct Permissions {
 
 impl Permissions {
     fn new(host: &Host, access: Access) -> Self {
-        Self {
-            access,
-            image: host.image(),
-            config: Arc::clone(&host.config()),
-        }
+        Self { access, image: host.image(), config: Arc::clone(&host.config()) }
     }
 }
 
@@ -277,15 +263,13 @@ impl rest::Authorizer for Permissions {
 
 /// Whether the schemas of the topic's keys or values are a contract.
 pub(crate) fn is_contract(config: &Config, image: &ClusterImage, topic: &str, part: Part) -> bool {
-    image
-        .config(ResourceKind::Topic, topic)
-        .is_some_and(|overrides| {
-            let [key, value] = config.schema_contracts(overrides);
-            match part {
-                Part::Key => key,
-                Part::Value => value,
-            }
-        })
+    image.config(ResourceKind::Topic, topic).is_some_and(|overrides| {
+        let [key, value] = config.schema_contracts(overrides);
+        match part {
+            Part::Key => key,
+            Part::Value => value,
+        }
+    })
 }
 
 async fn decide(
@@ -296,10 +280,7 @@ async fn decide(
 ) -> Result<Decision, rest::Error> {
     let (server, permissions) = (server(host), call.permissions(host));
     let (call, snapshot) = (Arc::clone(call), Arc::clone(snapshot));
-    blocking(thread, move || {
-        call.request.decide(&snapshot, &server, &permissions)
-    })
-    .await
+    blocking(thread, move || call.request.decide(&snapshot, &server, &permissions)).await
 }
 
 async fn blocking<T: Send + 'static>(

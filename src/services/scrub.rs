@@ -102,26 +102,14 @@ impl Scrub {
             state: Mutex::default(),
             saving: Mutex::default(),
         };
-        Self(
-            host.partitions()
-                .directories()
-                .iter()
-                .map(scrubber)
-                .map(Arc::new)
-                .collect(),
-        )
+        Self(host.partitions().directories().iter().map(scrubber).map(Arc::new).collect())
     }
 
     /// Returns when the broker stops, and no repair writes any more. The logs must be open.
     pub(crate) async fn run(&self) {
         let tasks = self.0.iter().map(async |it| {
             it.blocking(Scrubber::resume).await;
-            tokio::join!(
-                it.run_passes(),
-                it.run_requests(),
-                it.run_repairs(),
-                it.run_copies()
-            );
+            tokio::join!(it.run_passes(), it.run_requests(), it.run_repairs(), it.run_copies());
         });
         futures_util::future::join_all(tasks).await;
     }
@@ -158,12 +146,8 @@ impl Scrub {
 impl Scrubber {
     fn resume(&self) {
         let wanted = [&self.repair_wanted, &self.copy_wanted].map(Arc::clone);
-        self.directory
-            .when_suspected(move || wanted.iter().for_each(|it| it.notify_one()));
-        let note = self
-            .directory
-            .scrub_note()
-            .and_then(|it| serde_json::from_slice(&it).ok());
+        self.directory.when_suspected(move || wanted.iter().for_each(|it| it.notify_one()));
+        let note = self.directory.scrub_note().and_then(|it| serde_json::from_slice(&it).ok());
         let note: Note = note.unwrap_or_default();
         for &id in &note.damaged {
             self.partition(id).inspect(|it| it.log().suspect(id.2));
@@ -180,11 +164,7 @@ impl Scrubber {
     ) -> Result<Option<Arc<Findings>>, Error> {
         let mut pace = |bytes| {
             self.state().checked_bytes += bytes as u64;
-            if self.flow() == Flow::Stop {
-                Flow::Stop
-            } else {
-                pace(bytes)
-            }
+            if self.flow() == Flow::Stop { Flow::Stop } else { pace(bytes) }
         };
         let findings = match partition.log().check(base_offset, clock::now(), &mut pace) {
             Ok(Some(findings)) => Arc::new(findings),
@@ -230,12 +210,7 @@ impl Scrubber {
     }
 
     fn partition(&self, (topic_id, index, _): SegmentId) -> Option<Arc<Partition>> {
-        self.host
-            .partitions()
-            .topic_by_id(topic_id)?
-            .get(index)
-            .ok()
-            .filter(|it| self.has(it))
+        self.host.partitions().topic_by_id(topic_id)?.get(index).ok().filter(|it| self.has(it))
     }
 
     fn has(&self, partition: &Partition) -> bool {
@@ -262,9 +237,5 @@ impl Scrubber {
 }
 
 fn id_of(partition: &Partition, base_offset: i64) -> SegmentId {
-    (
-        partition.name().topic_id,
-        partition.name().index,
-        base_offset,
-    )
+    (partition.name().topic_id, partition.name().index, base_offset)
 }

@@ -227,8 +227,7 @@ impl Shares {
         let mut rows: BTreeMap<_, _> = {
             let mut stats = lock(&self.stats);
             let all = stats.all(clock::steady_now());
-            all.map(|(place, counts)| (place.clone(), (0, Arc::clone(counts))))
-                .collect()
+            all.map(|(place, counts)| (place.clone(), (0, Arc::clone(counts)))).collect()
         };
         let shares: Vec<Arc<Share>> = lock(&self.open).values().cloned().collect();
         for share in shares {
@@ -256,9 +255,7 @@ impl Shares {
             return;
         }
         let open = lock(&self.open);
-        let of_group = open
-            .values()
-            .filter(|it| it.key.group_id == member.group_id);
+        let of_group = open.values().filter(|it| it.key.group_id == member.group_id);
         let of_group: Vec<Arc<Share>> = of_group.cloned().collect();
         drop(open);
         let (shares, member) = (Arc::clone(self), member.clone());
@@ -285,10 +282,7 @@ impl Shares {
             if share.with_state(|ready| ready.records.is_busy()) == Ok(true) {
                 continue;
             }
-            if open
-                .get(&share.key)
-                .is_some_and(|it| Arc::ptr_eq(it, share))
-            {
+            if open.get(&share.key).is_some_and(|it| Arc::ptr_eq(it, share)) {
                 open.remove(&share.key);
             }
         }
@@ -376,9 +370,7 @@ impl Share {
         let rules = rules(&self.config(shares));
         let now = clock::steady_now();
         let noted = self.with_state(|ready| {
-            let write = ready
-                .records
-                .acknowledge(member, acknowledgements, &rules, now);
+            let write = ready.records.acknowledge(member, acknowledgements, &rules, now);
             write.map(|write| (ready.state_epoch, write))
         });
         let storing = match noted {
@@ -566,10 +558,7 @@ async fn begin(shares: &Arc<Shares>, share: &Arc<Share>, state: State) -> Result
     let batches: Vec<Stored> = batches.collect();
     let mut records = SharePartition::restore(start, &batches);
     records.log_starts(log.start_offset());
-    Ok(Ready {
-        state_epoch: state.state_epoch,
-        records,
-    })
+    Ok(Ready { state_epoch: state.state_epoch, records })
 }
 
 /// The first record that is not older than this time (ms since the epoch).

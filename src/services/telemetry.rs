@@ -149,10 +149,7 @@ impl Telemetry {
         };
         let decoded = task::spawn_blocking(move || {
             let (_turn, began) = (turn, Instant::now());
-            (
-                decode(codec, &payload, protocol::memory::scaled(DECOMPRESSED_MAX)),
-                began.elapsed(),
-            )
+            (decode(codec, &payload, protocol::memory::scaled(DECOMPRESSED_MAX)), began.elapsed())
         });
         let Ok((outcome, time)) = decoded.await else {
             return Ok(None);

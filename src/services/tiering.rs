@@ -193,10 +193,7 @@ impl RemoteStorage {
 
 impl Tiering {
     pub(crate) fn new(host: &Arc<Host>, remote: RemoteStorage) -> Self {
-        Self {
-            host: Arc::clone(host),
-            remote: Arc::new(remote),
-        }
+        Self { host: Arc::clone(host), remote: Arc::new(remote) }
     }
 
     pub(crate) fn remote_storage(&self) -> &RemoteStorage {
@@ -248,10 +245,7 @@ impl Tiering {
                 self.spawn(Task::ReadMetadata, Self::sweep);
             }
             let changed = image.topics_changed_since(&before);
-            for topic in changed
-                .iter()
-                .filter_map(|it| partitions.topic_by_id(it.id))
-            {
+            for topic in changed.iter().filter_map(|it| partitions.topic_by_id(it.id)) {
                 for partition in topic.iter().filter(|it| it.is_held()) {
                     self.resume_if_due(partition);
                 }
@@ -303,14 +297,11 @@ impl Tiering {
     fn forget_stats(&self) {
         let partitions = self.host.partitions();
         let is_led = |id: &PartitionId| {
-            let partition = partitions
-                .topic_by_id(id.topic_id)
-                .and_then(|topic| topic.get(id.index).ok());
+            let partition =
+                partitions.topic_by_id(id.topic_id).and_then(|topic| topic.get(id.index).ok());
             partition.is_some_and(|it| self.leads_tiered(&it))
         };
-        self.remote
-            .stats
-            .retain(|topic| partitions.topic(topic).is_some(), is_led);
+        self.remote.stats.retain(|topic| partitions.topic(topic).is_some(), is_led);
     }
 
     /// Starts the task, unless it still runs.
@@ -354,38 +345,27 @@ impl Tiering {
             Error::Unavailable(_) | Error::NoSegment(_) => topic,
             Error::Damaged(object) => object,
         };
-        if self
-            .remote
-            .log_throttle
-            .should_log(&format!("{action} {subject}"))
-        {
+        if self.remote.log_throttle.should_log(&format!("{action} {subject}")) {
             error!(target: LOG, partition = %format_args!("{topic}-{index}"), "cannot {action}: {err}");
         }
     }
 }
 
 pub(crate) fn id_of(partition: &Partition) -> PartitionId {
-    let partition::Name {
-        topic_id, index, ..
-    } = *partition.name();
+    let partition::Name { topic_id, index, .. } = *partition.name();
     PartitionId { topic_id, index }
 }
 
 /// The header of the local batch that holds `offset` or follows it. `None` if it cannot be read. Blocks.
 fn batch_at(log: &Log, offset: i64) -> Option<Header> {
-    let bytes = log
-        .read(offset, 1, true, log.end_offset())
-        .and_then(|it| it.read());
+    let bytes = log.read(offset, 1, true, log.end_offset()).and_then(|it| it.read());
     Header::parse(&bytes.ok()?).ok()
 }
 
 fn lineage_of(log: &Log) -> Lineage {
     // Read the end first, so that no offset of a new epoch is attributed to the previous one.
     let end_offset = log.end_offset();
-    Lineage {
-        end_offset,
-        epochs: log.epochs(),
-    }
+    Lineage { end_offset, epochs: log.epochs() }
 }
 
 /// The end of the unbroken chain of copies that begins at `offset`. Blocks.

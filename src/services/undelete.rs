@@ -47,11 +47,7 @@ pub(crate) struct Undelete {
 
 impl Undelete {
     pub(super) fn new(host: &Arc<Host>, tiering: Option<Tiering>) -> Self {
-        Self {
-            host: Arc::clone(host),
-            tiering,
-            listing: Mutex::default(),
-        }
+        Self { host: Arc::clone(host), tiering, listing: Mutex::default() }
     }
 
     /// The deleted topics that the client may describe.
@@ -60,9 +56,8 @@ impl Undelete {
         let image = host.image();
         let survey = nodes::survey(host, &image, None).await;
         let image = host.image();
-        let visible = deletions(&image, &survey)
-            .into_iter()
-            .filter(|it| ctx.access.sees_topic(&it.topic));
+        let visible =
+            deletions(&image, &survey).into_iter().filter(|it| ctx.access.sees_topic(&it.topic));
         let describe = |deletion: &Deletion| {
             let reports = survey.reports_of(deletion.topic_id);
             let choices = complete(choose(deletion, reports, &survey.responding)).ok();
@@ -95,11 +90,7 @@ impl Undelete {
         timeout_ms: i32,
     ) -> Result<Undeleted, Refusal> {
         let host = &self.host;
-        let image = ctx
-            .within(timeout_ms, host.current_image())
-            .await
-            .ok()
-            .flatten();
+        let image = ctx.within(timeout_ms, host.current_image()).await.ok().flatten();
         let image = image.ok_or_else(|| {
             Refusal::new(
                 ErrorCode::RequestTimedOut,
@@ -127,24 +118,14 @@ impl Undelete {
         let warnings = warnings(&image, deletion, &choices, &endings);
         if deletion.is_tiered() {
             // A broker that has missed the hold may delete remote segments from then on.
-            deadline = choices
-                .iter()
-                .map(|it| it.kept_until)
-                .fold(deadline, i64::min);
+            deadline = choices.iter().map(|it| it.kept_until).fold(deadline, i64::min);
         }
         let plan = Plan {
             deletion: deletion.clone(),
-            isrs: choices
-                .iter()
-                .map(|it| (it.index, it.isr.clone()))
-                .collect(),
+            isrs: choices.iter().map(|it| (it.index, it.isr.clone())).collect(),
             deadline,
             endings,
-            partial: choices
-                .iter()
-                .filter(|it| it.loss.is_some())
-                .map(|it| it.index)
-                .collect(),
+            partial: choices.iter().filter(|it| it.loss.is_some()).map(|it| it.index).collect(),
         };
         let decided = nodes::decide(host, plan).await;
         let undeleted = Undeleted {
@@ -169,13 +150,9 @@ impl Undelete {
         );
         decided?;
         let is_back = |image: &ClusterImage| {
-            image
-                .undeleted(deletion.topic_id)
-                .is_some_and(|it| deletion.offset <= it.offset)
+            image.undeleted(deletion.topic_id).is_some_and(|it| deletion.offset <= it.offset)
         };
-        let _ = ctx
-            .within(timeout_ms, host.partitions().applied_so(is_back))
-            .await;
+        let _ = ctx.within(timeout_ms, host.partitions().applied_so(is_back)).await;
         Ok(undeleted)
     }
 
@@ -189,10 +166,8 @@ impl Undelete {
 fn deletions<'a>(image: &ClusterImage, survey: &'a Survey) -> Vec<&'a Deletion> {
     let all = survey.reports.iter().map(|it| &it.deletion);
     let last: BTreeMap<Uuid, &Deletion> = all.map(|it| (it.topic_id, it)).collect();
-    let mut deletions: Vec<&Deletion> = last
-        .into_values()
-        .filter(|it| !is_outdated(image, it))
-        .collect();
+    let mut deletions: Vec<&Deletion> =
+        last.into_values().filter(|it| !is_outdated(image, it)).collect();
     deletions.sort_by_key(|it| (&it.topic, it.offset));
     deletions
 }
@@ -211,18 +186,12 @@ fn pick<'a>(
         ([], Some(unsupported)) => return Err(unsupported.clone()),
         ([], None) => {
             let with_id = topic_id.map(|id| format!(" with id {}", encode_uuid(id)));
-            let mut why = format!(
-                "No broker has a deleted topic '{name}'{}.",
-                with_id.unwrap_or_default()
-            );
+            let mut why =
+                format!("No broker has a deleted topic '{name}'{}.", with_id.unwrap_or_default());
             if image.topic(name).is_some() {
                 why += " A topic of this name exists.";
             }
-            for id in image
-                .brokers
-                .keys()
-                .filter(|id| !survey.responding.contains(id))
-            {
+            for id in image.brokers.keys().filter(|id| !survey.responding.contains(id)) {
                 why += &format!(" Broker {id} is not available.");
             }
             why
@@ -248,11 +217,7 @@ fn assess(
 ) -> Result<Vec<Choice>, Refusal> {
     let invalid = |why: &str| Refusal::new(ErrorCode::InvalidRequest, why);
     let reports = survey.reports_of(deletion.topic_id);
-    if host
-        .fixed_config()
-        .internal_topic(&deletion.topic)
-        .is_some()
-    {
+    if host.fixed_config().internal_topic(&deletion.topic).is_some() {
         return Err(invalid(
             "The brokers keep their own state in this topic, so it cannot come back.",
         ));
@@ -277,10 +242,7 @@ fn complete(choices: Vec<Choice>) -> Result<Vec<Choice>, Refusal> {
         [first, ..] => format!("{first} {} partitions have none.", losses.len()),
     };
     let advice = "If no broker with a copy can be started, `sordini topics --undelete --partial` brings back what there is.";
-    Err(Refusal::new(
-        ErrorCode::InvalidRequest,
-        format!("{why} {advice}"),
-    ))
+    Err(Refusal::new(ErrorCode::InvalidRequest, format!("{why} {advice}")))
 }
 
 /// Notes a loss where remote storage lacks records that are not on the disks.
@@ -293,23 +255,11 @@ async fn check_remote(
     let tiering = tiering.ok_or_else(|| {
         invalid("The topic was tiered, and this broker has no tiered storage.".to_owned())
     })?;
-    for Choice {
-        index,
-        copy,
-        local_start_offset,
-        loss,
-        ..
-    } in choices
-    {
-        let id = PartitionId {
-            topic_id: deletion.topic_id,
-            index: *index,
-        };
+    for Choice { index, copy, local_start_offset, loss, .. } in choices {
+        let id = PartitionId { topic_id: deletion.topic_id, index: *index };
         let end = tiering.kept_end(id, copy.start_offset).await;
         let end = end.map_err(|err| {
-            invalid(format!(
-                "The metadata of the remote segments cannot be read: {err}"
-            ))
+            invalid(format!("The metadata of the remote segments cannot be read: {err}"))
         })?;
         if end < *local_start_offset {
             loss.get_or_insert_with(|| format!(
@@ -327,11 +277,8 @@ fn warnings(
     endings: &[Ending],
 ) -> Vec<String> {
     let warning = |is_meant: &dyn Fn(&Choice) -> bool, text: &str| {
-        let meant: Vec<String> = choices
-            .iter()
-            .filter(|it| is_meant(it))
-            .map(|it| it.index.to_string())
-            .collect();
+        let meant: Vec<String> =
+            choices.iter().filter(|it| is_meant(it)).map(|it| it.index.to_string()).collect();
         let more = if NAMED_MAX < meant.len() {
             format!(" and {} more", meant.len() - NAMED_MAX)
         } else {
@@ -347,46 +294,29 @@ fn warnings(
     );
     let replica = warning(
         &|it| {
-            !deletion.partitions[&it.index]
-                .replicas
-                .iter()
-                .all(|id| image.brokers.contains_key(id))
+            !deletion.partitions[&it.index].replicas.iter().all(|id| image.brokers.contains_key(id))
         },
         "the broker of a replica is no longer registered. Another broker takes its place, if there is one.",
     );
-    let empty = warning(
-        &|it| it.isr.is_empty(),
-        "no copy can be read, so it begins empty.",
-    );
+    let empty = warning(&|it| it.isr.is_empty(), "no copy can be read, so it begins empty.");
     let ended = [(true, "committed"), (false, "aborted")].map(|(is_committed, word)| {
         warning(
             &|choice| {
-                endings
-                    .iter()
-                    .any(|it| (it.index, it.is_committed) == (choice.index, is_committed))
+                endings.iter().any(|it| (it.index, it.is_committed) == (choice.index, is_committed))
             },
             &format!("a transaction that was open at the deletion is {word}."),
         )
     });
     let losses = choices.iter().map(|it| it.loss.clone());
-    losses
-        .chain([empty, leader, replica])
-        .chain(ended)
-        .flatten()
-        .collect()
+    losses.chain([empty, leader, replica]).chain(ended).flatten().collect()
 }
 
 fn record_count(choices: &[Choice]) -> i64 {
-    let counts = choices
-        .iter()
-        .map(|it| it.copy.end_offset.saturating_sub(it.copy.start_offset));
+    let counts = choices.iter().map(|it| it.copy.end_offset.saturating_sub(it.copy.start_offset));
     counts.fold(0, i64::saturating_add)
 }
 
 pub(crate) fn refusal(err: impl Into<Error>) -> Refusal {
     let err = err.into();
-    Refusal {
-        code: err.code(),
-        message: err.explained(),
-    }
+    Refusal { code: err.code(), message: err.explained() }
 }

@@ -46,9 +46,7 @@ fn bare(dir: &std::path::Path, batch: &Batch, count: u64) {
 
 fn parsed(dir: &std::path::Path, batch: &Batch, count: u64) {
     let directory = open(dir);
-    let log = directory
-        .open_log("bench-0", Config::default(), NOW)
-        .expect("a log");
+    let log = directory.open_log("bench-0", Config::default(), NOW).expect("a log");
     measure("parse + Log::append", batch, count, |_| append(&log, batch));
     drop((log, directory));
     let _ = std::fs::remove_dir_all(dir.join("bench-0"));
@@ -63,9 +61,7 @@ fn many(dir: &std::path::Path, batch: &Batch, count: u64) {
         let logs = (0..LOGS)
             .map(|at| {
                 let name = format!("many-{at}");
-                directory
-                    .open_log(&name, Config::default(), NOW)
-                    .expect("a log")
+                directory.open_log(&name, Config::default(), NOW).expect("a log")
             })
             .collect();
         let (user_after, system_after) = cpu();
@@ -99,10 +95,7 @@ fn many(dir: &std::path::Path, batch: &Batch, count: u64) {
 }
 
 fn open(dir: &std::path::Path) -> Directory {
-    let identity = Identity {
-        cluster_id: "bench".to_owned(),
-        node_id: 1,
-    };
+    let identity = Identity { cluster_id: "bench".to_owned(), node_id: 1 };
     Directory::open(disk::real(), dir, &identity, 5000, NOW).expect("a log directory")
 }
 

@@ -48,10 +48,7 @@ pub(crate) struct Aborts {
 
 impl Aborts {
     pub(crate) fn after(producers: Producers) -> Self {
-        Self {
-            producers,
-            found: Vec::new(),
-        }
+        Self { producers, found: Vec::new() }
     }
 
     /// Calls `bytes` for the whole batch if it is a marker.
@@ -69,11 +66,8 @@ impl Aborts {
             }
             false => None,
         };
-        let completed = self
-            .producers
-            .apply(header, header.base_offset, marker.as_ref(), 0);
-        self.found
-            .extend(completed.filter(|it| !it.commit).map(Aborted::from));
+        let completed = self.producers.apply(header, header.base_offset, marker.as_ref(), 0);
+        self.found.extend(completed.filter(|it| !it.commit).map(Aborted::from));
         Ok(())
     }
 
@@ -121,9 +115,7 @@ pub fn decode_all(bytes: &[u8]) -> Vec<Aborted> {
     let mut entries: Vec<Aborted> = Vec::new();
     for entry in chunks.iter().map_while(Aborted::decode) {
         // A marker comes after what it ends: not so in zeros.
-        let ascends = entries
-            .last()
-            .is_none_or(|last| last.last_offset < entry.last_offset);
+        let ascends = entries.last().is_none_or(|last| last.last_offset < entry.last_offset);
         if entry.first_offset >= entry.last_offset || !ascends {
             break;
         }
@@ -205,12 +197,8 @@ mod tests {
 
     #[test]
     fn an_entry_is_34_bytes_and_comes_back() {
-        let entry = Aborted {
-            producer_id: 1,
-            first_offset: 2,
-            last_offset: 3,
-            last_stable_offset: 4,
-        };
+        let entry =
+            Aborted { producer_id: 1, first_offset: 2, last_offset: 3, last_stable_offset: 4 };
         let mut bytes = entry.encode().to_vec();
         assert_eq!(bytes.len(), 34);
         assert_eq!(bytes[9], 1);

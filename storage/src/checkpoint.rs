@@ -106,11 +106,7 @@ pub fn parse_epochs(content: &[u8]) -> io::Result<Vec<(i32, i64)>> {
 
 #[doc(hidden)]
 pub fn render_epochs(epochs: &[(i32, i64)]) -> Vec<u8> {
-    render(
-        epochs
-            .iter()
-            .map(|(epoch, offset)| format!("{epoch} {offset}")),
-    )
+    render(epochs.iter().map(|(epoch, offset)| format!("{epoch} {offset}")))
 }
 
 fn render(lines: impl Iterator<Item = String>) -> Vec<u8> {
@@ -136,10 +132,8 @@ fn parse<T: FromIterator<E>, E>(
     if lines.next().map(str::trim) != Some("0") {
         return Err(malformed());
     }
-    let count: usize = lines
-        .next()
-        .and_then(|line| line.trim().parse().ok())
-        .ok_or_else(malformed)?;
+    let count: usize =
+        lines.next().and_then(|line| line.trim().parse().ok()).ok_or_else(malformed)?;
     let mut seen = 0;
     let entries = lines
         .map(|line| {
@@ -149,11 +143,7 @@ fn parse<T: FromIterator<E>, E>(
         })
         .collect::<io::Result<T>>()?;
     // Kafka refuses the file too when lines are missing.
-    if seen == count {
-        Ok(entries)
-    } else {
-        Err(malformed())
-    }
+    if seen == count { Ok(entries) } else { Err(malformed()) }
 }
 
 #[cfg(test)]

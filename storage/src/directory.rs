@@ -173,9 +173,7 @@ impl Directory {
         let start = |name: &str, work: fn(&Volume)| {
             let thread = {
                 let volume = Arc::clone(&volume);
-                thread::Builder::new()
-                    .name(name.to_owned())
-                    .spawn(move || work(&volume))
+                thread::Builder::new().name(name.to_owned()).spawn(move || work(&volume))
             };
             volume.done("start a thread for", path, thread)
         };
@@ -322,9 +320,7 @@ impl Directory {
     /// The logs in it, by their directories.
     pub fn logs(&self) -> Result<Vec<Found>, Error> {
         let root = &self.volume.root;
-        let entries = self
-            .volume
-            .done("list", root, self.volume.disk.list(root))?;
+        let entries = self.volume.done("list", root, self.volume.disk.list(root))?;
         let logs = entries.into_iter().filter(|entry| entry.is_dir);
         Ok(logs.filter_map(|entry| found(entry.name)).collect())
     }
@@ -352,10 +348,7 @@ impl Directory {
         };
         let log = Log::open_in(Arc::clone(&self.volume), dir, config, start, now)?;
         let log = log.shared();
-        let known = Known {
-            log: Arc::downgrade(&log),
-            place: Arc::downgrade(log.place()),
-        };
+        let known = Known { log: Arc::downgrade(&log), place: Arc::downgrade(log.place()) };
         self.volume.logs().insert(name, known);
         Ok(log)
     }
@@ -459,8 +452,7 @@ impl Directory {
             self.volume.forget_on_disk(&new_name)?;
             // Under its other name the log has no place in the checkpoints. Recovery needs them as soon as it finds this name.
             let flushed = log.flush()?;
-            self.volume
-                .set_returning(&new_name, log.start_offset(), flushed);
+            self.volume.set_returning(&new_name, log.start_offset(), flushed);
             self.volume.write_positions()?;
         }
         log.rename(self.volume.root.join(&new_name))?;
@@ -504,8 +496,7 @@ impl Directory {
     pub fn sync_names(&self) -> Result<(), Error> {
         self.volume.check()?;
         let root = &self.volume.root;
-        self.volume
-            .done("fsync", root, self.volume.disk.sync_dir(root))
+        self.volume.done("fsync", root, self.volume.disk.sync_dir(root))
     }
 
     /// Removes a log's directory with all its files, for good.
@@ -517,11 +508,9 @@ impl Directory {
         self.volume.release(name)?;
         self.abandon(name);
         match remove_folder(&*self.volume.disk, &dir) {
-            Err(source) if is_refusal(&source) => Err(Error::Io {
-                op: "remove all files of",
-                path: dir,
-                source,
-            }),
+            Err(source) if is_refusal(&source) => {
+                Err(Error::Io { op: "remove all files of", path: dir, source })
+            }
             removed => self.volume.done("remove", &dir, removed),
         }
     }
@@ -530,9 +519,7 @@ impl Directory {
     pub fn forget(&self, names: &[String]) -> Result<(), Error> {
         // All of them first, so that each file is written once.
         names.iter().for_each(|name| self.volume.forget(name));
-        names
-            .iter()
-            .try_for_each(|name| self.volume.forget_on_disk(name))
+        names.iter().try_for_each(|name| self.volume.forget_on_disk(name))
     }
 
     /// Makes [`Self::remembers`] true for new logs, also after a crash. The next [`Self::write_committed`] must name them, and
@@ -605,9 +592,7 @@ impl Directory {
     /// As [`Self::flush_then`], for logs that can share one sync.
     #[doc(hidden)]
     pub fn flush_all_then(&self, flushes: impl IntoIterator<Item = (Arc<Log>, i64, Flushed)>) {
-        let requests = flushes
-            .into_iter()
-            .map(|(log, upto, done)| Request { log, upto, done });
+        let requests = flushes.into_iter().map(|(log, upto, done)| Request { log, upto, done });
         self.volume.ask(requests);
     }
 

@@ -314,10 +314,7 @@ impl Disk for RealDisk {
         let Ok(file) = fs::metadata(path) else {
             return String::new();
         };
-        let created = file
-            .created()
-            .ok()
-            .and_then(|it| it.duration_since(UNIX_EPOCH).ok());
+        let created = file.created().ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
         let (created, device) = (created.unwrap_or_default().as_nanos(), file.dev());
         let superblock = file_system::superblock(device).unwrap_or(0);
         format!("{device} {superblock} {created}")
@@ -350,10 +347,7 @@ impl File for RealFile {
     fn read_at(&self, buffer: &mut [u8], position: u64) -> io::Result<usize> {
         let mut filled = 0;
         while filled < buffer.len() {
-            match self
-                .0
-                .read_at(&mut buffer[filled..], position + filled as u64)
-            {
+            match self.0.read_at(&mut buffer[filled..], position + filled as u64) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(err) if err.kind() == io::ErrorKind::Interrupted => (),
@@ -517,10 +511,7 @@ mod tests {
     #[test]
     fn any_count_of_blocks_gives_a_size() {
         assert_eq!(Space::of_blocks(10, 3, 4096).usable, 3 * 4096);
-        assert_eq!(
-            Space::of_blocks(10, (-2_i64).cast_unsigned(), 4096).usable,
-            0
-        );
+        assert_eq!(Space::of_blocks(10, (-2_i64).cast_unsigned(), 4096).usable, 0);
         assert_eq!(Space::of_blocks(1 << 60, 1 << 60, 4096).total, u64::MAX);
     }
 }

@@ -48,9 +48,7 @@ impl Epochs {
             return false;
         }
         // What contradicts the newcomer is a leftover: the log is the truth.
-        let kept = self
-            .entries
-            .partition_point(|(known, first)| *known < epoch && *first < start);
+        let kept = self.entries.partition_point(|(known, first)| *known < epoch && *first < start);
         Arc::make_mut(&mut self.entries).truncate(kept);
         Arc::make_mut(&mut self.entries).push((epoch, start));
         self.assert_ends_ascend();
@@ -65,8 +63,7 @@ impl Epochs {
 
     /// The epoch of the batch's offsets. The entries begin at the log start offset, which can lie inside the batch.
     pub(crate) fn of(&self, batch: &Header) -> Option<i32> {
-        self.at(batch.base_offset)
-            .or_else(|| self.at(batch.last_offset()))
+        self.at(batch.base_offset).or_else(|| self.at(batch.last_offset()))
     }
 
     /// Whether the batch names another epoch than its offset has here. -1 names none.
@@ -77,9 +74,7 @@ impl Epochs {
     /// Whether the batch can be of this log's history. A follower learns of an epoch only by the first batch that compaction has left of
     /// it, so the next epoch may have begun earlier.
     pub(crate) fn allow(&self, batch: &Header) -> bool {
-        let next = self
-            .entries
-            .partition_point(|(_, first)| *first <= batch.base_offset);
+        let next = self.entries.partition_point(|(_, first)| *first <= batch.base_offset);
         let is_between = |(next, _): &(i32, i64)| {
             self.at(batch.base_offset) < Some(batch.leader_epoch) && batch.leader_epoch <= *next
         };
@@ -93,26 +88,13 @@ impl Epochs {
         found: &[(i32, i64)],
         log_end: i64,
     ) -> Epochs {
-        let before = self
-            .entries
-            .iter()
-            .filter(|(_, first)| *first < offsets.start);
+        let before = self.entries.iter().filter(|(_, first)| *first < offsets.start);
         let goes_on = self.at(offsets.end).map(|it| (it, offsets.end));
         let goes_on = goes_on.filter(|(it, _)| {
             offsets.end < log_end && found.last().is_none_or(|(last, _)| last < it)
         });
-        let after = self
-            .entries
-            .iter()
-            .filter(|(_, first)| offsets.end <= *first);
-        Epochs::new(
-            before
-                .chain(found)
-                .chain(&goes_on)
-                .chain(after)
-                .copied()
-                .collect(),
-        )
+        let after = self.entries.iter().filter(|(_, first)| offsets.end <= *first);
+        Epochs::new(before.chain(found).chain(&goes_on).chain(after).copied().collect())
     }
 
     /// The largest epoch known that is not above `epoch`, and where it ends: the answer to
@@ -167,10 +149,7 @@ impl Epochs {
         }
         let ends = [self.entries.first_chunk(), self.entries.last_chunk()];
         for [a, b] in ends.into_iter().flatten() {
-            debug_assert!(
-                a.0 < b.0 && a.1 < b.1,
-                "the leader epoch {b:?} follows {a:?}"
-            );
+            debug_assert!(a.0 < b.0 && a.1 < b.1, "the leader epoch {b:?} follows {a:?}");
         }
     }
 }

@@ -40,20 +40,11 @@ pub enum Error {
     #[error(
         "sequence {found} of producer {producer_id} epoch {producer_epoch} does not follow {last}"
     )]
-    OutOfOrderSequence {
-        producer_id: i64,
-        producer_epoch: i16,
-        last: i32,
-        found: i32,
-    },
+    OutOfOrderSequence { producer_id: i64, producer_epoch: i16, last: i32, found: i32 },
 
     /// A producer with a newer epoch has written here: this one is a zombie.
     #[error("epoch {found} of producer {producer_id} is older than {current}")]
-    InvalidProducerEpoch {
-        producer_id: i64,
-        found: i16,
-        current: i16,
-    },
+    InvalidProducerEpoch { producer_id: i64, found: i16, current: i16 },
 
     /// A record outside of a transaction from a producer that has one open here.
     #[error("producer {producer_id} wrote outside of its open transaction")]
@@ -63,11 +54,7 @@ pub enum Error {
     #[error(
         "a marker for producer {producer_id} comes from coordinator epoch {found}, older than {current}"
     )]
-    CoordinatorFenced {
-        producer_id: i64,
-        found: i32,
-        current: i32,
-    },
+    CoordinatorFenced { producer_id: i64, found: i32, current: i32 },
 
     /// The batch is well formed but not something a log can hold.
     #[error("{reason}")]
@@ -76,11 +63,7 @@ pub enum Error {
     /// Bytes read back do not pass their check. Recovery truncates here; anywhere else it is fatal
     /// for the segment.
     #[error("{path} is damaged at {position}: {reason}")]
-    Corrupt {
-        path: PathBuf,
-        position: u64,
-        reason: &'static str,
-    },
+    Corrupt { path: PathBuf, position: u64, reason: &'static str },
 
     /// The segment was deleted while it was being read: by now the offset is out of range, or compaction has put
     /// another in its place. Or the whole log was.
@@ -91,11 +74,7 @@ pub enum Error {
     /// can no longer be trusted, and Kafka draws the same line at any other IO error. The exceptions are
     /// [`Kind::NoRoom`] and [`Kind::Hung`].
     #[error("cannot {op} {path}")]
-    Io {
-        op: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { op: &'static str, path: PathBuf, source: io::Error },
 
     /// An earlier failure took this log directory offline. It stays so until a restart.
     #[error("log directory {dir} is offline after an earlier failure")]
@@ -111,12 +90,7 @@ pub enum Error {
 
     /// The directory belongs to another node or cluster.
     #[error("{path} says {key}={found}, this node has {expected}")]
-    NotOurs {
-        path: PathBuf,
-        key: &'static str,
-        expected: String,
-        found: String,
-    },
+    NotOurs { path: PathBuf, key: &'static str, expected: String, found: String },
 }
 
 /// The classes of errors that callers treat apart. Unlike [`Error`], this enum can grow.
@@ -154,13 +128,7 @@ impl Error {
 impl Error {
     /// Whether this damage may end without another replica.
     pub fn is_derivable(&self) -> bool {
-        matches!(
-            self,
-            Self::Corrupt {
-                reason: WRONG_EPOCH | WRONG_ABORTED | HOLE,
-                ..
-            }
-        )
+        matches!(self, Self::Corrupt { reason: WRONG_EPOCH | WRONG_ABORTED | HOLE, .. })
     }
 
     pub fn no_room(dir: &Path) -> Self {

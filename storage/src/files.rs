@@ -56,10 +56,7 @@ impl Deref for Open {
 
 impl Files {
     pub(crate) fn new(limit: usize) -> Files {
-        Files {
-            limit: limit.max(1),
-            open: Mutex::default(),
-        }
+        Files { limit: limit.max(1), open: Mutex::default() }
     }
 
     fn keep(&self, file: Arc<Open>) {
@@ -200,11 +197,9 @@ impl Place {
 
     /// Renames a file in it, if there is one of that name.
     pub(crate) fn rename_file(&self, from: &str, to: &str) -> Result<(), Error> {
-        self.at("rename", from, |path| {
-            match self.disk().rename(path, &path.with_file_name(to)) {
-                Err(err) if is_missing(&err) => Ok(()),
-                renamed => renamed,
-            }
+        self.at("rename", from, |path| match self.disk().rename(path, &path.with_file_name(to)) {
+            Err(err) if is_missing(&err) => Ok(()),
+            renamed => renamed,
         })
     }
 
@@ -218,10 +213,7 @@ impl Place {
 }
 
 fn is_in_use(err: &io::Error) -> bool {
-    matches!(
-        err.kind(),
-        io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy
-    )
+    matches!(err.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::ResourceBusy)
 }
 
 fn is_missing(err: &io::Error) -> bool {
@@ -239,13 +231,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Kind; 5] = [
-        Kind::Log,
-        Kind::OffsetIndex,
-        Kind::TimeIndex,
-        Kind::TxnIndex,
-        Kind::TxnChecksums,
-    ];
+    pub(crate) const ALL: [Kind; 5] =
+        [Kind::Log, Kind::OffsetIndex, Kind::TimeIndex, Kind::TxnIndex, Kind::TxnChecksums];
 
     pub(crate) fn suffix(self) -> &'static str {
         match self {
@@ -418,11 +405,7 @@ impl Handle {
         match place.disk().read_past_cache(&path, buffer, position) {
             Ok(count) => Ok(Some(count)),
             Err(err) if is_missing(&err) || err.raw_os_error() == Some(nix::libc::EIO) => Ok(None),
-            Err(source) => Err(Error::Io {
-                op: "read",
-                path,
-                source,
-            }),
+            Err(source) => Err(Error::Io { op: "read", path, source }),
         }
     }
 

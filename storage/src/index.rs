@@ -140,11 +140,7 @@ impl<E: Entry> Index<E> {
     fn new(base_offset: i64, kind: Kind, written: Option<usize>) -> Index<E> {
         Index {
             handle: Handle::new(base_offset, kind),
-            state: Mutex::new(State {
-                written,
-                recent: Vec::new(),
-                last: None,
-            }),
+            state: Mutex::new(State { written, recent: Vec::new(), last: None }),
         }
     }
 
@@ -161,9 +157,7 @@ impl<E: Entry> Index<E> {
         if let Some(written) = self.state().written {
             return Ok(written);
         }
-        let size = self
-            .handle
-            .ask("stat", place, |path| place.disk().size(path))?;
+        let size = self.handle.ask("stat", place, |path| place.disk().size(path))?;
         let written = usize::try_from(size).unwrap_or(usize::MAX) / E::SIZE;
         self.state().written = Some(written);
         Ok(written)
@@ -239,11 +233,7 @@ impl<E: Entry> Index<E> {
         // On the disk before other entries are written there: what a power cut brought back of the
         // old ones would look like them.
         let done = file.size().and_then(|found| {
-            if found == size {
-                Ok(())
-            } else {
-                file.set_size(size).and_then(|()| file.sync())
-            }
+            if found == size { Ok(()) } else { file.set_size(size).and_then(|()| file.sync()) }
         });
         self.handle.done(place, "truncate", done)?;
         let mut state = self.state();
@@ -262,9 +252,7 @@ impl<E: Entry> Index<E> {
             return Ok(());
         }
         let path = self.handle.path(place);
-        let bytes = place
-            .volume
-            .done("read", &path, read_small(place.disk(), &path))?;
+        let bytes = place.volume.done("read", &path, read_small(place.disk(), &path))?;
         self.resume(place, &decode_ascending(&bytes.unwrap_or_default()))
     }
 
@@ -358,9 +346,6 @@ impl<E: Entry> Index<E> {
         let mut bytes = vec![0; count * E::SIZE];
         let done = file.read_at(&mut bytes, (at * E::SIZE) as u64);
         let read = self.handle.done(place, "read", done)?;
-        Ok(bytes[..read]
-            .chunks_exact(E::SIZE)
-            .filter_map(E::decode)
-            .collect())
+        Ok(bytes[..read].chunks_exact(E::SIZE).filter_map(E::decode).collect())
     }
 }

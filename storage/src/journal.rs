@@ -97,13 +97,7 @@ impl Journal {
         }
         // A process that was killed may not have synced what it wrote, and its owner relies on it now.
         file.sync().map_err(io_error("fsync", path))?;
-        Ok(Some(Journal {
-            path: path.to_owned(),
-            file,
-            end,
-            durable: end,
-            failed: false,
-        }))
+        Ok(Some(Journal { path: path.to_owned(), file, end, durable: end, failed: false }))
     }
 
     /// A journal of `records`, in the place of one that may be there: on disk, whole, when this returns.
@@ -113,19 +107,12 @@ impl Journal {
         records: &[Vec<u8>],
     ) -> Result<(Journal, Vec<Place>), Error> {
         let new = with_suffix(path, ".new");
-        let file: Arc<dyn File> = disk
-            .open(&new, Mode::Replace)
-            .map_err(io_error("create", &new))?
-            .into();
+        let file: Arc<dyn File> =
+            disk.open(&new, Mode::Replace).map_err(io_error("create", &new))?.into();
         // It gets its name once all of it is on disk.
         let size: usize = records.iter().map(|record| frame_size(record)).sum();
-        let mut journal = Journal {
-            path: new.clone(),
-            file,
-            end: 0,
-            durable: size as u64,
-            failed: false,
-        };
+        let mut journal =
+            Journal { path: new.clone(), file, end: 0, durable: size as u64, failed: false };
         let places = journal.append(records)?;
         journal.appended().sync()?;
         disk.rename(&new, path).map_err(io_error("rename", &new))?;
@@ -167,10 +154,8 @@ impl Journal {
 
     pub fn read(&self, place: Place) -> Result<Vec<u8>, Error> {
         let mut record = vec![0; place.size];
-        let count = self
-            .file
-            .read_at(&mut record, place.position)
-            .map_err(io_error("read", &self.path))?;
+        let count =
+            self.file.read_at(&mut record, place.position).map_err(io_error("read", &self.path))?;
         if count < place.size {
             return Err(Error::Corrupt {
                 path: self.path.clone(),
@@ -183,11 +168,7 @@ impl Journal {
 
     /// To be synced without holding the journal, and noted with [`Journal::note_synced`].
     pub fn appended(&self) -> Appended {
-        Appended {
-            path: self.path.clone(),
-            file: self.file.clone(),
-            end: self.end,
-        }
+        Appended { path: self.path.clone(), file: self.file.clone(), end: self.end }
     }
 
     pub fn note_synced(&mut self, appended: &Appended) {
@@ -249,10 +230,7 @@ impl Frame {
     }
 
     fn place(&self, position: u64) -> Place {
-        Place {
-            position: position + (PREFIX + DURABLE) as u64,
-            size: self.record().len(),
-        }
+        Place { position: position + (PREFIX + DURABLE) as u64, size: self.record().len() }
     }
 
     fn end(&self, position: u64) -> u64 {
@@ -297,11 +275,7 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 }
 
 fn io_error<'a>(op: &'static str, path: &'a Path) -> impl Fn(io::Error) -> Error + 'a {
-    move |source| Error::Io {
-        op,
-        path: path.to_owned(),
-        source,
-    }
+    move |source| Error::Io { op, path: path.to_owned(), source }
 }
 
 #[cfg(test)]
@@ -378,11 +352,7 @@ mod tests {
     fn a_new_journal_takes_the_place_of_the_old_one() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
-        assert!(
-            Journal::open(&*disk::real(), &path, |_, _| ())
-                .unwrap()
-                .is_none()
-        );
+        assert!(Journal::open(&*disk::real(), &path, |_, _| ()).unwrap().is_none());
         let (old, _) = create(&path, &["one", "two"]);
         let before = old.appended();
         let (mut new, _) = create(&path, &["two"]);
@@ -395,10 +365,7 @@ mod tests {
     }
 
     fn create(path: &Path, records: &[&str]) -> (Journal, Vec<Place>) {
-        let records: Vec<Vec<u8>> = records
-            .iter()
-            .map(|text| text.as_bytes().to_vec())
-            .collect();
+        let records: Vec<Vec<u8>> = records.iter().map(|text| text.as_bytes().to_vec()).collect();
         Journal::create(&*disk::real(), path, &records).unwrap()
     }
 

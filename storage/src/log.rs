@@ -322,10 +322,7 @@ impl Log {
                 epochs,
                 tail: Tail::default(),
             }),
-            transactions: Mutex::new(Transactions {
-                known: begins,
-                ..Transactions::default()
-            }),
+            transactions: Mutex::new(Transactions { known: begins, ..Transactions::default() }),
             flushing: Mutex::new(()),
             journaling,
             removing: Mutex::new(()),
@@ -370,11 +367,7 @@ impl Log {
         // One that ends at the flushed offset too: it may have been sealed after the flush.
         let floor = view.segments.range(..flushed_offset).next_back();
         let floor = floor.map_or(flushed_offset, |(base_offset, _)| *base_offset);
-        let mut unflushed: Vec<_> = view
-            .segments
-            .range(floor..)
-            .map(|(_, s)| s.clone())
-            .collect();
+        let mut unflushed: Vec<_> = view.segments.range(floor..).map(|(_, s)| s.clone()).collect();
         let bytes = if flushed_offset < view.end_offset {
             unflushed.iter().map(|segment| segment.size()).sum()
         } else {
@@ -382,10 +375,7 @@ impl Log {
         };
         // The active one is synced with every flush.
         unflushed.pop();
-        let writer = self
-            .writer
-            .get_mut()
-            .unwrap_or_else(PoisonError::into_inner);
+        let writer = self.writer.get_mut().unwrap_or_else(PoisonError::into_inner);
         for segment in unflushed {
             let known = |other| Arc::ptr_eq(other, &segment);
             if !writer.unsynced.iter().any(known) {
@@ -443,11 +433,7 @@ impl Log {
 
     /// Bytes in all segments.
     pub fn size(&self) -> u64 {
-        self.view()
-            .segments
-            .values()
-            .map(|segment| segment.size())
-            .sum()
+        self.view().segments.values().map(|segment| segment.size()).sum()
     }
 
     pub fn segment_count(&self) -> usize {
@@ -472,9 +458,7 @@ impl Log {
         }
         self.place.rename(to)?;
         let root = &self.place.volume.root;
-        self.place
-            .volume
-            .done("fsync", root, self.place.disk().sync_dir(root))
+        self.place.volume.done("fsync", root, self.place.disk().sync_dir(root))
     }
 
     pub(crate) fn place(&self) -> &Arc<Place> {

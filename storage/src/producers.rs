@@ -61,10 +61,7 @@ pub struct Checks {
 
 impl From<Origin> for Checks {
     fn from(origin: Origin) -> Self {
-        Self {
-            origin,
-            begins_at_zero: matches!(origin, Origin::Transaction { bumps: true, .. }),
-        }
+        Self { origin, begins_at_zero: matches!(origin, Origin::Transaction { bumps: true, .. }) }
     }
 }
 
@@ -173,9 +170,8 @@ impl Marker {
     /// The marker in a control batch. `None` for other control records (a leader change) and for a
     /// batch that compaction has emptied.
     pub fn of(batch: &Batch) -> Result<Option<Marker>, Error> {
-        const MALFORMED: Error = Error::InvalidRecord {
-            reason: "a control record does not follow the format",
-        };
+        const MALFORMED: Error =
+            Error::InvalidRecord { reason: "a control record does not follow the format" };
         // A marker has a few dozen bytes, and is not compressed.
         const SIZE_MAX: usize = 1 << 16;
         let mut records = batch.records(SIZE_MAX).map_err(|_| MALFORMED)?;
@@ -282,10 +278,7 @@ impl Producers {
     pub fn oldest_ongoing(&self) -> Option<Ongoing> {
         let (first_offset, producer_id) = self.ongoing.iter().next()?;
         let producer = self.known.get(producer_id)?;
-        Some(Ongoing {
-            first_offset: *first_offset,
-            last_timestamp: producer.last_timestamp,
-        })
+        Some(Ongoing { first_offset: *first_offset, last_timestamp: producer.last_timestamp })
     }
 
     /// The guard for a transactional append. If it is [`VerificationGuard::Verified`], the caller must verify the partition with the
@@ -328,13 +321,10 @@ impl Producers {
 
     /// Would the batch be written before one that its producer has sent earlier?
     fn overtakes(&self, header: &Header) -> bool {
-        self.in_flight
-            .announced
-            .get(&header.producer_id)
-            .is_some_and(|announced| {
-                announced.epoch == header.producer_epoch
-                    && announced.first_sequence < header.base_sequence
-            })
+        self.in_flight.announced.get(&header.producer_id).is_some_and(|announced| {
+            announced.epoch == header.producer_epoch
+                && announced.first_sequence < header.base_sequence
+        })
     }
 
     fn marker_count(&self, producer_id: i64) -> Option<u32> {
@@ -367,10 +357,7 @@ impl Producers {
         marker: Option<&Marker>,
         checks: impl Into<Checks>,
     ) -> Result<Verdict, Error> {
-        let Checks {
-            origin,
-            begins_at_zero,
-        } = checks.into();
+        let Checks { origin, begins_at_zero } = checks.into();
         if origin == Origin::Replication {
             return Ok(Verdict::Append);
         }
@@ -396,9 +383,7 @@ impl Producers {
             return Ok(Verdict::Duplicate(original));
         }
         if is_late {
-            return Err(Error::InvalidTxnState {
-                producer_id: header.producer_id,
-            });
+            return Err(Error::InvalidTxnState { producer_id: header.producer_id });
         }
         if header.producer_epoch < producer.epoch {
             return Err(Error::InvalidProducerEpoch {
@@ -416,9 +401,7 @@ impl Producers {
             });
         }
         if producer.current_txn_first_offset.is_some() && !header.is_transactional() {
-            return Err(Error::InvalidTxnState {
-                producer_id: header.producer_id,
-            });
+            return Err(Error::InvalidTxnState { producer_id: header.producer_id });
         }
         Ok(Verdict::Append)
     }
@@ -438,10 +421,7 @@ impl Producers {
         if header.is_control() {
             return self.end_transaction(header, last_offset, marker?, now);
         }
-        let producer = self
-            .known
-            .entry(header.producer_id)
-            .or_insert_with(Producer::unknown);
+        let producer = self.known.entry(header.producer_id).or_insert_with(Producer::unknown);
         producer.set_epoch(header.producer_epoch);
         if self.leader_epoch != header.leader_epoch {
             (self.leader_epoch, self.leader_epoch_start) = (header.leader_epoch, base_offset);
@@ -469,10 +449,7 @@ impl Producers {
         marker: &Marker,
         now: i64,
     ) -> Option<Completed> {
-        let producer = self
-            .known
-            .entry(header.producer_id)
-            .or_insert_with(Producer::unknown);
+        let producer = self.known.entry(header.producer_id).or_insert_with(Producer::unknown);
         let marker_counts = &mut self.in_flight.marker_counts;
         let marker_count = marker_counts.entry(header.producer_id).or_default();
         *marker_count = marker_count.wrapping_add(1);
@@ -501,10 +478,7 @@ impl Producers {
             let last = producer.last_timestamp.max(producer.last_seen);
             producer.current_txn_first_offset.is_some() || now.saturating_sub(last) < expiration_ms
         });
-        let InFlight {
-            announced,
-            marker_counts,
-        } = &mut self.in_flight;
+        let InFlight { announced, marker_counts } = &mut self.in_flight;
         marker_counts.retain(|id, _| self.known.contains_key(id));
         announced.retain(|_, it| now.saturating_sub(it.since) < expiration_ms);
     }
@@ -512,8 +486,7 @@ impl Producers {
     /// Forgets all but the open transactions, and the epochs and sequences of their producers.
     #[doc(hidden)]
     pub fn keep_only_open_transactions(&mut self) {
-        self.known
-            .retain(|_, it| it.current_txn_first_offset.is_some());
+        self.known.retain(|_, it| it.current_txn_first_offset.is_some());
         for producer in self.known.values_mut() {
             (producer.epoch, producer.coordinator_epoch) = (0, -1);
             producer.batches.clear();
@@ -535,23 +508,18 @@ impl Producers {
     }
 
     fn is_open(&self, producer_id: i64) -> bool {
-        self.get(producer_id)
-            .is_some_and(|it| it.current_txn_first_offset.is_some())
+        self.get(producer_id).is_some_and(|it| it.current_txn_first_offset.is_some())
     }
 
     /// Whether a transaction from before `offset` is open here, and not in `other`, which is the state at that offset.
     pub(crate) fn has_ended_in(&self, other: &Producers, offset: i64) -> bool {
-        self.ongoing
-            .range(..offset)
-            .any(|(_, id)| !other.is_open(*id))
+        self.ongoing.range(..offset).any(|(_, id)| !other.is_open(*id))
     }
 
     /// The epoch, the last sequence and the last offset of each producer that has a batch.
     pub(crate) fn last_batches(&self) -> BTreeMap<i64, (i16, i32, i64)> {
         let last = |it: &Producer| {
-            it.batches
-                .back()
-                .map(|batch| (it.epoch, batch.last_sequence, batch.last_offset))
+            it.batches.back().map(|batch| (it.epoch, batch.last_sequence, batch.last_offset))
         };
         BTreeMap::from_iter(self.iter().filter_map(|(id, it)| Some((id, last(it)?))))
     }
@@ -570,8 +538,7 @@ impl Producers {
         self.known.retain(|_, it| {
             let has_only_markers = it.batches.is_empty();
             it.batches.retain(|batch| batch.last_offset < offset);
-            it.current_txn_first_offset
-                .take_if(|first| offset <= *first);
+            it.current_txn_first_offset.take_if(|first| offset <= *first);
             has_only_markers || !it.batches.is_empty() || it.current_txn_first_offset.is_some()
         });
         self.ongoing.split_off(&offset);
@@ -689,18 +656,9 @@ mod tests {
     fn another_transaction_with_the_same_epoch_and_sequence_is_no_duplicate() {
         let (mut producers, first) = (Producers::default(), header(ID, 5, 0));
         write(&mut producers, &first);
-        let origin = Origin::Transaction {
-            standing: VerificationGuard::Open,
-            bumps: true,
-        };
-        assert!(matches!(
-            producers.check(&first, None, origin),
-            Ok(Verdict::Duplicate(_))
-        ));
-        let later = Header {
-            max_timestamp: NOW + 1,
-            ..first
-        };
+        let origin = Origin::Transaction { standing: VerificationGuard::Open, bumps: true };
+        assert!(matches!(producers.check(&first, None, origin), Ok(Verdict::Duplicate(_))));
+        let later = Header { max_timestamp: NOW + 1, ..first };
         assert!(matches!(
             producers.check(&later, None, origin),
             Err(Error::OutOfOrderSequence { .. })
@@ -738,9 +696,7 @@ mod tests {
     }
 
     fn header(producer_id: i64, epoch: i16, sequence: i32) -> Header {
-        let mut batch = Builder::new()
-            .producer(producer_id, epoch, sequence)
-            .transactional();
+        let mut batch = Builder::new().producer(producer_id, epoch, sequence).transactional();
         batch.push(NOW, None, Some(b"record"), &[]);
         *batch.build().expect("a batch").header()
     }

@@ -104,10 +104,7 @@ pub(crate) fn check_meta(
             found: found.unwrap_or_default(),
         }),
     };
-    if ["cluster.id", "version", "broker.id"]
-        .iter()
-        .all(|key| property(content, key).is_none())
-    {
+    if ["cluster.id", "version", "broker.id"].iter().all(|key| property(content, key).is_none()) {
         return Err(Error::Corrupt {
             path: path.to_owned(),
             position: 0,
@@ -118,10 +115,7 @@ pub(crate) fn check_meta(
     // Before there were versions it was not said.
     let version = property(content, "version").unwrap_or_else(|| "0".to_owned());
     if version != META_VERSION {
-        return Err(Error::Format {
-            path: path.to_owned(),
-            version,
-        });
+        return Err(Error::Format { path: path.to_owned(), version });
     }
     ours("cluster.id", identity.cluster_id.clone())?;
     ours("node.id", identity.node_id.to_string())?;
@@ -166,9 +160,7 @@ pub(crate) fn broker_epoch(content: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(content).ok()?;
     let (_, rest) = text.split_once("\"brokerEpoch\"")?;
     let rest = rest.trim_start().strip_prefix(':')?.trim_start();
-    let end = rest
-        .find(|c: char| c != '-' && !c.is_ascii_digit())
-        .unwrap_or(rest.len());
+    let end = rest.find(|c: char| c != '-' && !c.is_ascii_digit()).unwrap_or(rest.len());
     rest[..end].parse().ok()
 }
 
@@ -202,10 +194,7 @@ mod tests {
     #[test]
     fn a_directory_knows_whose_it_is() {
         let path = Path::new("meta.properties");
-        let ours = Identity {
-            cluster_id: "c1".to_owned(),
-            node_id: 3,
-        };
+        let ours = Identity { cluster_id: "c1".to_owned(), node_id: 3 };
         let id = Uuid::from_u128(7);
         let text = meta(&ours, id, 0);
         assert_eq!(
@@ -215,15 +204,9 @@ mod tests {
         );
         let found = check_meta(path, text.as_bytes(), &ours).unwrap();
         assert_eq!(found, Some(id));
-        let theirs = Identity {
-            node_id: 4,
-            ..ours.clone()
-        };
+        let theirs = Identity { node_id: 4, ..ours.clone() };
         let refused = check_meta(path, text.as_bytes(), &theirs).unwrap_err();
-        assert_eq!(
-            refused.to_string(),
-            "meta.properties says node.id=3, this node has 4"
-        );
+        assert_eq!(refused.to_string(), "meta.properties says node.id=3, this node has 4");
         let older = check_meta(path, b"node.id=3\r\nversion=1\r\ncluster.id=c1\r\n", &ours);
         assert_eq!(older.unwrap(), None);
     }
@@ -239,10 +222,7 @@ mod tests {
     #[test]
     fn markers_and_topic_ids_come_back() {
         assert_eq!(broker_epoch(clean_shutdown(42).as_bytes()), Some(42));
-        assert_eq!(
-            broker_epoch(b"{ \"brokerEpoch\" : -1 , \"version\":0}"),
-            Some(-1)
-        );
+        assert_eq!(broker_epoch(b"{ \"brokerEpoch\" : -1 , \"version\":0}"), Some(-1));
         assert_eq!(broker_epoch(b""), None);
         let id = Uuid::from_u128(9);
         assert_eq!(topic_id(partition_metadata(id).as_bytes()), Some(id));

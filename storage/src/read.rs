@@ -75,11 +75,7 @@ impl<'a> Walk<'a> {
 
     /// For a caller that needs the bytes up to `ahead_end`, and may hold them already.
     pub(crate) fn holding(self, held: &'a [u8], ahead_end: u64) -> Walk<'a> {
-        Walk {
-            held,
-            ahead_end,
-            ..self
-        }
+        Walk { held, ahead_end, ..self }
     }
 
     /// The batch before the walk's first one ends at this offset.
@@ -142,8 +138,7 @@ impl<'a> Walk<'a> {
 
     /// The least offset that the next batch may have.
     pub(crate) fn next_offset(&self) -> i64 {
-        self.last
-            .map_or(self.floor, |(_, header)| header.next_offset())
+        self.last.map_or(self.floor, |(_, header)| header.next_offset())
     }
 
     /// Passes over damage, after [`Self::next`] has failed or has given a batch that turned out to be damaged: goes on at the
@@ -311,11 +306,7 @@ impl<'a> Walk<'a> {
         let have = self.buffer_at..self.buffer_at + self.buffer.len() as u64;
         if at < have.start || at + size as u64 > have.end {
             let up_to = |end: u64| usize::try_from(end.saturating_sub(at)).unwrap_or(usize::MAX);
-            let want = self
-                .chunk
-                .min(up_to(self.ahead_end))
-                .max(size)
-                .min(up_to(self.end));
+            let want = self.chunk.min(up_to(self.ahead_end)).max(size).min(up_to(self.end));
             let mut buffer = std::mem::take(&mut self.buffer);
             buffer.resize(want, 0);
             let count = self.read(&mut buffer, at)?;
@@ -344,10 +335,7 @@ impl<'a> Walk<'a> {
 
     fn next_data(&self, at: u64) -> Result<Option<u64>, Error> {
         match &self.file {
-            Some(file) => self
-                .segment
-                .log
-                .done(&self.segment.place, "read", file.next_data(at)),
+            Some(file) => self.segment.log.done(&self.segment.place, "read", file.next_data(at)),
             None => Ok((at < self.end).then_some(at)),
         }
     }

@@ -65,11 +65,7 @@ pub struct Start {
 impl Start {
     /// Of a log that is not there yet, or was closed.
     pub fn clean() -> Start {
-        Start {
-            shutdown: Shutdown::Clean,
-            recovery_point: 0,
-            log_start_offset: 0,
-        }
+        Start { shutdown: Shutdown::Clean, recovery_point: 0, log_start_offset: 0 }
     }
 }
 
@@ -201,12 +197,7 @@ pub(crate) fn open(
             break;
         }
     }
-    let Scan {
-        mut epochs,
-        copies,
-        is_damaged,
-        ..
-    } = log;
+    let Scan { mut epochs, copies, is_damaged, .. } = log;
 
     if end_offset < start.log_start_offset {
         tracing::warn!(
@@ -371,10 +362,7 @@ fn complete_epochs(
     };
     let floor = segments.range(..=start_offset).next_back();
     let floor = floor.map_or(start_offset, |(base_offset, _)| *base_offset);
-    for segment in segments
-        .range(floor..first_known)
-        .map(|(_, segment)| segment)
-    {
+    for segment in segments.range(floor..first_known).map(|(_, segment)| segment) {
         let size = segment.size();
         let Some(located) = segment.locate(start_offset, size)? else {
             continue;

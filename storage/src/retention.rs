@@ -31,18 +31,12 @@ impl fmt::Display for Reason {
             Reason::StartOffset { start_offset } => {
                 write!(f, "it lies below the start offset {start_offset}")
             }
-            Reason::Size {
-                retention_bytes,
-                left,
-            } => write!(
+            Reason::Size { retention_bytes, left } => write!(
                 f,
                 "the log is larger than retention.bytes={retention_bytes}, {left} bytes are left"
             ),
             Reason::Age { retention_ms } => {
-                write!(
-                    f,
-                    "its newest record is older than retention.ms={retention_ms}"
-                )
+                write!(f, "its newest record is older than retention.ms={retention_ms}")
             }
         }
     }
@@ -63,11 +57,7 @@ pub fn deletable(
     config: &Config,
     now: i64,
 ) -> Vec<Reason> {
-    let mut passes = Passes {
-        segments,
-        high_watermark,
-        reasons: Vec::new(),
-    };
+    let mut passes = Passes { segments, high_watermark, reasons: Vec::new() };
     passes.run(|segment, is_active| {
         let passed = !is_active && segment.end_offset <= start_offset;
         passed.then_some(Reason::StartOffset { start_offset })
@@ -78,14 +68,9 @@ pub fn deletable(
     let mut left: u64 = passes.left().iter().map(|segment| segment.size).sum();
     if let Ok(keep) = u64::try_from(config.retention_bytes) {
         passes.run(|segment, _| {
-            left = left
-                .checked_sub(segment.size)
-                .filter(|left| *left >= keep)?;
+            left = left.checked_sub(segment.size).filter(|left| *left >= keep)?;
             let retention_bytes = config.retention_bytes;
-            Some(Reason::Size {
-                retention_bytes,
-                left,
-            })
+            Some(Reason::Size { retention_bytes, left })
         });
     }
     if config.retention_ms >= 0 {
@@ -166,11 +151,7 @@ mod tests {
     const NOW: i64 = 1_000 * HOUR;
 
     fn config(retention_ms: i64, retention_bytes: i64) -> Config {
-        Config {
-            retention_ms,
-            retention_bytes,
-            ..Config::default()
-        }
+        Config { retention_ms, retention_bytes, ..Config::default() }
     }
 
     #[test]
@@ -197,17 +178,10 @@ mod tests {
 
     #[test]
     fn records_deleted_by_request_take_their_segments_along_even_when_compacted() {
-        let compacted = Config {
-            delete: false,
-            ..config(0, 0)
-        };
+        let compacted = Config { delete: false, ..config(0, 0) };
         assert_eq!(count(&hourly(3), 20, 30, &compacted, NOW), 2);
         assert_eq!(count(&hourly(3), 19, 30, &compacted, NOW), 1);
-        assert_eq!(
-            count(&hourly(3), 30, 30, &compacted, NOW),
-            2,
-            "not the active one"
-        );
+        assert_eq!(count(&hourly(3), 30, 30, &compacted, NOW), 2, "not the active one");
     }
 
     #[test]
@@ -250,11 +224,8 @@ mod tests {
 
     #[test]
     fn a_segment_from_the_future_is_postponed_unless_its_age_does_not_matter() {
-        let from = |timestamp| Candidate {
-            size: 100,
-            largest_timestamp: timestamp,
-            end_offset: 10,
-        };
+        let from =
+            |timestamp| Candidate { size: 100, largest_timestamp: timestamp, end_offset: 10 };
         let by_age = config(HOUR, -1);
         assert!(is_postponed(&from(NOW + HOUR), &by_age, NOW));
         assert!(!is_postponed(&from(NOW + 60_000), &by_age, NOW));
@@ -271,11 +242,7 @@ mod tests {
     #[test]
     fn an_empty_active_segment_stays() {
         let mut segments = hourly(2);
-        segments.push(Candidate {
-            size: 0,
-            largest_timestamp: 0,
-            end_offset: 20,
-        });
+        segments.push(Candidate { size: 0, largest_timestamp: 0, end_offset: 20 });
         assert_eq!(count(&segments, 0, 20, &config(0, 0), NOW), 2);
     }
 }

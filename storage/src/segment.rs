@@ -185,11 +185,7 @@ impl Segment {
                     let is_dense = header.base_offset == floor
                         && header.last_offset_delta < header.record_count;
                     if is_dense || !walk.is_misplaced()? {
-                        return Ok(Some(Located {
-                            position,
-                            size,
-                            floor,
-                        }));
+                        return Ok(Some(Located { position, size, floor }));
                     }
                     self.corrupt(position, "the batch has the offsets of another one")
                 }
@@ -252,11 +248,7 @@ impl Segment {
     }
 
     pub(crate) fn corrupt(&self, position: u64, reason: &'static str) -> Error {
-        Error::Corrupt {
-            path: self.log.path(&self.place),
-            position,
-            reason,
-        }
+        Error::Corrupt { path: self.log.path(&self.place), position, reason }
     }
 
     /// A walk that finds `offset` below the position `end`. It begins at an index entry that agrees with its batch.
@@ -298,23 +290,17 @@ impl Segment {
         buffer: &mut [u8],
         position: u64,
     ) -> Result<usize, Error> {
-        if self
-            .log
-            .done(&self.place, "read", file.read_now_at(buffer, position))?
-        {
+        if self.log.done(&self.place, "read", file.read_now_at(buffer, position))? {
             return Ok(buffer.len());
         }
         self.unchecked.reset(self.size());
-        self.log
-            .done(&self.place, "read", file.read_at(buffer, position))
+        self.log.done(&self.place, "read", file.read_at(buffer, position))
     }
 
     /// The last place at or before `position` where the index knows that a batch starts.
     pub(crate) fn known_start(&self, position: u64) -> Result<Option<u64>, Error> {
         let start = |entry: &OffsetEntry| u64::try_from(entry.position).unwrap_or(0);
-        let entry = self
-            .offsets
-            .last_where(&self.place, |entry| start(entry) <= position)?;
+        let entry = self.offsets.last_where(&self.place, |entry| start(entry) <= position)?;
         Ok(entry.as_ref().map(start))
     }
 
@@ -378,8 +364,7 @@ impl Segment {
     /// When the log file was last written, in ms since the epoch.
     pub(crate) fn modified(&self) -> Result<i64, Error> {
         let place = &self.place;
-        self.log
-            .ask("stat", place, |path| place.disk().modified(path))
+        self.log.ask("stat", place, |path| place.disk().modified(path))
     }
 
     /// The first record at or after `start` whose time is at or after `timestamp`.
@@ -390,12 +375,9 @@ impl Segment {
         end: u64,
     ) -> Result<Option<TimestampOffset>, Error> {
         // All records up to the entry's offset are older.
-        let entry = self
-            .times
-            .last_where(&self.place, |entry| entry.timestamp < timestamp)?;
-        let after = entry.map_or(self.base_offset, |entry| {
-            self.base_offset + i64::from(entry.relative_offset)
-        });
+        let entry = self.times.last_where(&self.place, |entry| entry.timestamp < timestamp)?;
+        let after = entry
+            .map_or(self.base_offset, |entry| self.base_offset + i64::from(entry.relative_offset));
         self.first_record(after.max(start), end, start, |header, record| {
             header.max_timestamp >= timestamp && record >= timestamp
         })
@@ -461,9 +443,7 @@ impl Segment {
             self.base_offset + i64::from(entry.relative_offset),
         );
         let header = Walk::new(self, at, self.size(), 0)?.header_at(at)?;
-        Ok(header
-            .filter(|it| end <= at && it.last_offset() <= bound)
-            .map(|_| bound))
+        Ok(header.filter(|it| end <= at && it.last_offset() <= bound).map(|_| bound))
     }
 
     /// Makes the log file durable, and what cannot be found again in it: the aborted transactions.
@@ -502,13 +482,7 @@ impl Segment {
     }
 
     fn handles(&self) -> [&Handle; 5] {
-        [
-            &self.log,
-            &self.offsets.handle,
-            &self.times.handle,
-            &self.txns,
-            &self.txn_checksums,
-        ]
+        [&self.log, &self.offsets.handle, &self.times.handle, &self.txns, &self.txn_checksums]
     }
 
     /// Renames the files to `.deleted`; who reads them still can.
@@ -517,16 +491,12 @@ impl Segment {
     }
 
     pub(crate) fn rename_to(&self, stage: Stage) -> Result<(), Error> {
-        self.handles()
-            .iter()
-            .try_for_each(|handle| handle.rename_to(stage, &self.place))
+        self.handles().iter().try_for_each(|handle| handle.rename_to(stage, &self.place))
     }
 
     /// Removes the files, which nobody looks for any more.
     pub(crate) fn remove(&self) -> Result<(), Error> {
-        self.handles()
-            .iter()
-            .try_for_each(|handle| handle.remove(&self.place))
+        self.handles().iter().try_for_each(|handle| handle.remove(&self.place))
     }
 
     /// Gives the file descriptors back.

@@ -83,10 +83,7 @@ impl TailCache {
         let index = previous.map_or_else(next_ring, |previous| previous.ring);
         let mut ring = self.ring(index);
         ring.make_room(size);
-        let cached = Cached {
-            ring: index,
-            number: ring.first_number + ring.entries.len() as u64,
-        };
+        let cached = Cached { ring: index, number: ring.first_number + ring.entries.len() as u64 };
         let entry = Entry {
             positions: position..position + size as u64,
             start: ring.evicted + ring.bytes.len() as u64,

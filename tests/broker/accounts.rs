@@ -14,10 +14,8 @@ use tempfile::TempDir;
 
 use crate::common::TestBroker;
 
-const AUTHORIZER: (&str, &str) = (
-    "authorizer.class.name",
-    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-);
+const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 const UNCHANGED: &str = "Nothing to change.\n";
 
 #[test]
@@ -32,36 +30,25 @@ fn a_dry_run_prints_the_changes_of_the_real_one_and_a_second_run_has_none() {
     assert_eq!(site.apply("--prune").unwrap(), UNCHANGED);
     // Later releases must find these markers.
     assert!(
-        site.state()
-            .contains(r#"Owns:["ALLOW","User:shop","READ","TOPIC","LITERAL","a","*"]"#)
+        site.state().contains(r#"Owns:["ALLOW","User:shop","READ","TOPIC","LITERAL","a","*"]"#)
     );
     assert!(site.state().contains("'sordini-accounts:shop'"));
     site.write("shop/password", "new");
     site.apply("").unwrap();
-    assert_eq!(
-        (site.logins("shop", "geheim"), site.logins("shop", "new")),
-        (0, 2)
-    );
+    assert_eq!((site.logins("shop", "geheim"), site.logins("shop", "new")), (0, 2));
 }
 
 #[test]
 fn a_mounted_secret_that_was_written_on_windows_works() {
     let site = Site::start(&[AUTHORIZER]);
-    for (file, text) in [
-        ("username", "shop"),
-        ("password", "a,[b]=ü #c "),
-        ("acls", "--topic a"),
-    ] {
+    for (file, text) in [("username", "shop"), ("password", "a,[b]=ü #c "), ("acls", "--topic a")]
+    {
         site.write(&format!("s/..2027/{file}"), format!("\u{feff}{text}\r\n"));
         symlink(format!("..data/{file}"), site.path("s").join(file)).unwrap();
     }
     symlink("..2027", site.path("s/..data")).unwrap();
     site.write("..data/other", "");
-    assert!(
-        site.apply("")
-            .unwrap()
-            .contains("User:shop ALL on Topic:LITERAL:a from")
-    );
+    assert!(site.apply("").unwrap().contains("User:shop ALL on Topic:LITERAL:a from"));
     assert_eq!(site.logins("shop", "a,[b]=ü #c"), 2);
     fs::remove_file(site.path("s/..2027/acls")).unwrap();
     assert!(site.apply("--prune").unwrap_err().contains("s/acls: "));
@@ -84,8 +71,7 @@ fn a_line_makes_the_acls_that_it_makes_in_a_shell() {
     site.apply("").unwrap();
     let state = site.state();
     for line in lines.into_iter().chain(["--group '#ops'"]) {
-        site.admin(&format!("acls @ --add --allow-principal User:shop {line}"))
-            .unwrap();
+        site.admin(&format!("acls @ --add --allow-principal User:shop {line}")).unwrap();
     }
     assert_eq!(site.state(), state);
     assert!(!state.contains("wages"));
@@ -99,10 +85,7 @@ fn one_wrong_file_prevents_all_changes() {
         site.account("wrong", "");
         site.write(&format!("wrong/{file}"), content);
         let printed = site.apply("").unwrap_err();
-        assert!(
-            printed.contains(&format!("wrong/{file}:{expected}")),
-            "{expected}: {printed}"
-        );
+        assert!(printed.contains(&format!("wrong/{file}:{expected}")), "{expected}: {printed}");
         assert!(!printed.contains("geheim"), "{printed}");
     };
     check("password", b"", "1: the value is empty");
@@ -112,16 +95,9 @@ fn one_wrong_file_prevents_all_changes() {
     check("password", &vec![b'a'; 2 << 20], " the file is larger");
     check("username", b"*", "1: in an ACL");
     check("username", b"a\x1b[2J", "1: the name has an invisible");
-    check(
-        "username",
-        b"sordini-accounts:admin",
-        "1: this name is reserved",
-    );
+    check("username", b"sordini-accounts:admin", "1: this name is reserved");
     for (line, expected) in [
-        (
-            "--topic a --operation Read Write",
-            "word 5 belongs to no option",
-        ),
+        ("--topic a --operation Read Write", "word 5 belongs to no option"),
         ("geheim", "word 1 belongs to no option"),
         ("--topic a --producer false", "word 4"),
         ("--topic a --help", "word 3 is not an option"),
@@ -138,22 +114,14 @@ fn one_wrong_file_prevents_all_changes() {
         ("--group g --operation Write", "ResourceType GROUP"),
         (&"--topic a --allow-host ::1 ".repeat(101), "the line makes"),
     ] {
-        check(
-            "acls",
-            format!("# c\r\n{line}").as_bytes(),
-            &format!("2: {expected}"),
-        );
+        check("acls", format!("# c\r\n{line}").as_bytes(), &format!("2: {expected}"));
     }
     fs::rename(site.path("wrong/acls"), site.path("wrong/acls.txt")).unwrap();
     site.write("wrong/username", "good");
     site.write("wrong/password", "other");
     site.write("username", "a level too high");
     let printed = site.apply("").unwrap_err();
-    for expected in [
-        "must be named acls",
-        "the same username",
-        "a directory with",
-    ] {
+    for expected in ["must be named acls", "the same username", "a directory with"] {
         assert!(printed.contains(expected), "{printed}");
     }
     site.remove("");
@@ -165,8 +133,7 @@ fn one_wrong_file_prevents_all_changes() {
 fn pruning_spares_what_was_made_by_hand_unless_it_was_adopted() {
     let site = Site::start(&[AUTHORIZER]);
     site.add_by_hand("old");
-    site.admin("acls @ --add --allow-principal User:shop --topic a")
-        .unwrap();
+    site.admin("acls @ --add --allow-principal User:shop --topic a").unwrap();
     let by_hand = site.state();
     for (flag, left) in [("", &*by_hand), ("--adopt", "")] {
         site.account("old", "");
@@ -191,19 +158,10 @@ fn only_another_user_prunes_the_caller_and_is_warned_of_its_token() {
     site.apply("").unwrap();
     let (state, ops) = (site.state(), site.login("SCRAM-SHA-512", "ops", "geheim"));
     site.remove("ops");
-    site.run("accounts @ --directory accounts --prune", &ops)
-        .unwrap();
+    site.run("accounts @ --directory accounts --prune", &ops).unwrap();
     assert_eq!(site.state(), state);
-    site.run(
-        "delegation-tokens @ --create --max-life-time-period -1",
-        &ops,
-    )
-    .unwrap();
-    assert!(
-        site.apply("--prune")
-            .unwrap()
-            .contains("authenticates as ops")
-    );
+    site.run("delegation-tokens @ --create --max-life-time-period -1", &ops).unwrap();
+    assert!(site.apply("--prune").unwrap().contains("authenticates as ops"));
     assert_eq!(site.state(), "");
 }
 
@@ -237,12 +195,8 @@ fn markers_close_no_resource_that_is_open_to_everyone() {
 #[test]
 fn a_run_that_is_cut_off_after_any_request_can_be_finished_or_undone() {
     let site = Site::start(&[AUTHORIZER]);
-    let prune = |address| {
-        site.run(
-            "accounts @ --directory accounts --prune",
-            &format!("-b {address}"),
-        )
-    };
+    let prune =
+        |address| site.run("accounts @ --directory accounts --prune", &format!("-b {address}"));
     let only = |user: &str| {
         site.remove("");
         site.account(user, "--topic a");
@@ -270,10 +224,8 @@ fn a_run_that_is_cut_off_after_any_request_can_be_finished_or_undone() {
 fn a_closed_output_does_not_stop_the_changes() {
     let site = Site::start(&[]);
     site.account("shop", "");
-    let mut command = site.command(
-        "accounts @ --directory accounts",
-        &format!("-b {}", site.broker.address),
-    );
+    let mut command =
+        site.command("accounts @ --directory accounts", &format!("-b {}", site.broker.address));
     let (_, closed) = io::pipe().unwrap();
     command.stdout(closed).status().unwrap();
     assert_eq!(site.logins("shop", "geheim"), 2);
@@ -285,41 +237,24 @@ fn the_steps_of_the_manual_lock_a_user_out() {
     let site = Site::start(&[AUTHORIZER, ("delegation.token.secret.key", "key")]);
     site.broker.client().create_topic("a", 1);
     site.add_by_hand("alice");
-    site.admin("acls @ --add --allow-principal User:alice --topic a")
-        .unwrap();
+    site.admin("acls @ --add --allow-principal User:alice --topic a").unwrap();
     let alice = site.login("SCRAM-SHA-512", "alice", "geheim");
-    let created = site
-        .run(
-            "delegation-tokens @ --create --max-life-time-period -1",
-            &alice,
-        )
-        .unwrap();
+    let created =
+        site.run("delegation-tokens @ --create --max-life-time-period -1", &alice).unwrap();
     let token: Vec<_> = created.lines().last().unwrap().split(' ').collect();
     let topics_by_token = || {
-        let options = format!(
-            r#"username="{}" password="{}" tokenauth="true""#,
-            token[0], token[1]
-        );
+        let options =
+            format!(r#"username="{}" password="{}" tokenauth="true""#, token[0], token[1]);
         let jaas = format!(
             "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required {options};"
         );
-        site.run("topics @ --list", &site.connection("SCRAM-SHA-256", &jaas))
-            .unwrap()
+        site.run("topics @ --list", &site.connection("SCRAM-SHA-256", &jaas)).unwrap()
     };
     assert_eq!(topics_by_token(), "a\n");
-    let page = fs::read_to_string(concat!(
-        env!("CARGO_MANIFEST_DIR"),
-        "/docs/authentication.md"
-    ))
-    .unwrap();
-    let section = page
-        .split("\n#")
-        .find(|it| it.starts_with("## Remove a user"))
-        .unwrap();
-    for step in section
-        .lines()
-        .filter_map(|line| line.strip_prefix("    sordini "))
-    {
+    let page =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/authentication.md")).unwrap();
+    let section = page.split("\n#").find(|it| it.starts_with("## Remove a user")).unwrap();
+    for step in section.lines().filter_map(|line| line.strip_prefix("    sordini ")) {
         site.admin(&step.replace("-b localhost:9092", "@")).unwrap();
     }
     assert_eq!(site.logins("alice", "geheim"), 0);
@@ -341,11 +276,7 @@ fn configs_refuses_an_empty_password_and_warns_of_the_other_mechanism() {
             .unwrap()
             .contains("SCRAM-SHA-512, which stays valid")
     );
-    assert!(
-        !alter("--delete-config SCRAM-SHA-512")
-            .unwrap()
-            .contains("warning")
-    );
+    assert!(!alter("--delete-config SCRAM-SHA-512").unwrap().contains("warning"));
 }
 
 /// A broker, and a working directory with the directory `accounts`.
@@ -363,10 +294,7 @@ impl Site {
                 "listener.security.protocol.map",
                 "PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
             ),
-            (
-                "sasl.enabled.mechanisms",
-                "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
-            ),
+            ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
             ("listener.name.sasl.plain.sasl.jaas.config", jaas),
             ("super.users", "User:admin;User:ANONYMOUS"),
         ];
@@ -399,10 +327,7 @@ impl Site {
 
     fn add_by_hand(&self, user: &str) {
         let both = "SCRAM-SHA-256=[password=geheim],SCRAM-SHA-512=[password=geheim]";
-        self.admin(&format!(
-            "configs @ --alter --user {user} --add-config '{both}'"
-        ))
-        .unwrap();
+        self.admin(&format!("configs @ --alter --user {user} --add-config '{both}'")).unwrap();
     }
 
     fn apply(&self, flags: &str) -> Result<String, String> {
@@ -419,16 +344,9 @@ impl Site {
     /// How many mechanisms accept the password.
     fn logins(&self, user: &str, password: &str) -> usize {
         let accepts = |mechanism: &&str| {
-            self.run(
-                "cluster cluster-id @",
-                &self.login(mechanism, user, password),
-            )
-            .is_ok()
+            self.run("cluster cluster-id @", &self.login(mechanism, user, password)).is_ok()
         };
-        ["SCRAM-SHA-256", "SCRAM-SHA-512"]
-            .into_iter()
-            .filter(accepts)
-            .count()
+        ["SCRAM-SHA-256", "SCRAM-SHA-512"].into_iter().filter(accepts).count()
     }
 
     fn admin(&self, line: &str) -> Result<String, String> {
@@ -436,10 +354,7 @@ impl Site {
     }
 
     fn login(&self, mechanism: &str, user: &str, password: &str) -> String {
-        self.connection(
-            mechanism,
-            &format!("sasl.username={user}\nsasl.password={password}"),
-        )
+        self.connection(mechanism, &format!("sasl.username={user}\nsasl.password={password}"))
     }
 
     /// The options of a tool. They hold until the next call for this mechanism.
@@ -447,13 +362,7 @@ impl Site {
         let properties =
             format!("security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\n{credentials}");
         fs::write(self.home.path().join(mechanism), properties).unwrap();
-        let address = self
-            .broker
-            .running
-            .as_ref()
-            .unwrap()
-            .address("SASL")
-            .unwrap();
+        let address = self.broker.running.as_ref().unwrap().address("SASL").unwrap();
         format!("-b {address} --command-config {mechanism}")
     }
 
@@ -486,8 +395,7 @@ fn relay(broker: SocketAddr, count: usize) -> SocketAddr {
         let mut size = [0; 4];
         from.read_exact(&mut size)?;
         let mut frame = size.to_vec();
-        from.take(u32::from_be_bytes(size).into())
-            .read_to_end(&mut frame)?;
+        from.take(u32::from_be_bytes(size).into()).read_to_end(&mut frame)?;
         to.write_all(&frame)
     };
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -53,10 +53,7 @@ fn start(properties: &[(&str, &str)]) -> TestBroker {
             "listener.security.protocol.map",
             "PLAINTEXT:PLAINTEXT,SASL:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
         ),
-        (
-            "sasl.enabled.mechanisms",
-            "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER",
-        ),
+        ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER"),
         ("listener.name.sasl.plain.sasl.jaas.config", JAAS),
         ("listener.name.sasl.oauthbearer.sasl.jaas.config", UNSECURED),
     ];
@@ -90,9 +87,7 @@ fn log_in(client: &mut Client, login: &Login) -> Result<(), (i16, String, usize)
             let why = answer.error_message.unwrap_or_default().to_string();
             return Err((answer.error_code, why, count));
         }
-        step = next
-            .answer(&answer.auth_bytes)
-            .expect("an answer that fits");
+        step = next.answer(&answer.auth_bytes).expect("an answer that fits");
     }
     Ok(())
 }
@@ -193,10 +188,7 @@ fn what_does_not_belong_before_a_login_is_refused() {
     let mut indecisive = client(&broker);
     assert_eq!(indecisive.call(1, &handshake("PLAIN")).error_code, 0);
     let answer = indecisive.call(1, &handshake("PLAIN"));
-    assert_eq!(
-        (answer.error_code, answer.mechanisms.len()),
-        (ILLEGAL_SASL_STATE, 0)
-    );
+    assert_eq!((answer.error_code, answer.mechanisms.len()), (ILLEGAL_SASL_STATE, 0));
     assert!(indecisive.is_closed());
 
     let mut unannounced = client(&broker);
@@ -221,11 +213,7 @@ fn another_request_in_the_middle_of_a_login_is_told_of_it() {
     let of_orders = MetadataRequest::default().with_topics(Some(vec![orders]));
     told(&|client| client.call(8, &of_orders).topics[0].error_code);
     let coordinator = FindCoordinatorRequest::default();
-    told(&|client| {
-        client
-            .call(3, &coordinator.clone().with_key("g".into()))
-            .error_code
-    });
+    told(&|client| client.call(3, &coordinator.clone().with_key("g".into())).error_code);
     let several = coordinator.clone().with_coordinator_keys(vec!["g".into()]);
     told(&|client| client.call(4, &several).coordinators[0].error_code);
     told(&|client| client.call(0, &ListGroupsRequest::default()).error_code);
@@ -267,10 +255,7 @@ fn only_a_login_itself_may_be_large_before_a_login() {
     let mut client = client(&broker);
     assert_eq!(client.call(1, &handshake("PLAIN")).error_code, 0);
     let keys = vec!["".into(); 10_000];
-    client.send(
-        4,
-        &FindCoordinatorRequest::default().with_coordinator_keys(keys),
-    );
+    client.send(4, &FindCoordinatorRequest::default().with_coordinator_keys(keys));
     assert!(client.is_closed());
 }
 
@@ -279,11 +264,7 @@ fn the_salt_of_a_token_does_not_tell_whether_a_user_has_its_name() {
     let broker = start(&[]);
     create_account(&broker, "alice", "geheim");
     for user in ["alice", "nobody"] {
-        assert_ne!(
-            salt(&broker, user, ""),
-            salt(&broker, user, ",tokenauth=true"),
-            "{user}"
-        );
+        assert_ne!(salt(&broker, user, ""), salt(&broker, user, ",tokenauth=true"), "{user}");
     }
 }
 
@@ -330,13 +311,7 @@ fn a_refused_client_waits_for_its_answer_and_others_do_not() {
     is_served(&mut other);
     refused.set_patience(Duration::from_millis(1));
     let err = refused.receive_frame().expect_err("no answer yet");
-    assert!(
-        matches!(
-            err.kind(),
-            io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut
-        ),
-        "{err}"
-    );
+    assert!(matches!(err.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut), "{err}");
 }
 
 #[test]
@@ -350,10 +325,7 @@ fn scram_users_log_in_until_they_are_deleted_and_unknown_ones_are_not_told_from_
             set_password(Hash::Sha512, "bob", "auch"),
         ]),
     );
-    assert!(
-        altered.results.iter().all(|it| it.error_code == 0),
-        "{altered:?}"
-    );
+    assert!(altered.results.iter().all(|it| it.error_code == 0), "{altered:?}");
     let try_login = |mechanism: &str, user: &str, password: &str| {
         let mut client = client(&broker);
         let result = log_in(&mut client, &login(mechanism, user, password));
@@ -373,20 +345,11 @@ fn scram_users_log_in_until_they_are_deleted_and_unknown_ones_are_not_told_from_
 
     let asked =
         ["alice", "nobody", "bob", "bob"].map(|it| UserName::default().with_name(it.into()));
-    let described = admin.call(
-        0,
-        &DescribeUserScramCredentialsRequest::default().with_users(Some(asked.to_vec())),
-    );
+    let described = admin
+        .call(0, &DescribeUserScramCredentialsRequest::default().with_users(Some(asked.to_vec())));
     let rows = described.results.iter().map(|it| {
-        let infos = it
-            .credential_infos
-            .iter()
-            .map(|it| (it.mechanism, it.iterations));
-        (
-            it.user.to_string(),
-            it.error_code,
-            infos.collect::<Vec<_>>(),
-        )
+        let infos = it.credential_infos.iter().map(|it| (it.mechanism, it.iterations));
+        (it.user.to_string(), it.error_code, infos.collect::<Vec<_>>())
     });
     let row = |user: &str, code, infos: &[(i8, i32)]| (user.to_owned(), code, infos.to_vec());
     assert_eq!(
@@ -398,13 +361,9 @@ fn scram_users_log_in_until_they_are_deleted_and_unknown_ones_are_not_told_from_
         ]
     );
 
-    let gone = ScramCredentialDeletion::default()
-        .with_name("alice".into())
-        .with_mechanism(1);
-    let altered = admin.call(
-        0,
-        &AlterUserScramCredentialsRequest::default().with_deletions(vec![gone]),
-    );
+    let gone = ScramCredentialDeletion::default().with_name("alice".into()).with_mechanism(1);
+    let altered =
+        admin.call(0, &AlterUserScramCredentialsRequest::default().with_deletions(vec![gone]));
     assert_eq!(altered.results[0].error_code, 0);
     assert_eq!(try_login("SCRAM-SHA-256", "alice", "geheim"), refused);
 }
@@ -412,28 +371,19 @@ fn scram_users_log_in_until_they_are_deleted_and_unknown_ones_are_not_told_from_
 #[test]
 fn an_unsecured_token_names_its_user_and_ends_the_login_with_itself() {
     let broker = start(&[]);
-    let own = |lifetime_ms| Login::Unsecured {
-        user: "alice".to_owned(),
-        lifetime_ms,
-    };
+    let own = |lifetime_ms| Login::Unsecured { user: "alice".to_owned(), lifetime_ms };
     let mut good = client(&broker);
     assert_eq!(good.call(1, &handshake("OAUTHBEARER")).error_code, 0);
     let answer = authenticate(&mut good, begin(&own(60_000)).message);
     assert_eq!(answer.error_code, 0);
-    assert!(
-        (1..=60_000).contains(&answer.session_lifetime_ms),
-        "{answer:?}"
-    );
+    assert!((1..=60_000).contains(&answer.session_lifetime_ms), "{answer:?}");
     is_served(&mut good);
 
     let mut late = client(&broker);
     assert_eq!(late.call(1, &handshake("OAUTHBEARER")).error_code, 0);
     let answer = authenticate(&mut late, begin(&own(0)).message);
     let told = r#"{"status":"invalid_token"}"#;
-    assert_eq!(
-        (answer.error_code, &answer.auth_bytes[..]),
-        (0, told.as_bytes())
-    );
+    assert_eq!((answer.error_code, &answer.auth_bytes[..]), (0, told.as_bytes()));
     let answer = authenticate(&mut late, vec![1]);
     assert_eq!(answer.error_code, SASL_AUTHENTICATION_FAILED);
     assert_eq!(answer.error_message.as_deref(), Some(told));
@@ -444,17 +394,11 @@ fn an_unsecured_token_names_its_user_and_ends_the_login_with_itself() {
 fn a_login_where_none_is_needed_is_refused() {
     let broker = start(&[]);
     let mut client = broker.client();
-    assert_eq!(
-        client.call(1, &handshake("PLAIN")).error_code,
-        ILLEGAL_SASL_STATE
-    );
+    assert_eq!(client.call(1, &handshake("PLAIN")).error_code, ILLEGAL_SASL_STATE);
     let answer = authenticate(&mut client, framed(b""));
     assert_eq!(answer.error_code, ILLEGAL_SASL_STATE);
     is_served(&mut client);
-    let all = client.call(
-        0,
-        &DescribeUserScramCredentialsRequest::default().with_users(None),
-    );
+    let all = client.call(0, &DescribeUserScramCredentialsRequest::default().with_users(None));
     assert_eq!((all.error_code, all.results.len()), (0, 0));
 }
 
@@ -488,9 +432,7 @@ fn the_nodes_of_a_cluster_log_in_at_each_other() {
             ],
         );
     }
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let mut client = cluster.client(1);
     client.create_topic_replicated("t", &[1, 2, 3], &[("min.insync.replicas", "3")]);
     // The broker that leads may hear of the topic a moment later than the client.
@@ -504,10 +446,7 @@ fn the_nodes_of_a_cluster_log_in_at_each_other() {
     while began.elapsed() < Duration::from_secs(3) {
         let produced = client.produce("t", 0, batch(&["a"]));
         let partition = &produced.responses[0].partition_responses[0];
-        assert_eq!(
-            partition.error_code, 0,
-            "after {count} batches: {produced:?}"
-        );
+        assert_eq!(partition.error_code, 0, "after {count} batches: {produced:?}");
         count += 1;
     }
 }
@@ -523,10 +462,7 @@ fn a_delegation_token_is_a_password_that_its_owner_can_end() {
         .with_max_lifetime_ms(-1);
     let token = alice.call(3, &wanted);
     assert_eq!((token.error_code, &*token.principal_name), (0, "alice"));
-    assert_eq!(
-        token.max_timestamp_ms - token.issue_timestamp_ms,
-        604_800_000
-    );
+    assert_eq!(token.max_timestamp_ms - token.issue_timestamp_ms, 604_800_000);
 
     let by_token = |hash| Login::Scram {
         hash,
@@ -544,18 +480,11 @@ fn a_delegation_token_is_a_password_that_its_owner_can_end() {
         assert_eq!(other.call(3, &listed).error_code, TOKEN_REQUEST_NOT_ALLOWED);
     }
     // Without the extension, an id is the name of a user who does not exist.
-    let as_user = login(
-        "SCRAM-SHA-512",
-        &token.token_id,
-        &security::token::to_text(&token.hmac),
-    );
+    let as_user = login("SCRAM-SHA-512", &token.token_id, &security::token::to_text(&token.hmac));
     assert!(log_in(&mut client(&broker), &as_user).is_err());
 
     let described = alice.call(3, &listed);
-    assert_eq!(
-        (described.tokens.len(), &described.tokens[0].hmac),
-        (1, &token.hmac)
-    );
+    assert_eq!((described.tokens.len(), &described.tokens[0].hmac), (1, &token.hmac));
     let ended = ExpireDelegationTokenRequest::default()
         .with_hmac(token.hmac.clone())
         .with_expiry_time_period_ms(-1);
@@ -614,10 +543,7 @@ fn the_users_of_a_file_for_the_bitnami_image_log_in_by_scram() {
         ("KAFKA_SORDINI_METRICS_LISTENER", ""),
     ]
     .map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let config = Config::load(&Sources {
-        environment: variables.into(),
-        ..Sources::default()
-    });
+    let config = Config::load(&Sources { environment: variables.into(), ..Sources::default() });
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let running = runtime.block_on(sordini::start(config.expect("a configuration")));
     let running = running.expect("it starts");

@@ -56,13 +56,7 @@ impl Cluster {
             ];
             nodes.start_but(
                 id,
-                &[
-                    &own[0],
-                    &own[1],
-                    &own[2],
-                    ANY_DISK,
-                    "broker.heartbeat.interval.ms=200",
-                ],
+                &[&own[0], &own[1], &own[2], ANY_DISK, "broker.heartbeat.interval.ms=200"],
             );
             http.push([metrics, console]);
         }
@@ -84,9 +78,8 @@ impl Cluster {
     /// Checks that each acknowledged record is there once, and that no change of a leader was worth a warning.
     fn finish(self) {
         drop(self.load.0);
-        let written: Vec<String> = (0..self.load.1.join().expect("no write fails"))
-            .map(|it| it.to_string())
-            .collect();
+        let written: Vec<String> =
+            (0..self.load.1.join().expect("no write fails")).map(|it| it.to_string()).collect();
         let mut reader = Reader::new(&bootstrap(&self.nodes), "load");
         reader.read_all(written.len());
         assert_eq!(reader.read, written);
@@ -100,10 +93,8 @@ impl Cluster {
 #[test]
 fn a_new_broker_gets_its_share_as_planned_and_the_console_shows_it() {
     let cluster = Cluster::plain();
-    let (nodes, console) = (
-        &cluster.nodes,
-        Http::new(cluster.http[0][1]).with("Sec-Fetch-Site", "same-origin"),
-    );
+    let (nodes, console) =
+        (&cluster.nodes, Http::new(cluster.http[0][1]).with("Sec-Fetch-Site", "same-origin"));
     ok(
         nodes,
         1,
@@ -113,25 +104,12 @@ fn a_new_broker_gets_its_share_as_planned_and_the_console_shows_it() {
         ),
     );
     let plan = ok(nodes, 2, "balance --plan");
-    assert!(
-        plan.contains(" replicas ") && plan.contains("0 -> 4"),
-        "{plan}"
-    );
+    assert!(plan.contains(" replicas ") && plan.contains("0 -> 4"), "{plan}");
     let json = ok(nodes, 2, "balance --plan --json");
-    assert!(
-        json.starts_with(r#"{"version":1,"partitions":[{"topic":"#),
-        "{json}"
-    );
-    until_shown(
-        &console,
-        "/nodes/balance",
-        "No move is in progress or planned.",
-    );
+    assert!(json.starts_with(r#"{"version":1,"partitions":[{"topic":"#), "{json}");
+    until_shown(&console, "/nodes/balance", "No move is in progress or planned.");
     let preview = console.call("POST", "/change/balance", "").text();
-    assert!(
-        preview.contains("The balancer makes") && preview.contains("0 → "),
-        "{preview}"
-    );
+    assert!(preview.contains("The balancer makes") && preview.contains("0 → "), "{preview}");
     assert_eq!(held(nodes, 1, BROKER), 0);
 
     let ended = ok(nodes, BROKER, "balance --execute --wait");
@@ -151,9 +129,7 @@ fn moves_are_throttled_reassignments_which_outlive_their_controller_and_leave_no
     // The leader stays, and another voter takes the replica of the broker that leaves.
     let active = nodes.active();
     let (leader, target) = (1 + active % 3, 1 + (active + 1) % 3);
-    nodes
-        .client(leader)
-        .create_topic_replicated("t", &[leader, active, BROKER], &[]);
+    nodes.client(leader).create_topic_replicated("t", &[leader, active, BROKER], &[]);
     fill(nodes, leader, "t", 6 * RATE);
     let configs = ok(nodes, leader, "configs --describe --entity-type topics");
 
@@ -171,51 +147,23 @@ fn moves_are_throttled_reassignments_which_outlive_their_controller_and_leave_no
                     .with_timeout_ms(9000),
             )
             .topics;
-        listed
-            .iter()
-            .any(|it| it.partitions[0].adding_replicas == [target])
+        listed.iter().any(|it| it.partitions[0].adding_replicas == [target])
     });
-    let refused = tool(
-        nodes,
-        leader,
-        "topics --create --topic wide --replication-factor 4",
-    )
-    .expect_err("a broker is leaving");
-    assert!(
-        refused.contains("The brokers [4] are decommissioned"),
-        "{refused}"
-    );
-    let refused = tool(
-        nodes,
-        leader,
-        "topics --create --topic there --replica-assignment 4",
-    )
-    .expect_err("it is leaving");
-    assert!(
-        refused.contains("broker 4, but it is decommissioned"),
-        "{refused}"
-    );
+    let refused = tool(nodes, leader, "topics --create --topic wide --replication-factor 4")
+        .expect_err("a broker is leaving");
+    assert!(refused.contains("The brokers [4] are decommissioned"), "{refused}");
+    let refused = tool(nodes, leader, "topics --create --topic there --replica-assignment 4")
+        .expect_err("it is leaving");
+    assert!(refused.contains("broker 4, but it is decommissioned"), "{refused}");
     nodes.kill(active);
     let emptied = ok(nodes, leader, "cluster decommission --id 4 --wait");
-    assert!(
-        emptied.ends_with("Stop it now. The controller then unregisters it.\n"),
-        "{emptied}"
-    );
-    assert!(
-        Duration::from_secs(4) < started.elapsed(),
-        "{:?}",
-        started.elapsed()
-    );
+    assert!(emptied.ends_with("Stop it now. The controller then unregisters it.\n"), "{emptied}");
+    assert!(Duration::from_secs(4) < started.elapsed(), "{:?}", started.elapsed());
     assert_eq!(nodes.log_of(target, "t-0"), nodes.log_of(leader, "t-0"));
-    assert_eq!(
-        ok(nodes, leader, "configs --describe --entity-type topics"),
-        configs
-    );
+    assert_eq!(ok(nodes, leader, "configs --describe --entity-type topics"), configs);
 
     nodes.stop(BROKER);
-    nodes.until("it is unregistered", leader, |it| {
-        !registered(it).contains(&BROKER)
-    });
+    nodes.until("it is unregistered", leader, |it| !registered(it).contains(&BROKER));
     ok(nodes, leader, "cluster decommission --id 4 --wait");
     // A supervisor starts it again.
     nodes.start_but(BROKER, &[ANY_DISK]);
@@ -228,15 +176,10 @@ fn a_dead_broker_is_decommissioned_and_a_static_voter_stays_a_controller() {
     let mut cluster = Cluster::plain();
     let nodes = &mut cluster.nodes;
     let emptied = ok(nodes, 2, "cluster decommission --id 1 --wait");
-    assert!(
-        emptied.ends_with("stays a controller. Keep it running.\n"),
-        "{emptied}"
-    );
+    assert!(emptied.ends_with("stays a controller. Keep it running.\n"), "{emptied}");
     until_equal(|| held(nodes, 2, 1), 0);
 
-    nodes
-        .client(2)
-        .create_topic_replicated("single", &[BROKER], &[]);
+    nodes.client(2).create_topic_replicated("single", &[BROKER], &[]);
     nodes.kill(BROKER);
     nodes.until("it is fenced", 2, |it| brokers(it) == [1, 2, 3]);
     let refused = tool(nodes, 2, "cluster decommission --id 4").expect_err("it is needed");
@@ -248,13 +191,8 @@ fn a_dead_broker_is_decommissioned_and_a_static_voter_stays_a_controller() {
     ok(nodes, 2, "cluster decommission --id 1 --cancel");
     ok(nodes, 2, "topics --delete --topic single");
     let emptied = ok(nodes, 2, "cluster decommission --id 4 --wait");
-    assert!(
-        emptied.ends_with("the controller unregisters it.\n"),
-        "{emptied}"
-    );
-    nodes.until("it is unregistered", 2, |it| {
-        registered(it) == [1, 2, 3] && are_in_sync(it)
-    });
+    assert!(emptied.ends_with("the controller unregisters it.\n"), "{emptied}");
+    nodes.until("it is unregistered", 2, |it| registered(it) == [1, 2, 3] && are_in_sync(it));
     cluster.finish();
 }
 
@@ -262,18 +200,9 @@ fn a_dead_broker_is_decommissioned_and_a_static_voter_stays_a_controller() {
 fn the_mode_heal_replaces_a_dead_broker_and_the_mode_continuous_fills_it_again() {
     let mut cluster = Cluster::plain();
     let nodes = &mut cluster.nodes;
-    ok(
-        nodes,
-        1,
-        "topics --create --topic t --replica-assignment 4:1,4:2,4:3,1:4,2:4,3:4",
-    );
-    nodes
-        .client(1)
-        .create_topic_replicated("single", &[BROKER], &[]);
-    set(
-        nodes,
-        "sordini.balancer.mode=heal,sordini.balancer.broker.failure.ms=1000",
-    );
+    ok(nodes, 1, "topics --create --topic t --replica-assignment 4:1,4:2,4:3,1:4,2:4,3:4");
+    nodes.client(1).create_topic_replicated("single", &[BROKER], &[]);
+    set(nodes, "sordini.balancer.mode=heal,sordini.balancer.broker.failure.ms=1000");
     nodes.kill(BROKER);
     until_equal(|| held(nodes, 1, BROKER), 1);
     nodes.until_told(
@@ -302,10 +231,7 @@ fn a_broker_that_returns_deletes_the_logs_whose_records_the_cluster_has_and_name
     client.create_topic_replicated(
         "lost",
         &[BROKER, 3],
-        &[
-            ("min.insync.replicas", "1"),
-            ("unclean.leader.election.enable", "true"),
-        ],
+        &[("min.insync.replicas", "1"), ("unclean.leader.election.enable", "true")],
     );
     fill(nodes, BROKER, "moved", RECORD_BYTES);
     nodes.stop(3);
@@ -316,20 +242,14 @@ fn a_broker_that_returns_deletes_the_logs_whose_records_the_cluster_has_and_name
     nodes.stop(BROKER);
     nodes.start_but(3, &[ANY_DISK]);
     ok(nodes, 1, "topics --delete --topic gone");
-    set(
-        nodes,
-        "sordini.balancer.mode=heal,sordini.balancer.broker.failure.ms=1000",
-    );
+    set(nodes, "sordini.balancer.mode=heal,sordini.balancer.broker.failure.ms=1000");
     until_equal(|| held(nodes, 1, BROKER), 0);
 
     nodes.start_but(BROKER, &[ANY_DISK, "log.segment.delete.delay.ms=0"]);
     let folders = || {
-        let entries = fs::read_dir(nodes.home(BROKER).join(METADATA))
-            .unwrap()
-            .flatten();
-        let folders = entries
-            .filter(|it| it.path().is_dir())
-            .map(|it| it.file_name().into_string().unwrap());
+        let entries = fs::read_dir(nodes.home(BROKER).join(METADATA)).unwrap().flatten();
+        let folders =
+            entries.filter(|it| it.path().is_dir()).map(|it| it.file_name().into_string().unwrap());
         let mut folders: Vec<String> = folders.filter(|it| !it.starts_with("__")).collect();
         folders.sort();
         folders
@@ -384,10 +304,7 @@ fn leaders_stay_in_their_rack() {
 fn unregistering_a_running_broker_asks_a_person_and_warns_a_script() {
     let cluster = Cluster::plain();
     let nodes = &cluster.nodes;
-    let line = format!(
-        "cluster unregister --id 4 --bootstrap-server {}",
-        nodes.addresses(1)[0]
-    );
+    let line = format!("cluster unregister --id 4 --bootstrap-server {}", nodes.addresses(1)[0]);
     let words = Vec::from_iter(line.split(' '));
 
     let (mut keyboard, terminal) = open_terminal();
@@ -415,26 +332,11 @@ fn bad_input_gets_a_clear_error_and_changes_nothing() {
     for (command, error) in [
         ("cluster decommission --id 7", "Broker 7 is not registered"),
         ("cluster decommission --id 1", "last broker"),
-        (
-            "cluster decommission --id 1 --cancel",
-            "Broker 1 is not decommissioned",
-        ),
-        (
-            "topics --alter --topic t --replication-factor 2",
-            "between 1 and 1",
-        ),
-        (
-            "topics --alter --topic t --replication-factor -1",
-            "between 1 and 1",
-        ),
-        (
-            "topics --alter --topic none --replication-factor 1",
-            "does not exist",
-        ),
-        (
-            "topics --alter --topic t --replication-factor 1 --partitions 2",
-            "can't be used with",
-        ),
+        ("cluster decommission --id 1 --cancel", "Broker 1 is not decommissioned"),
+        ("topics --alter --topic t --replication-factor 2", "between 1 and 1"),
+        ("topics --alter --topic t --replication-factor -1", "between 1 and 1"),
+        ("topics --alter --topic none --replication-factor 1", "does not exist"),
+        ("topics --alter --topic t --replication-factor 1 --partitions 2", "can't be used with"),
         (
             "configs --alter --topic t --add-config sordini.leader.racks=x",
             "no broker is in the rack 'x'",
@@ -460,16 +362,9 @@ fn bad_input_gets_a_clear_error_and_changes_nothing() {
         let refused = tool(&nodes, 1, command).expect_err(command);
         assert!(refused.contains(error), "{command}: {refused}");
     }
-    let settings = |described: &str| {
-        described
-            .lines()
-            .filter(|it| !it.contains('%'))
-            .collect::<String>()
-    };
-    assert_eq!(
-        settings(&ok(&nodes, 1, "balance --describe")),
-        settings(&before)
-    );
+    let settings =
+        |described: &str| described.lines().filter(|it| !it.contains('%')).collect::<String>();
+    assert_eq!(settings(&ok(&nodes, 1, "balance --describe")), settings(&before));
 }
 
 #[test]
@@ -484,11 +379,7 @@ fn describing_needs_describe_on_the_cluster_and_changing_needs_alter() {
     ];
     nodes.start_with(1, settings.into_iter());
     nodes.create("t", 1);
-    ok(
-        &nodes,
-        1,
-        "acls --add --allow-principal User:ANONYMOUS --operation Describe --cluster",
-    );
+    ok(&nodes, 1, "acls --add --allow-principal User:ANONYMOUS --operation Describe --cluster");
     for command in [
         "balance --execute",
         "balance --cancel",
@@ -509,9 +400,8 @@ fn one_node_grows_to_three_by_one_command_while_producers_write() {
     client.create_topic_replicated("load", &[1], &[]);
     client.create_topic_replicated("slow", &[1], &[("min.insync.replicas", "2")]);
     for key_type in [0, 1] {
-        let request = FindCoordinatorRequest::default()
-            .with_key("k".into())
-            .with_key_type(key_type);
+        let request =
+            FindCoordinatorRequest::default().with_key("k".into()).with_key_type(key_type);
         until(|| client.call(3, &request).error_code == 0);
     }
     fill(&nodes, 1, "slow", 4 << 20);
@@ -520,38 +410,17 @@ fn one_node_grows_to_three_by_one_command_while_producers_write() {
         .ids()
         .for_each(|id| nodes.start_but(id, &[ANY_DISK, "sordini.balancer.throttled.rate=102400"]));
     nodes.until("three brokers serve", 1, |it| brokers(it) == [1, 2, 3]);
-    let cluster = Cluster {
-        load: start_load(&nodes),
-        nodes,
-        http: Vec::new(),
-    };
+    let cluster = Cluster { load: start_load(&nodes), nodes, http: Vec::new() };
     let nodes = &cluster.nodes;
 
     ok(nodes, 2, "topics --alter --topic .* --replication-factor 3");
-    until_equal(
-        || {
-            partitions(&mut nodes.client(1), "slow")[0]
-                .replica_nodes
-                .len()
-        },
-        2,
-    );
+    until_equal(|| partitions(&mut nodes.client(1), "slow")[0].replica_nodes.len(), 2);
     set(nodes, "log.retention.ms=999999999");
     fill(nodes, 1, "slow", RECORD_BYTES);
-    assert_eq!(
-        partitions(&mut nodes.client(1), "slow")[0].isr_nodes.len(),
-        1
-    );
+    assert_eq!(partitions(&mut nodes.client(1), "slow")[0].isr_nodes.len(), 1);
     set(nodes, "sordini.balancer.throttled.rate=100000000");
-    let ended = ok(
-        nodes,
-        2,
-        "topics --alter --topic .* --replication-factor 3 --wait",
-    );
-    assert!(
-        ended.ends_with("All their partitions have 3 replica(s).\n"),
-        "{ended}"
-    );
+    let ended = ok(nodes, 2, "topics --alter --topic .* --replication-factor 3 --wait");
+    assert!(ended.ends_with("All their partitions have 3 replica(s).\n"), "{ended}");
     until(|| (1..=3).all(|id| held(nodes, 1, id) == 102 && (33..=35).contains(&led(nodes, 1, id))));
     until(|| {
         ok(nodes, 1, "configs --describe --topic __transaction_state")
@@ -593,9 +462,7 @@ fn open_terminal() -> (fs::File, fs::File) {
 }
 
 fn bootstrap(nodes: &Nodes) -> Bootstrap {
-    (1..=BROKER)
-        .map(|id| (id, nodes.addresses(id)[0]))
-        .collect()
+    (1..=BROKER).map(|id| (id, nodes.addresses(id)[0])).collect()
 }
 
 /// Writes until the sender is dropped, and returns how many records.
@@ -641,46 +508,31 @@ fn ok(nodes: &Nodes, id: i32, command: &str) -> String {
 
 #[track_caller]
 fn set(nodes: &Nodes, configs: &str) {
-    ok(
-        nodes,
-        1,
-        &format!("configs --alter --broker-defaults --add-config {configs}"),
-    );
+    ok(nodes, 1, &format!("configs --alter --broker-defaults --add-config {configs}"));
 }
 
 /// Of the topics whose names begin with `prefix`.
 fn partitions(client: &mut Client, prefix: &str) -> Vec<MetadataResponsePartition> {
-    let topics = client
-        .call(12, &MetadataRequest::default().with_topics(None))
-        .topics;
-    let topics = topics.into_iter().filter(|it| {
-        it.name
-            .as_ref()
-            .is_some_and(|name| name.starts_with(prefix))
-    });
+    let topics = client.call(12, &MetadataRequest::default().with_topics(None)).topics;
+    let topics = topics
+        .into_iter()
+        .filter(|it| it.name.as_ref().is_some_and(|name| name.starts_with(prefix)));
     topics.flat_map(|it| it.partitions).collect()
 }
 
 /// How many replicas `broker` has, by the metadata of node `id`.
 fn held(nodes: &Nodes, id: i32, broker: i32) -> usize {
     let all = partitions(&mut nodes.client(id), "");
-    all.iter()
-        .filter(|it| it.replica_nodes.iter().any(|id| id.0 == broker))
-        .count()
+    all.iter().filter(|it| it.replica_nodes.iter().any(|id| id.0 == broker)).count()
 }
 
 fn led(nodes: &Nodes, id: i32, broker: i32) -> usize {
-    partitions(&mut nodes.client(id), "")
-        .iter()
-        .filter(|it| it.leader_id.0 == broker)
-        .count()
+    partitions(&mut nodes.client(id), "").iter().filter(|it| it.leader_id.0 == broker).count()
 }
 
 fn registered(client: &mut Client) -> Vec<i32> {
-    let cluster = client.call(
-        2,
-        &DescribeClusterRequest::default().with_include_fenced_brokers(true),
-    );
+    let cluster =
+        client.call(2, &DescribeClusterRequest::default().with_include_fenced_brokers(true));
     let mut ids: Vec<i32> = cluster.brokers.iter().map(|it| it.broker_id.0).collect();
     ids.sort_unstable();
     ids

@@ -33,24 +33,16 @@ fn config_shows_every_value_and_where_it_came_from() {
     assert_eq!(output.status.code(), Some(0));
     shows(&output.stdout, "num.partitions=4  (--override)");
     shows(&output.stdout, &format!("broker.rack=a  ({}:2)", file.path));
-    shows(
-        &output.stdout,
-        "message.max.bytes=2000  (env KAFKA_MESSAGE_MAX_BYTES)",
-    );
+    shows(&output.stdout, "message.max.bytes=2000  (env KAFKA_MESSAGE_MAX_BYTES)");
     shows(&output.stdout, "fetch.max.bytes=57671680  (default)");
-    shows(
-        &output.stdout,
-        "sordini.metrics.listener=0.0.0.0:9404  (default)",
-    );
+    shows(&output.stdout, "sordini.metrics.listener=0.0.0.0:9404  (default)");
 }
 
 #[test]
 fn config_shows_the_defaults_that_the_node_uses() {
     let alone = sordini(&["config"], &[("KAFKA_NODE_ID", "1")]).stdout;
-    let set = [
-        ("KAFKA_DEFAULT_REPLICATION_FACTOR", "3"),
-        ("KAFKA_SOCKET_SEND_BUFFER_BYTES", "4096"),
-    ];
+    let set =
+        [("KAFKA_DEFAULT_REPLICATION_FACTOR", "3"), ("KAFKA_SOCKET_SEND_BUFFER_BYTES", "4096")];
     let first_of_three = sordini(&["config"], &set).stdout;
     for (key, if_alone, otherwise) in [
         ("socket.listen.backlog.size", 1024, 1024),
@@ -65,10 +57,7 @@ fn config_shows_the_defaults_that_the_node_uses() {
         shows(&first_of_three, &format!("{key}={otherwise}  (default)"));
     }
     shows(&alone, "socket.send.buffer.bytes=-1  (default)");
-    shows(
-        &first_of_three,
-        "socket.send.buffer.bytes=4096  (env KAFKA_SOCKET_SEND_BUFFER_BYTES)",
-    );
+    shows(&first_of_three, "socket.send.buffer.bytes=4096  (env KAFKA_SOCKET_SEND_BUFFER_BYTES)");
 }
 
 /// An empty value is a value, so in a properties file a key without one must be a comment.
@@ -126,10 +115,7 @@ fn unknown_keys_are_warned_of_by_name() {
     assert_eq!(output.status.code(), Some(0));
     assert_eq!(
         text(&output.stderr),
-        format!(
-            "warning: unknown configuration key nosuch.key ({}:1), ignored\n",
-            file.path
-        )
+        format!("warning: unknown configuration key nosuch.key ({}:1), ignored\n", file.path)
     );
 }
 
@@ -155,10 +141,7 @@ fn a_file_is_read_however_an_editor_has_saved_it() {
     ] {
         let file = Properties::new(bytes);
         let output = sordini(&["config", &file.path], &[]);
-        shows(
-            &output.stdout,
-            &format!("broker.rack=Köln  ({}:{line})", file.path),
-        );
+        shows(&output.stdout, &format!("broker.rack=Köln  ({}:{line})", file.path));
         assert_eq!(text(&output.stderr), "");
     }
     for bytes in [&b"\xff\xfea\0=\x001\0"[..], b"a\0=\x001\0"] {
@@ -191,20 +174,11 @@ fn a_variable_in_an_old_encoding_is_read_as_a_file_is() {
 fn help_and_version_say_what_they_are_asked() {
     let help = sordini(&["--help"], &[]);
     assert_eq!(help.status.code(), Some(0));
-    for word in [
-        "[server.properties]",
-        "--override",
-        "config",
-        "Exit codes",
-        "SORDINI_LOG",
-    ] {
+    for word in ["[server.properties]", "--override", "config", "Exit codes", "SORDINI_LOG"] {
         assert!(text(&help.stdout).contains(word), "{word}");
     }
     let version = sordini(&["--version"], &[]);
-    assert_eq!(
-        text(&version.stdout),
-        format!("sordini {}\n", sordini::version::text())
-    );
+    assert_eq!(text(&version.stdout), format!("sordini {}\n", sordini::version::text()));
 }
 
 /// zsh looks for a command in the first word. A node's file may stand there too.
@@ -240,10 +214,7 @@ fn a_malformed_override_is_not_shown() {
         let output = sordini(&line.split(' ').collect::<Vec<_>>(), &[]);
         let told = text(&output.stderr);
         assert_eq!(output.status.code(), Some(2), "{line}");
-        assert!(
-            told.contains("key=value is expected") && !told.contains("geheim"),
-            "{told}"
-        );
+        assert!(told.contains("key=value is expected") && !told.contains("geheim"), "{told}");
     }
     let missing = sordini(&["/no/kafka.conf", "--override", "a=b"], &[]);
     assert_eq!(missing.status.code(), Some(3));
@@ -268,10 +239,7 @@ fn the_first_line_of_the_log_names_the_version_and_the_commit() {
 #[test]
 fn a_start_is_a_few_lines_and_none_of_them_a_warning() {
     let dir = tempfile::tempdir().unwrap();
-    let mut broker = broker_in(dir.path())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut broker = broker_in(dir.path()).stdout(Stdio::piped()).spawn().unwrap();
     let said = lines_of_start(&mut broker);
     assert!(said.len() < 10, "{said:#?}");
     assert!(!said.iter().any(|line| line.contains("WARN")), "{said:#?}");
@@ -308,25 +276,16 @@ fn a_default_address_for_metrics_that_is_taken_is_a_warning_and_one_that_was_ask
     let output = sordini(&[&arguments[..], &asked].concat(), &[]);
     let said = text(&output.stdout);
     assert_eq!(output.status.code(), Some(AN_ADDRESS_IS_TAKEN), "{said}");
-    assert!(
-        said.contains("0.0.0.0:9404 (sordini.metrics.listener)"),
-        "{said}"
-    );
+    assert!(said.contains("0.0.0.0:9404 (sordini.metrics.listener)"), "{said}");
 }
 
 #[test]
 fn a_console_without_authentication_beyond_loopback_is_a_warning() {
     for (address, count) in [("0.0.0.0", 1), ("127.0.0.1", 0)] {
         let dir = tempfile::tempdir().unwrap();
-        let console = [
-            "--override",
-            &format!("sordini.console.listener={address}:0"),
-        ];
-        let mut broker = broker_in(dir.path())
-            .args(console)
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let console = ["--override", &format!("sordini.console.listener={address}:0")];
+        let mut broker =
+            broker_in(dir.path()).args(console).stdout(Stdio::piped()).spawn().unwrap();
         let said = lines_of_start(&mut broker);
         let warnings = said
             .iter()
@@ -354,9 +313,7 @@ fn systemd_learns_when_the_node_is_ready_and_when_it_stops() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("notify");
     let systemd = UnixDatagram::bind(&socket).unwrap();
-    systemd
-        .set_read_timeout(Some(Duration::from_secs(60)))
-        .unwrap();
+    systemd.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let receives = |state: &str| {
         let mut message = [0; 1024];
         while let Ok(size) = systemd.recv(&mut message) {
@@ -385,9 +342,7 @@ fn systemd_is_notified_at_an_abstract_socket() {
     let dir = tempfile::tempdir().unwrap();
     let name = dir.path().to_str().unwrap();
     let systemd = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name).unwrap()).unwrap();
-    systemd
-        .set_read_timeout(Some(Duration::from_secs(20)))
-        .unwrap();
+    systemd.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
     let mut broker = broker_in(dir.path());
     broker.env("NOTIFY_SOCKET", format!("@{name}"));
     let mut broker = broker.stdout(Stdio::null()).spawn().unwrap();
@@ -405,10 +360,8 @@ fn systemd_is_notified_at_an_abstract_socket() {
 #[test]
 fn a_tool_that_would_add_accounts_to_zookeeper_names_the_variables() {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_sordini"));
-    let output = tool
-        .args(["configs", "--zookeeper", "zookeeper:2181", "--alter"])
-        .output()
-        .unwrap();
+    let output =
+        tool.args(["configs", "--zookeeper", "zookeeper:2181", "--alter"]).output().unwrap();
     assert!(text(&output.stderr).contains("KAFKA_CLIENT_USERS"));
 }
 
@@ -465,19 +418,10 @@ fn a_node_that_is_the_whole_cluster_needs_no_replication_factors() {
         .spawn()
         .unwrap();
     let (before, address, said) = serving(&mut broker);
-    assert!(
-        !before.iter().any(|line| line.contains("WARN")),
-        "{before:#?}"
-    );
+    assert!(!before.iter().any(|line| line.contains("WARN")), "{before:#?}");
     let describe = ["groups", "--describe", "--group", "g"];
-    let output = sordini(
-        &[&describe[..], &["--bootstrap-server", &address]].concat(),
-        &[],
-    );
-    assert!(
-        text(&output.stdout).contains("GroupIdNotFound"),
-        "{output:?}"
-    );
+    let output = sordini(&[&describe[..], &["--bootstrap-server", &address]].concat(), &[]);
+    assert!(text(&output.stdout).contains("GroupIdNotFound"), "{output:?}");
     send(&broker, Signal::SIGTERM);
     let said: Vec<String> = said.map_while(Result::ok).collect();
     broker.wait().unwrap();
@@ -493,17 +437,11 @@ fn a_node_that_is_the_whole_cluster_needs_no_replication_factors() {
 fn a_replication_factor_that_one_node_cannot_reach_is_told_with_what_to_set() {
     let dir = tempfile::tempdir().unwrap();
     let file = Properties::new("node.id=1\noffsets.topic.replication.factor=3\n");
-    let mut broker = broker_in(dir.path())
-        .arg(&file.path)
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut broker = broker_in(dir.path()).arg(&file.path).stdout(Stdio::piped()).spawn().unwrap();
     let said = lines_of_start(&mut broker);
     let warnings: Vec<&String> = said.iter().filter(|line| line.contains("WARN")).collect();
-    let where_and_what = [
-        &*format!("offsets.topic.replication.factor is 3 ({}:2)", file.path),
-        "Set it to 1",
-    ];
+    let where_and_what =
+        [&*format!("offsets.topic.replication.factor is 3 ({}:2)", file.path), "Set it to 1"];
     assert!(
         matches!(*warnings, [one, other] if where_and_what.iter().all(|words| one.contains(words))
             && other.contains("transaction.state.log.replication.factor is 3 (default)")),
@@ -514,21 +452,12 @@ fn a_replication_factor_that_one_node_cannot_reach_is_told_with_what_to_set() {
 #[test]
 fn a_level_that_is_changed_holds_at_once() {
     let dir = tempfile::tempdir().unwrap();
-    let mut broker = broker_in(dir.path())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut broker = broker_in(dir.path()).stdout(Stdio::piped()).spawn().unwrap();
     let (_, address, said) = serving(&mut broker);
     let change = |option: &str, value: &str| {
         let logger = ["configs", "--alter", "--broker-logger", "1"];
-        let output = sordini(
-            &[
-                &logger[..],
-                &["--bootstrap-server", &address, option, value],
-            ]
-            .concat(),
-            &[],
-        );
+        let output =
+            sordini(&[&logger[..], &["--bootstrap-server", &address, option, value]].concat(), &[]);
         assert_eq!(output.status.code(), Some(0), "{output:?}");
     };
     // The next change is made over a connection of its own, whose end is told at this level.
@@ -574,10 +503,7 @@ fn text_of_clients_forges_no_line_of_the_log() {
         let is_raw = line.contains(['\r', '\u{9b}', '\u{2028}']);
         assert!(!line.starts_with("FORGED") && !is_raw, "{said:#?}");
     }
-    for escaped in [
-        r"unknown\nFORGED",
-        r"resourceName=g\nFORGED\r\u2028\u009b2J",
-    ] {
+    for escaped in [r"unknown\nFORGED", r"resourceName=g\nFORGED\r\u2028\u009b2J"] {
         assert!(said.iter().any(|it| it.contains(escaped)), "{said:#?}");
     }
 }
@@ -586,32 +512,19 @@ fn text_of_clients_forges_no_line_of_the_log() {
 #[test]
 fn a_damaged_journal_of_the_controller_is_a_directory_that_cannot_be_used() {
     let dir = tempfile::tempdir().unwrap();
-    let start = || {
-        lines_of_start(
-            &mut broker_in(dir.path())
-                .stdout(Stdio::piped())
-                .spawn()
-                .unwrap(),
-        )
-    };
+    let start =
+        || lines_of_start(&mut broker_in(dir.path()).stdout(Stdio::piped()).spawn().unwrap());
     start();
 
     let journal = dir.path().join("__cluster_metadata-0/raft.journal");
     fs::write(&journal, "not a journal").unwrap();
     let output = broker_in(dir.path()).output().unwrap();
     let said = text(&output.stdout);
-    assert_eq!(
-        output.status.code(),
-        Some(A_DIRECTORY_CANNOT_BE_USED),
-        "{said}"
-    );
+    assert_eq!(output.status.code(), Some(A_DIRECTORY_CANNOT_BE_USED), "{said}");
     assert!(said.contains("raft.journal"), "{said}");
 
     // What it tells the operator to do works.
-    assert!(
-        said.contains("move the file away and start again"),
-        "{said}"
-    );
+    assert!(said.contains("move the file away and start again"), "{said}");
     fs::remove_file(&journal).unwrap();
     start();
     assert!(journal.exists());
@@ -631,32 +544,20 @@ fn a_directory_that_cannot_be_used_is_said_why() {
         (
             "of another cluster",
             meta(1, other),
-            vec![
-                format!("cluster.id={other}"),
-                format!("this node has {CLUSTER}"),
-            ],
+            vec![format!("cluster.id={other}"), format!("this node has {CLUSTER}")],
         ),
         (
             "of another node",
             meta(1, CLUSTER).replace("node.id=1", "node.id=7"),
             vec!["node.id=7, this node has 1".to_owned()],
         ),
-        (
-            "of a newer format",
-            meta(2, CLUSTER),
-            vec!["version 2".to_owned()],
-        ),
+        ("of a newer format", meta(2, CLUSTER), vec!["version 2".to_owned()]),
         (
             "of a broker with ZooKeeper",
             "version=0\nbroker.id=1\n".to_owned(),
-            [
-                "version 0",
-                "ZooKeeper",
-                "To keep the records",
-                "loses all old records",
-            ]
-            .map(str::to_owned)
-            .into(),
+            ["version 0", "ZooKeeper", "To keep the records", "loses all old records"]
+                .map(str::to_owned)
+                .into(),
         ),
         (
             "of one that says no version",
@@ -685,44 +586,23 @@ fn a_directory_that_cannot_be_used_is_said_why() {
     refuses(&mut broker_in(&file), "a file", &[&file_shown]);
     // Not for root either.
     let nowhere = Path::new("/proc/sordini");
-    refuses(
-        &mut broker_in(nowhere),
-        "not writable",
-        &["/proc/sordini", "No such file"],
-    );
+    refuses(&mut broker_in(nowhere), "not writable", &["/proc/sordini", "No such file"]);
     // At once, and where the controller begins its journal.
     for blocks in [0, 1] {
         let full = dir.path().join(format!("full at {blocks}"));
         let mut limited = Command::new("sh");
         let broker = broker_in(&full);
         let script = format!("ulimit -f {blocks}; trap '' XFSZ; exec \"$0\" \"$@\"");
-        limited
-            .args(["-c", &script])
-            .arg(broker.get_program())
-            .args(broker.get_args())
-            .env_clear();
-        refuses(
-            &mut limited,
-            "full",
-            &[&full.display().to_string(), "File too large"],
-        );
+        limited.args(["-c", &script]).arg(broker.get_program()).args(broker.get_args()).env_clear();
+        refuses(&mut limited, "full", &[&full.display().to_string(), "File too large"]);
     }
 
-    let mut holder = broker_in(dir.path())
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let mut holder = broker_in(dir.path()).stdout(Stdio::piped()).spawn().unwrap();
     let lines = BufReader::new(holder.stdout.take().unwrap()).lines();
-    let is_held = lines
-        .map_while(Result::ok)
-        .any(|line| line.contains("RUNNING"));
+    let is_held = lines.map_while(Result::ok).any(|line| line.contains("RUNNING"));
     assert!(is_held, "it starts");
     let dir_shown = dir.path().display().to_string();
-    refuses(
-        &mut broker_in(dir.path()),
-        "in use",
-        &[&dir_shown, "locked by another process"],
-    );
+    refuses(&mut broker_in(dir.path()), "in use", &[&dir_shown, "locked by another process"]);
     // With the same configuration, the address is taken as well.
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let listeners = format!("listeners=PLAINTEXT://{}", taken.local_addr().unwrap());
@@ -754,9 +634,7 @@ fn refuses(broker: &mut Command, what: &str, words: &[&str]) {
     let mut errors = said.iter().filter(|line| line.contains("ERROR"));
     let gives_up = said.iter().find(|line| line.contains("cannot start"));
     assert!(
-        [errors.next(), gives_up]
-            .into_iter()
-            .all(|line| line.is_some_and(has_all)),
+        [errors.next(), gives_up].into_iter().all(|line| line.is_some_and(has_all)),
         "{what}: {words:?} in {said:#?}"
     );
 }
@@ -766,11 +644,7 @@ fn refuses(broker: &mut Command, what: &str, words: &[&str]) {
 fn lines_of_start(broker: &mut Child) -> Vec<String> {
     let lines = BufReader::new(broker.stdout.take().unwrap()).lines();
     let mut said = Vec::new();
-    for line in lines
-        .map_while(Result::ok)
-        .filter(|it| !is_about_this_machine(it))
-        .take(20)
-    {
+    for line in lines.map_while(Result::ok).filter(|it| !is_about_this_machine(it)).take(20) {
         let is_last = line.contains("Transitioning from RECOVERY to RUNNING");
         said.push(line);
         if is_last {
@@ -779,10 +653,7 @@ fn lines_of_start(broker: &mut Child) -> Vec<String> {
     }
     broker.kill().unwrap();
     broker.wait().unwrap();
-    assert!(
-        said.last().is_some_and(|line| line.contains("RUNNING")),
-        "{said:#?}"
-    );
+    assert!(said.last().is_some_and(|line| line.contains("RUNNING")), "{said:#?}");
     said
 }
 
@@ -791,19 +662,13 @@ fn lines_of_start(broker: &mut Child) -> Vec<String> {
 fn serving(broker: &mut Child) -> (Vec<String>, String, Lines<BufReader<ChildStdout>>) {
     let mut lines = BufReader::new(broker.stdout.take().unwrap()).lines();
     let mut said = Vec::new();
-    for line in lines
-        .by_ref()
-        .map_while(Result::ok)
-        .filter(|it| !is_about_this_machine(it))
-    {
+    for line in lines.by_ref().map_while(Result::ok).filter(|it| !is_about_this_machine(it)) {
         said.push(line);
         if said.last().is_some_and(|line| line.contains("RUNNING")) {
             break;
         }
     }
-    let address = said
-        .iter()
-        .find_map(|line| line.split_once("listener=\"PLAINTEXT\" address="));
+    let address = said.iter().find_map(|line| line.split_once("listener=\"PLAINTEXT\" address="));
     let address = address.unwrap_or_else(|| panic!("it does not serve: {said:#?}"));
     let address = address.1.to_owned();
     (said, address, lines)
@@ -856,10 +721,7 @@ impl Properties {
 #[track_caller]
 fn shows(stdout: &[u8], line: &str) {
     let stdout = text(stdout);
-    assert!(
-        stdout.lines().any(|shown| shown == line),
-        "no `{line}` in\n{stdout}"
-    );
+    assert!(stdout.lines().any(|shown| shown == line), "no `{line}` in\n{stdout}");
 }
 
 fn text(bytes: &[u8]) -> &str {

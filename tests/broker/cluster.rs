@@ -53,19 +53,9 @@ fn every_version_of_api_versions_lists_what_is_served() {
         // librdkafka takes a broker without Produce v0 for one that cannot compress.
         assert_eq!(listed[0], (0, 0, 13));
         assert_eq!(response.supported_features.is_empty(), version < 3);
-        let from_zero = response
-            .supported_features
-            .iter()
-            .any(|feature| feature.min_version == 0);
-        assert_eq!(
-            from_zero,
-            version == 4,
-            "clients of v3 take such a feature for an error"
-        );
-        let metadata = response
-            .finalized_features
-            .iter()
-            .find(|f| &*f.name == "metadata.version");
+        let from_zero = response.supported_features.iter().any(|feature| feature.min_version == 0);
+        assert_eq!(from_zero, version == 4, "clients of v3 take such a feature for an error");
+        let metadata = response.finalized_features.iter().find(|f| &*f.name == "metadata.version");
         assert_eq!(metadata.is_some(), 3 <= version);
     }
 }
@@ -92,11 +82,7 @@ fn a_version_above_ours_is_answered_in_a_form_that_everybody_reads() {
             .collect();
         assert_eq!(rows, [(18, 0, 5)]);
         assert!(answer.is_empty());
-        assert_eq!(
-            api_versions(&mut client, 4).error_code,
-            0,
-            "the connection lives on"
-        );
+        assert_eq!(api_versions(&mut client, 4).error_code, 0, "the connection lives on");
     }
 }
 
@@ -116,18 +102,11 @@ fn a_client_must_say_who_it_is_in_legal_characters() {
 #[test]
 fn what_is_listed_is_served() {
     let broker = TestBroker::start();
-    let listed: BTreeSet<i16> = api_versions(&mut broker.client(), 4)
-        .api_keys
-        .iter()
-        .map(|row| row.api_key)
-        .collect();
+    let listed: BTreeSet<i16> =
+        api_versions(&mut broker.client(), 4).api_keys.iter().map(|row| row.api_key).collect();
     let others = versions::OF_CONTROLLERS_ALONE.len();
     assert_eq!(listed.len(), versions::SERVED.len() - others);
-    for key in [
-        ApiKey::DescribeCluster,
-        ApiKey::UnregisterBroker,
-        ApiKey::ListConfigResources,
-    ] {
+    for key in [ApiKey::DescribeCluster, ApiKey::UnregisterBroker, ApiKey::ListConfigResources] {
         assert!(listed.contains(&(key as i16)), "{key:?}");
     }
 }
@@ -165,25 +144,16 @@ fn producer_ids_are_never_given_twice() {
     let mut client = broker.client();
     let mut last = -1;
     for version in 0..=5 {
-        let response = client.call(
-            version,
-            &InitProducerIdRequest::default().with_transactional_id(None),
-        );
+        let response =
+            client.call(version, &InitProducerIdRequest::default().with_transactional_id(None));
         assert_eq!((response.error_code, response.producer_epoch), (0, 0));
         assert!(last < response.producer_id.0);
         last = response.producer_id.0;
     }
     let broker = broker.restart(&[]);
     let mut client = broker.client();
-    let response = client.call(
-        4,
-        &InitProducerIdRequest::default().with_transactional_id(None),
-    );
-    assert!(
-        last < response.producer_id.0,
-        "{} after {last}",
-        response.producer_id.0
-    );
+    let response = client.call(4, &InitProducerIdRequest::default().with_transactional_id(None));
+    assert!(last < response.producer_id.0, "{} after {last}", response.producer_id.0);
 }
 
 #[test]
@@ -203,11 +173,7 @@ fn producer_ids_are_refused_to_those_who_contradict_themselves() {
     assert_eq!(init(7, 3, None, 1000), 0);
     assert_eq!(init(-1, 3, None, 1000), 42);
     assert_eq!(init(3, -1, None, 1000), 42);
-    assert_eq!(
-        init(-1, -1, None, -1),
-        0,
-        "the time-out is for transactions"
-    );
+    assert_eq!(init(-1, -1, None, -1), 0, "the time-out is for transactions");
     assert_eq!(init(-1, -1, Some(""), 1000), 42);
     assert_eq!(init(-1, -1, Some("t"), 0), 50);
     assert_eq!(init(-1, -1, Some("t"), 900_001), 50);
@@ -230,12 +196,7 @@ fn an_epoch_ends_where_the_next_begins() {
             .with_topic(topic_name(topic))
             .with_partitions(vec![partition]);
         let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
-        let result = client
-            .call(version, &request)
-            .topics
-            .remove(0)
-            .partitions
-            .remove(0);
+        let result = client.call(version, &request).topics.remove(0).partitions.remove(0);
         (result.error_code, result.leader_epoch, result.end_offset)
     };
     for version in 2..=4 {
@@ -245,11 +206,7 @@ fn an_epoch_ends_where_the_next_begins() {
     assert_eq!(end(4, "t", 1, -1, 0), (0, 0, 0), "nothing has been written");
     assert_eq!(end(4, "t", 0, -1, 5), (0, -1, -1), "an epoch to come");
     assert_eq!(end(4, "t", 0, -1, -1), (0, -1, -1));
-    assert_eq!(
-        end(4, "t", 0, 5, 0),
-        (75, -1, -1),
-        "the client is ahead of us"
-    );
+    assert_eq!(end(4, "t", 0, 5, 0), (75, -1, -1), "the client is ahead of us");
     assert_eq!(end(4, "t", 9, -1, 0), (3, -1, -1));
     assert_eq!(end(4, "nope", 0, -1, 0), (3, -1, -1));
 }
@@ -271,10 +228,7 @@ fn producers_of_a_partition_are_described() {
         .with_partition_indexes(vec![0, 9]);
     let request = DescribeProducersRequest::default().with_topics(vec![topic]);
     let partitions = client.call(0, &request).topics.remove(0).partitions;
-    let codes: Vec<i16> = partitions
-        .iter()
-        .map(|partition| partition.error_code)
-        .collect();
+    let codes: Vec<i16> = partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!(codes, [0, 3]);
     let only = &partitions[0].active_producers[0];
     assert_eq!(
@@ -282,10 +236,7 @@ fn producers_of_a_partition_are_described() {
         (ProducerId(77), 3, 11)
     );
     assert_eq!(only.last_timestamp, 1_700_000_000_000);
-    assert_eq!(
-        (only.coordinator_epoch, only.current_txn_start_offset),
-        (-1, -1)
-    );
+    assert_eq!((only.coordinator_epoch, only.current_txn_start_offset), (-1, -1));
 }
 
 #[test]
@@ -306,20 +257,12 @@ fn the_quorum_is_one_voter_that_leads() {
         let quorum = &response.topics[0].partitions[0];
         assert_eq!((quorum.error_code, quorum.leader_id), (0, BrokerId(1)));
         assert_eq!(quorum.current_voters.len(), 1);
-        assert_eq!(
-            quorum.current_voters[0].log_end_offset,
-            quorum.high_watermark
-        );
+        assert_eq!(quorum.current_voters[0].log_end_offset, quorum.high_watermark);
         assert!(0 < quorum.high_watermark && quorum.observers.is_empty());
     }
     for (name, index) in [("t", 0), ("__cluster_metadata", 1)] {
         let request = DescribeQuorumRequest::default().with_topics(vec![topic(name, index)]);
-        let refused = client
-            .call(2, &request)
-            .topics
-            .remove(0)
-            .partitions
-            .remove(0);
+        let refused = client.call(2, &request).topics.remove(0).partitions.remove(0);
         assert_eq!(refused.error_code, 3);
     }
 }
@@ -339,11 +282,7 @@ fn features_move_together_or_not_at_all() {
             let update = FeatureUpdateKey::default()
                 .with_feature(StrBytes::from_static_str(name))
                 .with_max_version_level(*level);
-            if version == 0 {
-                update
-            } else {
-                update.with_upgrade_type(*upgrade_type)
-            }
+            if version == 0 { update } else { update.with_upgrade_type(*upgrade_type) }
         });
         let request = UpdateFeaturesRequest::default()
             .with_feature_updates(updates.collect())
@@ -357,11 +296,7 @@ fn features_move_together_or_not_at_all() {
     };
     for (version, results) in [(0, 1), (1, 1), (2, 0)] {
         let same = [("metadata.version", level, 1)];
-        assert_eq!(
-            update(version, &same),
-            (0, String::new(), results),
-            "v{version}"
-        );
+        assert_eq!(update(version, &same), (0, String::new(), results), "v{version}");
     }
     let failed = "The update failed for all features since the following feature had an error: ";
     assert_eq!(
@@ -400,23 +335,15 @@ fn a_leader_that_is_preferred_need_not_be_elected() {
     client.create_topic("t", 2);
     let mut elect = |version, kind, partitions: Option<Vec<i32>>| {
         let topic = |partitions| {
-            TopicPartitions::default()
-                .with_topic(topic_name("t"))
-                .with_partitions(partitions)
+            TopicPartitions::default().with_topic(topic_name("t")).with_partitions(partitions)
         };
         let request = ElectLeadersRequest::default()
             .with_topic_partitions(partitions.map(|partitions| vec![topic(partitions)]))
             .with_timeout_ms(10_000);
-        let request = if version == 0 {
-            request
-        } else {
-            request.with_election_type(kind)
-        };
+        let request = if version == 0 { request } else { request.with_election_type(kind) };
         let response = client.call(version, &request);
-        let partitions = response
-            .replica_election_results
-            .iter()
-            .flat_map(|topic| &topic.partition_result);
+        let partitions =
+            response.replica_election_results.iter().flat_map(|topic| &topic.partition_result);
         let told: Vec<_> = partitions
             .map(|partition| {
                 (
@@ -430,17 +357,11 @@ fn a_leader_that_is_preferred_need_not_be_elected() {
     };
     let why = "Leader election not needed for topic partition.".to_owned();
     for version in 0..=2 {
-        assert_eq!(
-            elect(version, 0, Some(vec![1])),
-            (0, vec![(1, 84, why.clone())])
-        );
+        assert_eq!(elect(version, 0, Some(vec![1])), (0, vec![(1, 84, why.clone())]));
     }
     assert_eq!(
         elect(2, 1, Some(vec![9, 0])),
-        (
-            0,
-            vec![(9, 3, "No such partition as t-9".to_owned()), (0, 84, why)]
-        )
+        (0, vec![(9, 3, "No such partition as t-9".to_owned()), (0, 84, why)])
     );
     assert_eq!(elect(2, 0, None), (0, vec![]));
     assert_eq!(
@@ -471,10 +392,7 @@ fn partitions_go_only_to_brokers_that_are_there() {
         assert_eq!((response.error_code, response.error_message), (0, None));
         let partitions = &response.responses[0].partitions;
         let codes: Vec<i16> = partitions.iter().map(|it| it.error_code).collect();
-        assert_eq!(
-            codes,
-            [0, INVALID_REPLICA_ASSIGNMENT, NO_REASSIGNMENT_IN_PROGRESS]
-        );
+        assert_eq!(codes, [0, INVALID_REPLICA_ASSIGNMENT, NO_REASSIGNMENT_IN_PROGRESS]);
         assert_eq!(
             partitions[1].error_message.as_deref(),
             Some(
@@ -489,18 +407,8 @@ fn nothing_is_being_reassigned_on_one_broker() {
     let broker = TestBroker::start();
     let mut client = broker.client();
     client.create_topic("t", 1);
-    let response = client.call(
-        0,
-        &ListPartitionReassignmentsRequest::default().with_topics(None),
-    );
-    assert_eq!(
-        (
-            response.error_code,
-            response.error_message,
-            response.topics.len()
-        ),
-        (0, None, 0)
-    );
+    let response = client.call(0, &ListPartitionReassignmentsRequest::default().with_topics(None));
+    assert_eq!((response.error_code, response.error_message, response.topics.len()), (0, None, 0));
 }
 
 #[test]
@@ -510,10 +418,7 @@ fn a_broker_that_was_never_here_cannot_be_unregistered() {
     let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(7));
     let response = client.call(0, &request);
     assert_eq!(response.error_code, 102);
-    assert_eq!(
-        response.error_message.as_deref(),
-        Some("Broker ID 7 is not currently registered")
-    );
+    assert_eq!(response.error_message.as_deref(), Some("Broker ID 7 is not currently registered"));
 }
 
 /// Apache Kafka lets it happen: there the controller is another process, and the broker registers anew or says why not.
@@ -546,12 +451,10 @@ fn log_dirs(client: &mut Client, version: i16, topic: &str) -> Vec<(String, Vec<
         assert_eq!(0 < dir.total_bytes && 0 <= dir.usable_bytes, 4 <= version);
         let partitions = dir.topics.iter().flat_map(|topic| &topic.partitions);
         // A copy that is on its way to this directory is not there yet.
-        let partitions = partitions
-            .filter(|partition| !partition.is_future_key)
-            .map(|partition| {
-                assert_eq!(partition.offset_lag, 0);
-                (partition.partition_index, partition.partition_size)
-            });
+        let partitions = partitions.filter(|partition| !partition.is_future_key).map(|partition| {
+            assert_eq!(partition.offset_lag, 0);
+            (partition.partition_index, partition.partition_size)
+        });
         (dir.log_dir.to_string(), partitions.collect())
     });
     dirs.collect()
@@ -568,11 +471,7 @@ fn log_directories_are_described_with_what_is_in_them() {
     for version in 1..=4 {
         let dirs = log_dirs(&mut client, version, "t");
         assert_eq!(dirs.len(), 1);
-        assert!(
-            dirs[0].0.starts_with('/'),
-            "an absolute path, not {}",
-            dirs[0].0
-        );
+        assert!(dirs[0].0.starts_with('/'), "an absolute path, not {}", dirs[0].0);
         assert_eq!(dirs[0].1, [(0, 0), (1, size)]);
     }
     assert_eq!(log_dirs(&mut client, 4, "nope")[0].1, []);
@@ -592,10 +491,7 @@ fn a_replica_moves_to_another_directory_with_what_is_in_it() {
     let home = |client: &mut Client| {
         let dirs = log_dirs(client, 4, "t");
         assert_eq!(dirs.len(), 2);
-        dirs.into_iter()
-            .find(|(_, partitions)| !partitions.is_empty())
-            .expect("it is somewhere")
-            .0
+        dirs.into_iter().find(|(_, partitions)| !partitions.is_empty()).expect("it is somewhere").0
     };
     let from = home(&mut client);
     let to = if from == first { &second } else { &first };
@@ -607,21 +503,11 @@ fn a_replica_moves_to_another_directory_with_what_is_in_it() {
             .with_path(path.to_owned().into())
             .with_topics(vec![topic]);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-        client
-            .call(2, &request)
-            .results
-            .remove(0)
-            .partitions
-            .remove(0)
-            .error_code
+        client.call(2, &request).results.remove(0).partitions.remove(0).error_code
     };
     assert_eq!(moved(&mut client, to, "t", 0), 0);
     assert_eq!(moved(&mut client, "/nope", "t", 0), 57);
-    assert_eq!(
-        moved(&mut client, "/nope", "nope", 0),
-        57,
-        "the directory is looked at first"
-    );
+    assert_eq!(moved(&mut client, "/nope", "nope", 0), 57, "the directory is looked at first");
     assert_eq!(moved(&mut client, to, "nope", 0), 3);
     assert_eq!(moved(&mut client, to, "t", 9), 3);
     while home(&mut client) != *to {
@@ -629,14 +515,8 @@ fn a_replica_moves_to_another_directory_with_what_is_in_it() {
     }
     client.produce("t", 0, batch(&["and more"]));
     let fetched = client.fetch("t", 0, 0);
-    let records = fetched.responses[0].partitions[0]
-        .records
-        .clone()
-        .expect("records");
-    let values: Vec<String> = common::values(records)
-        .into_iter()
-        .map(|(_, value)| value)
-        .collect();
+    let records = fetched.responses[0].partitions[0].records.clone().expect("records");
+    let values: Vec<String> = common::values(records).into_iter().map(|(_, value)| value).collect();
     assert_eq!(values, ["kept", "and more"]);
     let broker = broker.restart(&[("log.dirs", &format!("{first},{second}"))]);
     assert_eq!(home(&mut broker.client()), *to);
@@ -665,10 +545,7 @@ fn a_controllers_listener_serves_what_is_for_controllers() {
     let controllers = DescribeClusterRequest::default().with_endpoint_type(2);
     let brokers = DescribeClusterRequest::default().with_endpoint_type(1);
     let found = client.call(2, &controllers);
-    assert_eq!(
-        (found.error_code, found.endpoint_type, found.controller_id.0),
-        (0, 2, 1)
-    );
+    assert_eq!((found.error_code, found.endpoint_type, found.controller_id.0), (0, 2, 1));
     let [only] = &found.brokers[..] else {
         panic!("{found:?}");
     };

@@ -53,9 +53,7 @@ struct Producer {
 
 impl Producer {
     fn new(seed: u64) -> Producer {
-        let now = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .expect("a time after 1970");
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
         Producer {
             random: seed,
             time: i64::try_from(now.as_millis()).expect("a time of ours") - 3_600_000,
@@ -153,10 +151,7 @@ impl Producer {
             let records = self.read(client, topic);
             // What is in the active segment, and a batch that began before it.
             let settled = records.len().saturating_sub(5 * (SEGMENT + 2));
-            let mut keys: Vec<_> = records[..settled]
-                .iter()
-                .map(|record| &record.key)
-                .collect();
+            let mut keys: Vec<_> = records[..settled].iter().map(|record| &record.key).collect();
             keys.sort();
             keys.dedup();
             if keys.len() == settled && records.len() < self.sent.len() {
@@ -220,9 +215,8 @@ fn configure(client: &mut Client, key: &str, value: &str) {
     let config = AlterableConfig::default()
         .with_name(key.to_owned().into())
         .with_value(Some(value.to_owned().into()));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_configs(vec![config]);
+    let resource =
+        AlterConfigsResource::default().with_resource_type(BROKER).with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     assert_eq!(client.call(1, &request).responses[0].error_code, 0);
 }
@@ -246,25 +240,17 @@ impl Program {
         for (key, value) in overrides {
             command.args(["--override", &format!("{key}={value}")]);
         }
-        let mut process = command
-            .env_clear()
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("the program runs");
+        let mut process =
+            command.env_clear().stdout(Stdio::piped()).spawn().expect("the program runs");
         let stdout = process.stdout.take().expect("its output is ours");
         let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
-        let address = lines
-            .find(|line| line.contains("serving"))
-            .and_then(|line| {
-                let (_, address) = line.split_once("address=")?;
-                address.split_whitespace().next()?.parse().ok()
-            });
+        let address = lines.find(|line| line.contains("serving")).and_then(|line| {
+            let (_, address) = line.split_once("address=")?;
+            address.split_whitespace().next()?.parse().ok()
+        });
         // What it says must be taken, or it stops.
         thread::spawn(move || lines.count());
-        Program {
-            process,
-            address: address.expect("it says where it serves"),
-        }
+        Program { process, address: address.expect("it says where it serves") }
     }
 }
 
@@ -437,10 +423,7 @@ fn a_compacted_topic_takes_keys_only_and_gives_nothing_up() {
         );
         let errors = &refused.record_errors;
         assert_eq!((errors.len(), errors[0].batch_index), (1, 0));
-        assert_eq!(
-            errors[0].batch_index_error_message.as_deref(),
-            Some(&*message)
-        );
+        assert_eq!(errors[0].batch_index_error_message.as_deref(), Some(&*message));
     }
     let mut producer = Producer::new(3);
     producer.random(client, "compacted", 1, 1);
@@ -449,15 +432,11 @@ fn a_compacted_topic_takes_keys_only_and_gives_nothing_up() {
         let topic = DeleteRecordsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);
-        let request = DeleteRecordsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(10_000);
+        let request =
+            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
         client.call(2, &request).topics[0].partitions[0].error_code
     };
-    assert_eq!(
-        deleted(client, "compacted"),
-        ErrorCode::PolicyViolation.code()
-    );
+    assert_eq!(deleted(client, "compacted"), ErrorCode::PolicyViolation.code());
     assert_eq!(deleted(client, "both"), ErrorCode::OffsetOutOfRange.code());
     Producer::new(4).random(client, "both", 1, 1);
     assert_eq!(deleted(client, "both"), 0);
@@ -483,15 +462,10 @@ fn a_topic_may_be_deleted_while_it_is_compacted_and_come_again() {
     let data = broker.dir.path().join("data");
     let files = |dir: &Path| -> Vec<String> {
         let names = fs::read_dir(dir).into_iter().flatten().flatten();
-        names
-            .map(|entry| entry.file_name().to_string_lossy().into_owned())
-            .collect()
+        names.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
     };
     let begin = Instant::now();
-    while !files(&data.join("t-0"))
-        .iter()
-        .any(|file| file.ends_with(".cleaned"))
-    {
+    while !files(&data.join("t-0")).iter().any(|file| file.ends_with(".cleaned")) {
         assert!(begin.elapsed() < LIMIT, "nothing is compacted");
     }
     configure(client, "log.cleaner.io.max.bytes.per.second", "1");
@@ -508,10 +482,7 @@ fn a_topic_may_be_deleted_while_it_is_compacted_and_come_again() {
     }
     configure(client, "log.cleaner.io.max.bytes.per.second", "100000000");
     producer.compacted(client, "t");
-    assert_eq!(
-        broker.metric("kafka_log_logmanager_offlinelogdirectorycount "),
-        0.0
-    );
+    assert_eq!(broker.metric("kafka_log_logmanager_offlinelogdirectorycount "), 0.0);
 }
 
 #[test]
@@ -528,10 +499,7 @@ fn a_log_that_cannot_be_compacted_is_shown_and_the_others_go_on() {
         producer.random(client, "good", 200, 20);
     }
     broker.stop();
-    let path = broker
-        .dir
-        .path()
-        .join("data/bad-0/00000000000000000000.log");
+    let path = broker.dir.path().join("data/bad-0/00000000000000000000.log");
     let mut bytes = fs::read(&path).expect("the first segment");
     bytes[70] ^= 1;
     fs::write(&path, bytes).expect("a damaged segment");
@@ -568,21 +536,14 @@ fn a_log_that_moves_takes_along_how_far_it_is_compacted() {
     let mut producer = Producer::new(10);
     producer.random(client, "t", 300, 20);
     producer.compacted(client, "t");
-    let to = dirs
-        .iter()
-        .find(|dir| !dir.join("t-0").exists())
-        .expect("it is in one of them");
-    let topic = AlterReplicaLogDirTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![0]);
+    let to = dirs.iter().find(|dir| !dir.join("t-0").exists()).expect("it is in one of them");
+    let topic =
+        AlterReplicaLogDirTopic::default().with_name(topic_name("t")).with_partitions(vec![0]);
     let dir = AlterReplicaLogDir::default()
         .with_path(to.display().to_string().into())
         .with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
-    assert_eq!(
-        client.call(2, &request).results[0].partitions[0].error_code,
-        0
-    );
+    assert_eq!(client.call(2, &request).results[0].partitions[0].error_code, 0);
     let begin = Instant::now();
     let position = || {
         let text = fs::read_to_string(to.join("cleaner-offset-checkpoint")).unwrap_or_default();

@@ -51,11 +51,8 @@ fn describe(
 
 /// `value @source`, then what else it could have been.
 fn told(config: &DescribeConfigsResourceResult) -> String {
-    let mut told = format!(
-        "{} @{}",
-        config.value.as_deref().unwrap_or("null"),
-        config.config_source
-    );
+    let mut told =
+        format!("{} @{}", config.value.as_deref().unwrap_or("null"), config.config_source);
     for synonym in &config.synonyms {
         let value = synonym.value.as_deref().unwrap_or("null");
         told += &format!(", {}={value} @{}", &*synonym.name, synonym.source);
@@ -97,10 +94,7 @@ fn alter_as(
         .with_validate_only(validate_only);
     let responses = client.call(version, &request).responses;
     let told = responses.into_iter().map(|response| {
-        (
-            response.error_code,
-            response.error_message.as_deref().unwrap_or("").to_owned(),
-        )
+        (response.error_code, response.error_message.as_deref().unwrap_or("").to_owned())
     });
     told.collect()
 }
@@ -118,9 +112,7 @@ fn replaced(
 ) -> (i16, String) {
     use alter_configs_request::{AlterConfigsResource, AlterableConfig};
     let configs = configs.iter().map(|(key, value)| {
-        AlterableConfig::default()
-            .with_name(text(key))
-            .with_value(value.map(text))
+        AlterableConfig::default().with_name(text(key)).with_value(value.map(text))
     });
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
@@ -128,10 +120,7 @@ fn replaced(
         .with_configs(configs.collect());
     let request = AlterConfigsRequest::default().with_resources(vec![resource]);
     let response = client.call(2, &request).responses.remove(0);
-    (
-        response.error_code,
-        response.error_message.as_deref().unwrap_or("").to_owned(),
-    )
+    (response.error_code, response.error_message.as_deref().unwrap_or("").to_owned())
 }
 
 fn refused(code: i16, why: &str) -> (i16, String) {
@@ -146,26 +135,15 @@ fn every_resource_describes_all_it_has_in_every_version() {
     let mut client = broker.client();
     client.create_topic("t", 1);
     for version in 1..=4 {
-        for (kind, name, count) in [
-            (TOPIC, "t", 37),
-            (GROUP, "g", 21),
-            (CLIENT_METRICS, "cm", 3),
-        ] {
+        for (kind, name, count) in [(TOPIC, "t", 37), (GROUP, "g", 21), (CLIENT_METRICS, "cm", 3)] {
             let result = describe(&mut client, version, kind, name, &[]);
-            assert_eq!(
-                (result.error_code, result.error_message.as_deref()),
-                (0, Some(""))
-            );
+            assert_eq!((result.error_code, result.error_message.as_deref()), (0, Some("")));
             assert_eq!(result.configs.len(), count, "v{version} {kind}");
         }
         let loggers = describe(&mut client, version, BROKER_LOGGER, "1", &[]);
         assert!(40 < loggers.configs.len(), "{:?}", loggers.configs);
         let broker = describe(&mut client, version, BROKER, "1", &[]);
-        assert!(
-            300 < broker.configs.len(),
-            "{} configs of a broker",
-            broker.configs.len()
-        );
+        assert!(300 < broker.configs.len(), "{} configs of a broker", broker.configs.len());
     }
 }
 
@@ -174,19 +152,10 @@ fn keys_that_are_not_there_are_not_mentioned() {
     let broker = TestBroker::start();
     let mut client = broker.client();
     client.create_topic("t", 1);
-    let result = describe(
-        &mut client,
-        4,
-        TOPIC,
-        "t",
-        &["nope", "retention.ms", "retention.ms"],
-    );
+    let result = describe(&mut client, 4, TOPIC, "t", &["nope", "retention.ms", "retention.ms"]);
     let names: Vec<_> = result.configs.iter().map(|config| &*config.name).collect();
     assert_eq!(names, ["retention.ms"]);
-    assert_eq!(
-        (result.configs[0].config_type, result.configs[0].read_only),
-        (5, false)
-    );
+    assert_eq!((result.configs[0].config_type, result.configs[0].read_only), (5, false));
 }
 
 /// Apache Kafka has this one for tests, and clients' tests use it: segments of 1 MiB are too large for them.
@@ -202,10 +171,7 @@ fn segments_can_be_smaller_than_allowed_and_only_who_says_so_is_shown_it() {
         result.configs.iter().map(told).collect::<Vec<_>>()
     };
     assert!(shown("plain").is_empty());
-    assert_eq!(
-        shown("small"),
-        ["100 @1, internal.segment.bytes=100 @1".to_owned()]
-    );
+    assert_eq!(shown("small"), ["100 @1, internal.segment.bytes=100 @1".to_owned()]);
 
     let mut produce = |topic| {
         let response = client.produce(topic, 0, batch(&["a value"]));
@@ -226,38 +192,13 @@ fn what_cannot_be_described_is_refused_in_kafkas_words() {
                      See the broker logs for more details.";
     for (kind, name, code, why) in [
         (TOPIC, "nope", 3, ""),
-        (
-            TOPIC,
-            "",
-            17,
-            "Topic name is invalid: the empty string is not allowed",
-        ),
-        (
-            BROKER,
-            "2",
-            42,
-            "Unexpected broker id, expected 1 or empty string, but received 2",
-        ),
-        (
-            BROKER,
-            "x",
-            42,
-            "Broker id must be an integer, but it is: x",
-        ),
-        (
-            BROKER_LOGGER,
-            "2",
-            42,
-            "Unexpected broker id, expected 1 but received 2",
-        ),
+        (TOPIC, "", 17, "Topic name is invalid: the empty string is not allowed"),
+        (BROKER, "2", 42, "Unexpected broker id, expected 1 or empty string, but received 2"),
+        (BROKER, "x", 42, "Broker id must be an integer, but it is: x"),
+        (BROKER_LOGGER, "2", 42, "Unexpected broker id, expected 1 but received 2"),
         (BROKER_LOGGER, "", 42, "Broker id must not be empty"),
         (GROUP, "", 42, "Group name must not be empty"),
-        (
-            CLIENT_METRICS,
-            "",
-            42,
-            "Client metrics subscription name must not be empty",
-        ),
+        (CLIENT_METRICS, "", 42, "Client metrics subscription name must not be empty"),
         (3, "x", 42, malformed),
     ] {
         let result = describe(&mut client, 4, kind, name, &[]);
@@ -279,29 +220,15 @@ fn a_topics_config_can_be_set_extended_shortened_and_unset() {
     assert_eq!(value(&mut client, TOPIC, "t", "retention.ms"), default);
     for version in 0..=1 {
         let set: Operations<'_> = &[("retention.ms", SET, Some("9000"))];
-        assert_eq!(
-            alter_as(&mut client, version, &[(TOPIC, "t", set)], false),
-            [DONE]
-        );
-        assert_eq!(
-            value(&mut client, TOPIC, "t", "retention.ms"),
-            "9000 @1, retention.ms=9000 @1"
-        );
-        assert_eq!(
-            altered(&mut client, TOPIC, "t", &[("retention.ms", DELETE, None)]),
-            DONE
-        );
+        assert_eq!(alter_as(&mut client, version, &[(TOPIC, "t", set)], false), [DONE]);
+        assert_eq!(value(&mut client, TOPIC, "t", "retention.ms"), "9000 @1, retention.ms=9000 @1");
+        assert_eq!(altered(&mut client, TOPIC, "t", &[("retention.ms", DELETE, None)]), DONE);
         assert_eq!(value(&mut client, TOPIC, "t", "retention.ms"), default);
     }
     let policy = |client: &mut Client| value(client, TOPIC, "t", "cleanup.policy");
     let inherited = "log.cleanup.policy=delete @5";
     assert_eq!(
-        altered(
-            &mut client,
-            TOPIC,
-            "t",
-            &[("cleanup.policy", APPEND, Some("compact"))]
-        ),
+        altered(&mut client, TOPIC, "t", &[("cleanup.policy", APPEND, Some("compact"))]),
         DONE
     );
     assert_eq!(
@@ -309,18 +236,10 @@ fn a_topics_config_can_be_set_extended_shortened_and_unset() {
         format!("delete,compact @1, cleanup.policy=delete,compact @1, {inherited}")
     );
     assert_eq!(
-        altered(
-            &mut client,
-            TOPIC,
-            "t",
-            &[("cleanup.policy", SUBTRACT, Some("delete"))]
-        ),
+        altered(&mut client, TOPIC, "t", &[("cleanup.policy", SUBTRACT, Some("delete"))]),
         DONE
     );
-    assert_eq!(
-        policy(&mut client),
-        format!("compact @1, cleanup.policy=compact @1, {inherited}")
-    );
+    assert_eq!(policy(&mut client), format!("compact @1, cleanup.policy=compact @1, {inherited}"));
 }
 
 #[test]
@@ -329,14 +248,9 @@ fn a_resource_is_altered_as_a_whole_or_not_at_all() {
     let mut client = broker.client();
     client.create_topic("t", 1);
     let bad = "Invalid value abc for configuration retention.ms: Not a number of type LONG";
-    let operations: Operations<'_> = &[
-        ("retention.ms", SET, Some("abc")),
-        ("max.message.bytes", SET, Some("5")),
-    ];
-    assert_eq!(
-        altered(&mut client, TOPIC, "t", operations),
-        refused(40, bad)
-    );
+    let operations: Operations<'_> =
+        &[("retention.ms", SET, Some("abc")), ("max.message.bytes", SET, Some("5"))];
+    assert_eq!(altered(&mut client, TOPIC, "t", operations), refused(40, bad));
     assert_eq!(
         value(&mut client, TOPIC, "t", "max.message.bytes"),
         "1048588 @5, message.max.bytes=1048588 @5"
@@ -347,18 +261,10 @@ fn a_resource_is_altered_as_a_whole_or_not_at_all() {
         [refused(3, "The topic 'nope' does not exist."), DONE]
     );
     assert_eq!(
-        alter_as(
-            &mut client,
-            1,
-            &[(TOPIC, "t", &[("retention.ms", SET, Some("5"))])],
-            true
-        ),
+        alter_as(&mut client, 1, &[(TOPIC, "t", &[("retention.ms", SET, Some("5"))])], true),
         [DONE]
     );
-    assert_eq!(
-        value(&mut client, TOPIC, "t", "retention.ms"),
-        "77 @1, retention.ms=77 @1"
-    );
+    assert_eq!(value(&mut client, TOPIC, "t", "retention.ms"), "77 @1, retention.ms=77 @1");
 }
 
 #[test]
@@ -382,13 +288,7 @@ fn changes_that_make_no_sense_are_refused_in_kafkas_words() {
             42,
             "Error due to duplicate config keys",
         ),
-        (
-            TOPIC,
-            "t",
-            &[("nope", SET, five)],
-            40,
-            "Unknown topic config name: nope",
-        ),
+        (TOPIC, "t", &[("nope", SET, five)], 40, "Unknown topic config name: nope"),
         (
             TOPIC,
             "t",
@@ -396,20 +296,8 @@ fn changes_that_make_no_sense_are_refused_in_kafkas_words() {
             40,
             "Can't APPEND to key retention.ms because its type is not LIST.",
         ),
-        (
-            TOPIC,
-            "",
-            &[("retention.ms", SET, five)],
-            42,
-            "Default topic resources are not allowed.",
-        ),
-        (
-            GROUP,
-            "",
-            &[],
-            42,
-            "Default group resources are not allowed.",
-        ),
+        (TOPIC, "", &[("retention.ms", SET, five)], 42, "Default topic resources are not allowed."),
+        (GROUP, "", &[], 42, "Default group resources are not allowed."),
         (
             BROKER,
             "2",
@@ -431,13 +319,7 @@ fn changes_that_make_no_sense_are_refused_in_kafkas_words() {
             42,
             "Cannot update these configs dynamically: [node.id]",
         ),
-        (
-            BROKER_LOGGER,
-            "1",
-            &[("nobody", SET, five)],
-            40,
-            "Logger nobody does not exist!",
-        ),
+        (BROKER_LOGGER, "1", &[("nobody", SET, five)], 40, "Logger nobody does not exist!"),
         (3, "x", &[("a", SET, five)], 42, "Unknown resource type 3"),
     ] {
         assert_eq!(
@@ -447,10 +329,7 @@ fn changes_that_make_no_sense_are_refused_in_kafkas_words() {
         );
     }
     // Kafka answers UNKNOWN_SERVER_ERROR to an operation it does not know.
-    assert_eq!(
-        altered(&mut client, TOPIC, "t", &[("retention.ms", 7, five)]).0,
-        42
-    );
+    assert_eq!(altered(&mut client, TOPIC, "t", &[("retention.ms", 7, five)]).0, 42);
 
     let twice: Operations<'_> = &[("retention.ms", SET, five)];
     let why = "Each resource must appear at most once.";
@@ -478,25 +357,16 @@ fn levels_of_loggers_are_described_and_altered() {
     };
     // Another test may have left a level for `sordini.server`.
     change(
-        &[
-            ("root", SET, Some("INFO")),
-            ("sordini.server", DELETE, None),
-        ],
+        &[("root", SET, Some("INFO")), ("sordini.server", DELETE, None)],
         ["INFO", "INFO", "INFO"],
     );
     change(&[(LOGGER, SET, Some("FATAL"))], ["INFO", "INFO", "FATAL"]);
     change(
-        &[
-            ("sordini.server", SET, Some("TRACE")),
-            (LOGGER, DELETE, None),
-        ],
+        &[("sordini.server", SET, Some("TRACE")), (LOGGER, DELETE, None)],
         ["INFO", "TRACE", "TRACE"],
     );
     change(&[("root", SET, Some("WARN"))], ["WARN", "TRACE", "TRACE"]);
-    change(
-        &[("sordini.server", DELETE, Some(""))],
-        ["WARN", "WARN", "WARN"],
-    );
+    change(&[("sordini.server", DELETE, Some(""))], ["WARN", "WARN", "WARN"]);
     change(&[], ["WARN", "WARN", "WARN"]);
 
     let no_level = |level| {
@@ -518,42 +388,17 @@ fn levels_of_loggers_are_described_and_altered() {
             40,
             "Logger nope does not exist!".to_owned(),
         ),
-        (
-            "1",
-            &[("ROOT", DELETE, None)],
-            40,
-            "Logger ROOT does not exist!".to_owned(),
-        ),
+        ("1", &[("ROOT", DELETE, None)], 40, "Logger ROOT does not exist!".to_owned()),
         (
             "1",
             &[("root", DELETE, None)],
             42,
             "Removing the log level of the root logger is not allowed".to_owned(),
         ),
-        (
-            "1",
-            &[("nope", APPEND, info)],
-            42,
-            not_allowed("APPEND operation"),
-        ),
-        (
-            "1",
-            &[(LOGGER, SUBTRACT, info)],
-            42,
-            not_allowed("SUBTRACT operation"),
-        ),
-        (
-            "1",
-            &[(LOGGER, 7, info)],
-            42,
-            not_allowed("Unknown operation type 7"),
-        ),
-        (
-            "1",
-            &[(LOGGER, SET, None)],
-            42,
-            format!("Null value not supported for : {LOGGER}"),
-        ),
+        ("1", &[("nope", APPEND, info)], 42, not_allowed("APPEND operation")),
+        ("1", &[(LOGGER, SUBTRACT, info)], 42, not_allowed("SUBTRACT operation")),
+        ("1", &[(LOGGER, 7, info)], 42, not_allowed("Unknown operation type 7")),
+        ("1", &[(LOGGER, SET, None)], 42, format!("Null value not supported for : {LOGGER}")),
         (
             "1",
             &[(LOGGER, SET, info), (LOGGER, DELETE, None)],
@@ -566,24 +411,9 @@ fn levels_of_loggers_are_described_and_altered() {
             42,
             "Unexpected node id. Expected 1, but received 2".to_owned(),
         ),
-        (
-            "x",
-            &[(LOGGER, SET, info)],
-            42,
-            "Node id must be an integer, but it is: x".to_owned(),
-        ),
-        (
-            "",
-            &[(LOGGER, SET, info)],
-            42,
-            "Node id must be an integer, but it is: ".to_owned(),
-        ),
-        (
-            "x",
-            &[(LOGGER, SET, None)],
-            42,
-            format!("Null value not supported for : {LOGGER}"),
-        ),
+        ("x", &[(LOGGER, SET, info)], 42, "Node id must be an integer, but it is: x".to_owned()),
+        ("", &[(LOGGER, SET, info)], 42, "Node id must be an integer, but it is: ".to_owned()),
+        ("x", &[(LOGGER, SET, None)], 42, format!("Null value not supported for : {LOGGER}")),
     ];
     for (name, operations, code, why) in refusals {
         assert_eq!(
@@ -593,10 +423,7 @@ fn levels_of_loggers_are_described_and_altered() {
         );
     }
     let set: Operations<'_> = &[(LOGGER, SET, Some("ERROR"))];
-    assert_eq!(
-        alter_as(&mut client, 1, &[(BROKER_LOGGER, "1", set)], true),
-        [DONE]
-    );
+    assert_eq!(alter_as(&mut client, 1, &[(BROKER_LOGGER, "1", set)], true), [DONE]);
     // Beside what the controller decides.
     assert_eq!(
         alter(
@@ -612,10 +439,7 @@ fn levels_of_loggers_are_described_and_altered() {
     // A broker is one broker by whatever name. Kafka changes the levels twice.
     let why = "Each resource must appear at most once.";
     assert_eq!(
-        alter(
-            &mut client,
-            &[(BROKER_LOGGER, "1", set), (BROKER_LOGGER, "01", set)]
-        ),
+        alter(&mut client, &[(BROKER_LOGGER, "1", set), (BROKER_LOGGER, "01", set)]),
         [refused(42, why), refused(42, why)]
     );
 }
@@ -624,19 +448,9 @@ fn levels_of_loggers_are_described_and_altered() {
 fn the_older_way_to_alter_replaces_everything() {
     let broker = TestBroker::start();
     let mut client = broker.client();
-    client.create_topic_with(
-        "t",
-        1,
-        &[("cleanup.policy", "compact"), ("retention.ms", "5000")],
-    );
-    assert_eq!(
-        replaced(&mut client, TOPIC, "t", &[("retention.ms", Some("6000"))]),
-        DONE
-    );
-    assert_eq!(
-        value(&mut client, TOPIC, "t", "retention.ms"),
-        "6000 @1, retention.ms=6000 @1"
-    );
+    client.create_topic_with("t", 1, &[("cleanup.policy", "compact"), ("retention.ms", "5000")]);
+    assert_eq!(replaced(&mut client, TOPIC, "t", &[("retention.ms", Some("6000"))]), DONE);
+    assert_eq!(value(&mut client, TOPIC, "t", "retention.ms"), "6000 @1, retention.ms=6000 @1");
     assert_eq!(
         value(&mut client, TOPIC, "t", "cleanup.policy"),
         "delete @5, log.cleanup.policy=delete @5"
@@ -650,10 +464,7 @@ fn the_older_way_to_alter_replaces_everything() {
         refused(42, "Unknown resource type 8")
     );
     assert_eq!(replaced(&mut client, TOPIC, "t", &[]), DONE);
-    assert_eq!(
-        value(&mut client, TOPIC, "t", "retention.ms"),
-        "604800000 @5"
-    );
+    assert_eq!(value(&mut client, TOPIC, "t", "retention.ms"), "604800000 @5");
 }
 
 #[test]
@@ -662,23 +473,11 @@ fn a_brokers_dynamic_config_is_nearer_than_that_of_all_brokers() {
     let mut client = broker.client();
     client.create_topic("t", 1);
     let key = "log.retention.ms";
-    assert_eq!(
-        altered(&mut client, BROKER, "", &[(key, SET, Some("654321"))]),
-        DONE
-    );
+    assert_eq!(altered(&mut client, BROKER, "", &[(key, SET, Some("654321"))]), DONE);
     let of_all = "log.retention.ms=654321 @3, log.retention.hours=168 @5";
-    assert_eq!(
-        value(&mut client, BROKER, "1", key),
-        format!("654321 @3, {of_all}")
-    );
-    assert_eq!(
-        value(&mut client, BROKER, "", key),
-        "654321 @3, log.retention.ms=654321 @3"
-    );
-    assert_eq!(
-        altered(&mut client, BROKER, "1", &[(key, SET, Some("123456"))]),
-        DONE
-    );
+    assert_eq!(value(&mut client, BROKER, "1", key), format!("654321 @3, {of_all}"));
+    assert_eq!(value(&mut client, BROKER, "", key), "654321 @3, log.retention.ms=654321 @3");
+    assert_eq!(altered(&mut client, BROKER, "1", &[(key, SET, Some("123456"))]), DONE);
     let own = format!("123456 @2, log.retention.ms=123456 @2, {of_all}");
     assert_eq!(value(&mut client, BROKER, "1", key), own);
     assert_eq!(
@@ -686,14 +485,8 @@ fn a_brokers_dynamic_config_is_nearer_than_that_of_all_brokers() {
         own,
         "the topic has none of its own"
     );
-    assert_eq!(
-        altered(&mut client, BROKER, "1", &[(key, DELETE, None)]),
-        DONE
-    );
-    assert_eq!(
-        altered(&mut client, BROKER, "", &[(key, DELETE, None)]),
-        DONE
-    );
+    assert_eq!(altered(&mut client, BROKER, "1", &[(key, DELETE, None)]), DONE);
+    assert_eq!(altered(&mut client, BROKER, "", &[(key, DELETE, None)]), DONE);
     assert_eq!(value(&mut client, BROKER, "1", key), "null @5");
 }
 
@@ -709,26 +502,17 @@ fn thread_pools_change_by_a_factor_of_two_at_most_and_connections_are_not_locked
     };
     assert_eq!(
         set("num.io.threads", "3"),
-        threads(
-            "num.io.threads=3",
-            "value should be at least half the current value 8"
-        )
+        threads("num.io.threads=3", "value should be at least half the current value 8")
     );
     assert_eq!(
         set("num.io.threads", "17"),
-        threads(
-            "num.io.threads=17",
-            "value should not be greater than double the current value 8"
-        )
+        threads("num.io.threads=17", "value should not be greater than double the current value 8")
     );
     assert_eq!(set("num.io.threads", "16"), DONE);
     // What counts is what it is now.
     assert_eq!(set("num.io.threads", "32"), DONE);
     for key in ["max.connections", "max.connection.creation.rate"] {
-        assert_eq!(
-            set(key, "0"),
-            refused(42, &in_the_end(&format!("Invalid {key} 0")))
-        );
+        assert_eq!(set(key, "0"), refused(42, &in_the_end(&format!("Invalid {key} 0"))));
     }
 }
 
@@ -760,27 +544,17 @@ fn a_stored_value_that_cannot_be_read_counts_as_none_and_the_others_hold() {
     let broker = broker.restart(&[]);
     let mut client = broker.client();
     let mut topic = |key| value(&mut client, TOPIC, "t", key);
-    assert_eq!(
-        topic("retention.ms"),
-        "-1 @3, log.retention.ms=-1 @3, log.retention.hours=168 @5"
-    );
-    assert_eq!(
-        topic("segment.bytes"),
-        "1073741824 @5, log.segment.bytes=1073741824 @5"
-    );
+    assert_eq!(topic("retention.ms"), "-1 @3, log.retention.ms=-1 @3, log.retention.hours=168 @5");
+    assert_eq!(topic("segment.bytes"), "1073741824 @5, log.segment.bytes=1073741824 @5");
     assert_eq!(
         topic("max.message.bytes"),
         "2000 @2, message.max.bytes=2000 @2, message.max.bytes=1048588 @5"
     );
     // Nor do they keep others from being changed, and a good value in their place is followed.
-    for (name, key, good) in [
-        ("1", "message.max.bytes", "3000"),
-        ("", "log.segment.bytes", "2097152"),
-    ] {
-        assert_eq!(
-            altered(&mut client, BROKER, name, &[(key, SET, Some(good))]),
-            DONE
-        );
+    for (name, key, good) in
+        [("1", "message.max.bytes", "3000"), ("", "log.segment.bytes", "2097152")]
+    {
+        assert_eq!(altered(&mut client, BROKER, name, &[(key, SET, Some(good))]), DONE);
     }
     assert_eq!(
         value(&mut client, TOPIC, "t", "segment.bytes"),
@@ -796,9 +570,8 @@ fn write_as_kafka(broker: &TestBroker, records: &[MetadataRecord]) {
     let mut log = std::fs::read(&path).expect("a metadata log");
     let batches = Batch::split(log.clone().into()).expect("whole batches");
     let last = batches.last().expect("a batch").header();
-    let mut batch = Builder::new()
-        .base_offset(last.next_offset())
-        .leader_epoch(last.leader_epoch + 1);
+    let mut batch =
+        Builder::new().base_offset(last.next_offset()).leader_epoch(last.leader_epoch + 1);
     for record in records {
         batch.push(last.max_timestamp, None, Some(&record.encode()), &[]);
     }
@@ -819,10 +592,7 @@ fn groups_and_client_metrics_can_be_configured() {
     let broker = TestBroker::start();
     let mut client = broker.client();
     let key = "consumer.session.timeout.ms";
-    assert_eq!(
-        altered(&mut client, GROUP, "g", &[(key, SET, Some("50000"))]),
-        DONE
-    );
+    assert_eq!(altered(&mut client, GROUP, "g", &[(key, SET, Some("50000"))]), DONE);
     assert_eq!(
         value(&mut client, GROUP, "g", key),
         format!("50000 @8, {key}=50000 @8, group.{key}=45000 @5")
@@ -832,12 +602,7 @@ fn groups_and_client_metrics_can_be_configured() {
         refused(40, "Unknown group config name: nope")
     );
     assert_eq!(
-        altered(
-            &mut client,
-            CLIENT_METRICS,
-            "cm",
-            &[("interval.ms", SET, Some("100"))]
-        ),
+        altered(&mut client, CLIENT_METRICS, "cm", &[("interval.ms", SET, Some("100"))]),
         DONE
     );
     assert_eq!(
@@ -851,18 +616,8 @@ fn resources_with_configs_are_listed() {
     let broker = TestBroker::start();
     let mut client = broker.client();
     client.create_topic("t", 1);
-    altered(
-        &mut client,
-        GROUP,
-        "g",
-        &[("consumer.session.timeout.ms", SET, Some("50000"))],
-    );
-    altered(
-        &mut client,
-        CLIENT_METRICS,
-        "cm",
-        &[("interval.ms", SET, Some("100"))],
-    );
+    altered(&mut client, GROUP, "g", &[("consumer.session.timeout.ms", SET, Some("50000"))]);
+    altered(&mut client, CLIENT_METRICS, "cm", &[("interval.ms", SET, Some("100"))]);
     let mut list = |version, kinds: &[i8]| {
         let request = ListConfigResourcesRequest::default().with_resource_types(kinds.to_vec());
         let response = client.call(version, &request);
@@ -889,39 +644,15 @@ fn a_changed_config_takes_effect_and_survives() {
         response.responses[0].partition_responses[0].error_code
     };
     assert_eq!(produce(&mut client), 0);
-    assert_eq!(
-        altered(
-            &mut client,
-            TOPIC,
-            "t",
-            &[("max.message.bytes", SET, Some("80"))]
-        ),
-        DONE
-    );
+    assert_eq!(altered(&mut client, TOPIC, "t", &[("max.message.bytes", SET, Some("80"))]), DONE);
     assert_eq!(produce(&mut client), 10, "MESSAGE_TOO_LARGE");
 
     let broker = broker.restart(&[]);
     let mut client = broker.client();
     assert_eq!(produce(&mut client), 10, "still");
-    assert_eq!(
-        altered(
-            &mut client,
-            TOPIC,
-            "t",
-            &[("max.message.bytes", DELETE, None)]
-        ),
-        DONE
-    );
+    assert_eq!(altered(&mut client, TOPIC, "t", &[("max.message.bytes", DELETE, None)]), DONE);
     assert_eq!(produce(&mut client), 0);
     // What the broker allows is what a topic allows that says nothing itself.
-    assert_eq!(
-        altered(
-            &mut client,
-            BROKER,
-            "",
-            &[("message.max.bytes", SET, Some("80"))]
-        ),
-        DONE
-    );
+    assert_eq!(altered(&mut client, BROKER, "", &[("message.max.bytes", SET, Some("80"))]), DONE);
     assert_eq!(produce(&mut client), 10);
 }

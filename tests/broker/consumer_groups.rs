@@ -58,11 +58,7 @@ impl World {
         let mut all = SETTINGS.to_vec();
         all.extend_from_slice(properties);
         let broker = TestBroker::start_with(&all);
-        let mut world = Self {
-            client: broker.client(),
-            broker,
-            topics: BTreeMap::new(),
-        };
+        let mut world = Self { client: broker.client(), broker, topics: BTreeMap::new() };
         world.create_topic("t", 3);
         world.find_coordinator();
         world
@@ -75,20 +71,14 @@ impl World {
     /// The same data in another broker.
     fn restart(self) -> Self {
         let broker = self.broker.restart(&SETTINGS);
-        let mut world = Self {
-            client: broker.client(),
-            broker,
-            topics: self.topics,
-        };
+        let mut world = Self { client: broker.client(), broker, topics: self.topics };
         world.find_coordinator();
         world
     }
 
     fn create_topic(&mut self, name: &str, count: i32) {
         self.client.create_topic(name, count);
-        let answer = self
-            .client
-            .call(12, &MetadataRequest::default().with_topics(None));
+        let answer = self.client.call(12, &MetadataRequest::default().with_topics(None));
         for topic in answer.topics {
             let name = topic.name.expect("a name").to_string();
             self.topics.insert(name, topic.topic_id);
@@ -107,10 +97,7 @@ impl World {
                 return;
             }
             let described = self.describe();
-            assert!(
-                Instant::now() < deadline,
-                "no coordinator: {found:?} {described:?}"
-            );
+            assert!(Instant::now() < deadline, "no coordinator: {found:?} {described:?}");
         }
     }
 
@@ -154,12 +141,7 @@ impl World {
             for topic in assignment.topic_partitions {
                 let name = self.topics.iter().find(|(_, id)| **id == topic.topic_id);
                 let (name, _) = name.expect("a topic");
-                given.extend(
-                    topic
-                        .partitions
-                        .iter()
-                        .map(|index| format!("{name}{index}")),
-                );
+                given.extend(topic.partitions.iter().map(|index| format!("{name}{index}")));
             }
             given.sort();
             shown += &format!(" [{}]", given.join(" "));
@@ -176,10 +158,7 @@ impl World {
             if got == want {
                 return;
             }
-            assert!(
-                Instant::now() < deadline,
-                "{words}: {got} instead of {want}"
-            );
+            assert!(Instant::now() < deadline, "{words}: {got} instead of {want}");
         }
     }
 
@@ -192,9 +171,7 @@ impl World {
             indexes.push(index.parse().expect("a partition"));
         }
         let topics = topics.into_iter().map(|(topic, indexes)| {
-            TopicPartitions::default()
-                .with_topic_id(topic)
-                .with_partitions(indexes)
+            TopicPartitions::default().with_topic_id(topic).with_partitions(indexes)
         });
         topics.collect()
     }
@@ -252,9 +229,7 @@ impl World {
     }
 
     fn set_config(&mut self, name: &str, value: &str) {
-        let config = AlterableConfig::default()
-            .with_name(text(name))
-            .with_value(Some(text(value)));
+        let config = AlterableConfig::default().with_name(text(name)).with_value(Some(text(value)));
         let resource = AlterConfigsResource::default()
             .with_resource_type(32)
             .with_resource_name(text("g"))
@@ -320,13 +295,9 @@ impl World {
         if answer.error_code != 0 {
             return Err(name_of(answer.error_code));
         }
-        let indexes = answer
-            .assignment
-            .get(13..answer.assignment.len() - user_data.len());
+        let indexes = answer.assignment.get(13..answer.assignment.len() - user_data.len());
         let indexes = indexes.unwrap_or_default().chunks(4);
-        Ok(indexes
-            .map(|it| i32::from_be_bytes(it.try_into().expect("four bytes")))
-            .collect())
+        Ok(indexes.map(|it| i32::from_be_bytes(it.try_into().expect("four bytes"))).collect())
     }
 
     fn classic_heartbeat(&mut self, member_id: &str, generation: i32) -> String {
@@ -483,10 +454,7 @@ fn an_expression_is_resolved_by_the_broker() {
     // A new one matches nothing until it has been resolved.
     assert_eq!(world.say("A 2 regex=u"), "2 []");
     let described = world.describe();
-    assert_eq!(
-        described.members[0].subscribed_topic_regex.as_deref(),
-        Some("u")
-    );
+    assert_eq!(described.members[0].subscribed_topic_regex.as_deref(), Some("u"));
     let deadline = Instant::now() + PATIENCE;
     let mut epoch = "2".to_owned();
     loop {
@@ -513,11 +481,7 @@ fn a_restart_loses_no_member() {
     let mut world = world.restart();
     let after = world.shown();
     // The group's epoch may have gone on for the expression.
-    let members = |shown: &str| {
-        shown
-            .split_once(", ")
-            .map(|(_, members)| members.to_owned())
-    };
+    let members = |shown: &str| shown.split_once(", ").map(|(_, members)| members.to_owned());
     assert_eq!(members(&after), members(&before));
     script(&mut world, "B 3 instance=j => UnknownMemberId");
     let answer = world.say("A 2 owns=t0,t1");
@@ -542,12 +506,7 @@ fn a_classic_group_becomes_one_of_the_consumer_protocol_and_a_classic_one_again(
     assert_eq!(world.sync(&id, 2, &[]), Ok(vec![0, 1]));
     assert_eq!(world.classic_heartbeat(&id, 2), "none");
     assert_eq!(world.say("B 2"), "2 [t2]");
-    let types: Vec<i8> = world
-        .describe()
-        .members
-        .iter()
-        .map(|it| it.member_type)
-        .collect();
+    let types: Vec<i8> = world.describe().members.iter().map(|it| it.member_type).collect();
     assert_eq!(types.iter().map(|it| i32::from(*it)).sum::<i32>(), 1);
 
     assert_eq!(world.say("B -1"), "-1");
@@ -584,10 +543,7 @@ fn a_classic_group_whose_assignment_has_user_data_is_not_converted() {
 #[test]
 fn a_heartbeat_for_an_unknown_group_is_refused() {
     let mut world = World::start();
-    for (epoch, message) in [
-        (1, "Consumer group g not found."),
-        (-1, "Group g not found."),
-    ] {
+    for (epoch, message) in [(1, "Consumer group g not found."), (-1, "Group g not found.")] {
         let request = ConsumerGroupHeartbeatRequest::default()
             .with_group_id(GroupId(text("g")))
             .with_member_id(text("A"))
@@ -631,17 +587,9 @@ fn who_is_taken_out_of_a_group_is_named_as_in_the_request() {
             (&[("", Some("x"))], &[UNKNOWN], "A B C"),
             (&[("", None)], &[UNKNOWN], "A B C"),
             (&[("", Some("b")), ("B", None)], &[GONE, GONE], "A C"),
-            (
-                &[("", Some("b")), ("x", None), ("A", None)],
-                &[GONE, UNKNOWN, GONE],
-                "C",
-            ),
+            (&[("", Some("b")), ("x", None), ("A", None)], &[GONE, UNKNOWN, GONE], "C"),
         ] {
-            for joins in [
-                "A 0 reads=t",
-                "B 0 reads=t instance=b",
-                "C 0 reads=t instance=c",
-            ] {
+            for joins in ["A 0 reads=t", "B 0 reads=t instance=b", "C 0 reads=t instance=c"] {
                 world.say(joins);
             }
             let identity = |(member_id, instance_id): &(&str, Option<&str>)| {
@@ -656,10 +604,7 @@ fn who_is_taken_out_of_a_group_is_named_as_in_the_request() {
             assert_eq!(answer.error_code, 0);
             let members = answer.members.iter().map(|member| {
                 let instance_id = member.group_instance_id.as_deref();
-                (
-                    (&*member.member_id, instance_id),
-                    name_of(member.error_code),
-                )
+                ((&*member.member_id, instance_id), name_of(member.error_code))
             });
             let (named, codes): (Vec<_>, Vec<_>) = members.unzip();
             assert_eq!(named, identities, "v{version}");

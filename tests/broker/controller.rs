@@ -50,10 +50,7 @@ fn a_broker_registers_catches_up_serves_and_stops() {
     let early = heartbeat(&mut client, 2, epoch, epoch - 1, |it| it);
     assert_eq!((early.is_caught_up, early.is_fenced), (false, true));
     let wants_fence = heartbeat(&mut client, 2, epoch, 1000, |it| it.with_want_fence(true));
-    assert_eq!(
-        (wants_fence.is_caught_up, wants_fence.is_fenced),
-        (true, true)
-    );
+    assert_eq!((wants_fence.is_caught_up, wants_fence.is_fenced), (true, true));
     assert_eq!(serving(&broker), [1]);
     let serves = heartbeat(&mut client, 2, epoch, 1000, |it| it);
     assert_eq!((serves.is_caught_up, serves.is_fenced), (true, false));
@@ -84,9 +81,7 @@ fn a_new_controller_gives_each_registered_broker_a_whole_session() {
         let broker = TestBroker::start_with_controller(&[LONG_SESSION]);
         let mut client = broker.controller_client();
         let epoch = register(&mut client, &broker, 2, 1).broker_epoch;
-        heartbeat(&mut client, 2, epoch, 1000, |it| {
-            it.with_want_fence(!is_unfenced)
-        });
+        heartbeat(&mut client, 2, epoch, 1000, |it| it.with_want_fence(!is_unfenced));
         let broker = restarted(broker);
         assert_eq!(register_with_empty_disk(&broker), DUPLICATE);
         let heard = heartbeat(&mut broker.controller_client(), 2, epoch, 1000, |it| it);
@@ -191,9 +186,7 @@ fn enabling_eligible_leader_replicas_gives_all_brokers_the_controllers_min_isr()
 #[test]
 fn a_running_broker_warns_when_the_clusters_min_isr_falls_below_that_of_its_file() {
     let mut nodes = Nodes::new();
-    nodes
-        .ids()
-        .for_each(|id| nodes.start_but(id, &["min.insync.replicas=2"]));
+    nodes.ids().for_each(|id| nodes.start_but(id, &["min.insync.replicas=2"]));
     alter_min_isr(&mut nodes.client(1), Some("1"));
     nodes.until_told(&[1], "has no effect, because the cluster's own value is 1");
 }
@@ -234,9 +227,7 @@ fn brokers_follow_the_metadata_log() {
     let broker = TestBroker::start_with_controller(&[]);
     let mut client = broker.controller_client();
     // A broker that comes up knows neither leader nor epoch.
-    let asked = FetchPartition::default()
-        .with_current_leader_epoch(0)
-        .with_last_fetched_epoch(0);
+    let asked = FetchPartition::default().with_current_leader_epoch(0).with_last_fetched_epoch(0);
     let first = fetch(&mut client, asked.clone());
     assert_eq!(first.error_code, ErrorCode::FencedLeaderEpoch.code());
     assert_eq!(first.current_leader.leader_id, BrokerId(1));
@@ -254,9 +245,7 @@ fn brokers_follow_the_metadata_log() {
         .with_last_fetched_epoch(epoch)
         .with_high_watermark(end);
     assert_eq!(fetch(&mut client, at_end).records, Some(Bytes::new()));
-    let diverges = asked
-        .with_fetch_offset(end + 1)
-        .with_last_fetched_epoch(epoch);
+    let diverges = asked.with_fetch_offset(end + 1).with_last_fetched_epoch(epoch);
     let diverging = fetch(&mut client, diverges).diverging_epoch;
     assert_eq!((diverging.epoch, diverging.end_offset), (epoch, end));
 
@@ -278,9 +267,8 @@ fn a_broker_is_given_producer_ids_and_says_where_its_replicas_are_and_who_follow
     let epoch = register(&mut client, &broker, 2, 1).broker_epoch;
     heartbeat(&mut client, 2, epoch, 1000, |it| it);
 
-    let ids = AllocateProducerIdsRequest::default()
-        .with_broker_id(BrokerId(2))
-        .with_broker_epoch(epoch);
+    let ids =
+        AllocateProducerIdsRequest::default().with_broker_id(BrokerId(2)).with_broker_epoch(epoch);
     let block = client.call(0, &ids);
     assert_eq!((block.error_code, block.producer_id_len), (0, 1000));
 
@@ -289,9 +277,7 @@ fn a_broker_is_given_producer_ids_and_says_where_its_replicas_are_and_who_follow
     let assigned =
         kafka_protocol::messages::create_topics_request::CreatableReplicaAssignment::default()
             .with_broker_ids(vec![BrokerId(2)]);
-    let topic = topic
-        .with_replication_factor(-1)
-        .with_assignments(vec![assigned]);
+    let topic = topic.with_replication_factor(-1).with_assignments(vec![assigned]);
     let request = kafka_protocol::messages::CreateTopicsRequest::default()
         .with_timeout_ms(10_000)
         .with_topics(vec![topic]);
@@ -301,12 +287,10 @@ fn a_broker_is_given_producer_ids_and_says_where_its_replicas_are_and_who_follow
 
     let assign = |topic_id| {
         let partition = assign::PartitionData::default();
-        let topic = assign::TopicData::default()
-            .with_topic_id(topic_id)
-            .with_partitions(vec![partition]);
-        let directory = assign::DirectoryData::default()
-            .with_id(DIRECTORY)
-            .with_topics(vec![topic]);
+        let topic =
+            assign::TopicData::default().with_topic_id(topic_id).with_partitions(vec![partition]);
+        let directory =
+            assign::DirectoryData::default().with_id(DIRECTORY).with_topics(vec![topic]);
         AssignReplicasToDirsRequest::default()
             .with_broker_id(BrokerId(2))
             .with_broker_epoch(epoch)
@@ -320,9 +304,7 @@ fn a_broker_is_given_producer_ids_and_says_where_its_replicas_are_and_who_follow
     assert_eq!(code(topic_id), 0);
     assert_eq!(code(Uuid::from_u128(7)), ErrorCode::UnknownTopicId.code());
 
-    let member = BrokerState::default()
-        .with_broker_id(BrokerId(2))
-        .with_broker_epoch(epoch);
+    let member = BrokerState::default().with_broker_id(BrokerId(2)).with_broker_epoch(epoch);
     let partition =
         alter_partition_request::PartitionData::default().with_new_isr_with_epochs(vec![member]);
     let topic = alter_partition_request::TopicData::default()
@@ -383,9 +365,8 @@ fn alter_min_isr(admin: &mut Client, value: Option<&'static str>) {
         .with_name("min.insync.replicas".into())
         .with_config_operation(value.map_or(DELETE, |_| SET))
         .with_value(value.map(Into::into));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(BROKER)
-        .with_configs(vec![config]);
+    let resource =
+        AlterConfigsResource::default().with_resource_type(BROKER).with_configs(vec![config]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     assert_eq!(admin.call(1, &request).responses[0].error_code, 0);
 }
@@ -410,9 +391,7 @@ fn serving(broker: &TestBroker) -> Vec<i32> {
 }
 
 fn fetch(client: &mut Client, partition: FetchPartition) -> PartitionData {
-    let topic = FetchTopic::default()
-        .with_topic_id(METADATA)
-        .with_partitions(vec![partition]);
+    let topic = FetchTopic::default().with_topic_id(METADATA).with_partitions(vec![partition]);
     let request = FetchRequest::default()
         .with_max_bytes(1 << 20)
         .with_session_epoch(-1)

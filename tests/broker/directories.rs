@@ -100,10 +100,8 @@ impl Machine {
         };
         let dirs = format!("{},{FAULTY}", dir.path().join("data").display());
         // Nothing can be sent from a disk in memory, nor from any other with this.
-        let mut all = vec![
-            ("log.dirs", &*dirs),
-            ("sordini.fetch.sendfile.min.bytes", "2147483647"),
-        ];
+        let mut all =
+            vec![("log.dirs", &*dirs), ("sordini.fetch.sendfile.min.bytes", "2147483647")];
         all.extend_from_slice(properties);
         TestBroker::start_on(Arc::new(disks), dir, &all)
     }
@@ -153,16 +151,9 @@ fn a_directory_that_fails_takes_its_partitions_with_it_and_no_others() {
         };
         assert_eq!(told, expected, "orders-{index}");
     }
-    assert_eq!(
-        described(&mut client, bad[0]),
-        (0, -1, vec![], vec![1], vec![1], vec![1])
-    );
+    assert_eq!(described(&mut client, bad[0]), (0, -1, vec![], vec![1], vec![1], vec![1]));
     for index in bad.iter().copied() {
-        assert_eq!(
-            codes(&mut client, index),
-            [KAFKA_STORAGE_ERROR; 6],
-            "orders-{index}"
-        );
+        assert_eq!(codes(&mut client, index), [KAFKA_STORAGE_ERROR; 6], "orders-{index}");
     }
     // Clients know KAFKA_STORAGE_ERROR from Fetch v6 on.
     let old = client.call(5, &fetch_request("orders", bad[0], 0));
@@ -175,10 +166,7 @@ fn a_directory_that_fails_takes_its_partitions_with_it_and_no_others() {
     assert_eq!(elected(&mut client, 1, &[bad[0], good[0]]), [83, 84]);
 
     let dirs = directories(&mut client);
-    assert_eq!(
-        dirs.iter().map(|dir| dir.1).collect::<Vec<_>>(),
-        [0, KAFKA_STORAGE_ERROR]
-    );
+    assert_eq!(dirs.iter().map(|dir| dir.1).collect::<Vec<_>>(), [0, KAFKA_STORAGE_ERROR]);
     assert_eq!(dirs[1].2, []);
     assert_eq!(moved(&mut client, &dirs[0].0, bad[0]), KAFKA_STORAGE_ERROR);
     assert_eq!(moved(&mut client, FAULTY, good[0]), KAFKA_STORAGE_ERROR);
@@ -191,10 +179,7 @@ fn a_directory_that_fails_takes_its_partitions_with_it_and_no_others() {
         "kafka_server_replicamanager_offlinereplicacount 2",
         "kafka_controller_kafkacontroller_offlinepartitionscount 2",
     ] {
-        assert!(
-            scraped.lines().any(|found| found == line),
-            "{line} in\n{scraped}"
-        );
+        assert!(scraped.lines().any(|found| found == line), "{line} in\n{scraped}");
     }
 
     // What is new goes where there is room.
@@ -234,11 +219,7 @@ fn what_is_in_a_directory_that_cannot_be_opened_is_waited_for() {
     for index in 0..2 {
         let is_bad = bad.contains(&index);
         let partition = &leaders(&mut client, "orders")[&index];
-        let expected = if is_bad {
-            (LEADER_NOT_AVAILABLE, -1)
-        } else {
-            (0, 1)
-        };
+        let expected = if is_bad { (LEADER_NOT_AVAILABLE, -1) } else { (0, 1) };
         assert_eq!((partition.error_code, partition.leader_id.0), expected);
         let expected = if is_bad { KAFKA_STORAGE_ERROR } else { 0 };
         assert_eq!(produce(&mut client, index, "meanwhile"), expected);
@@ -273,10 +254,7 @@ fn a_log_that_has_moved_to_a_failed_directory_unreported_is_not_begun_again() {
     std::fs::write(&second, "").expect("a file in place of the directory");
 
     let mut broker = start();
-    assert_eq!(
-        produce(&mut broker.client(), index, "meanwhile"),
-        KAFKA_STORAGE_ERROR
-    );
+    assert_eq!(produce(&mut broker.client(), index, "meanwhile"), KAFKA_STORAGE_ERROR);
     broker.stop();
     std::fs::remove_file(&second).expect("it is there");
     std::fs::rename(&away, &second).expect("it moves");
@@ -300,9 +278,7 @@ fn a_directory_that_cannot_be_read_may_be_the_first_one_listed() {
     let broker = machine.restart(broker, &properties);
     let mut client = broker.client();
     assert_eq!(produce(&mut client, 0, "two"), 0);
-    let offline = directories(&mut client)
-        .into_iter()
-        .filter(|dir| dir.1 == KAFKA_STORAGE_ERROR);
+    let offline = directories(&mut client).into_iter().filter(|dir| dir.1 == KAFKA_STORAGE_ERROR);
     assert_eq!(offline.count(), 1);
 }
 
@@ -387,9 +363,7 @@ fn replicas_move_no_faster_than_they_may() {
     };
     let begun = Instant::now();
     assert_eq!(moved(&mut client, to, 0), 0);
-    until("it has moved", || {
-        in_directory(&mut client, from).is_empty()
-    });
+    until("it has moved", || in_directory(&mut client, from).is_empty());
     assert!(Duration::from_secs(COUNT as u64 - 1) <= begun.elapsed());
 }
 
@@ -397,15 +371,12 @@ fn replicas_move_no_faster_than_they_may() {
 fn the_console_of_another_node_tells_why_a_node_has_stopped_and_keeps_its_events() {
     let first = TestBroker::start_with_controller(&[CONSOLE]);
     let (machine, own) = (Machine::new(3), first.properties_of_second());
-    let mut second = machine.start(&Vec::from_iter(
-        own.iter().map(|(key, value)| (*key, &**value)),
-    ));
+    let mut second =
+        machine.start(&Vec::from_iter(own.iter().map(|(key, value)| (*key, &**value))));
     let mut client = first.client();
     client.create_topic_replicated("photos", &[2], &[("max.message.bytes", "70")]);
     crate::common::wait::until(|| {
-        let response = second
-            .client()
-            .produce("photos", 0, batch(&["a record that is too large"]));
+        let response = second.client().produce("photos", 0, batch(&["a record that is too large"]));
         response.responses[0].partition_responses[0].error_code == ErrorCode::MessageTooLarge.code()
     });
     machine.first_is_broken.store(true, Ordering::Release);
@@ -442,10 +413,7 @@ fn without_the_metadata_the_broker_cannot_go_on() {
         format!("metadata: log directory {} is offline", first.display()),
     ];
     let is_reason = |text: &str| reasons.iter().any(|it| text.contains(it));
-    assert!(
-        matches!(&why, Failure::Directory(text) if is_reason(text)),
-        "{why:?}"
-    );
+    assert!(matches!(&why, Failure::Directory(text) if is_reason(text)), "{why:?}");
     drop(client);
 
     // And with none at all.
@@ -493,10 +461,7 @@ fn what_was_acknowledged_as_flushed_is_there_after_the_power_was_lost() {
         // Whoever was told of a failure does not know whether it was written: one more may be there.
         let found = records(&mut client, index);
         assert_eq!(found[..acknowledged.len()], acknowledged, "seed {seed}");
-        assert!(
-            found.len() <= acknowledged.len() + 1,
-            "seed {seed}: {found:?}"
-        );
+        assert!(found.len() <= acknowledged.len() + 1, "seed {seed}: {found:?}");
         assert_eq!(produce(&mut client, index, "after"), 0);
         assert_eq!(records(&mut client, index).len(), found.len() + 1);
     }
@@ -518,10 +483,7 @@ fn a_replica_on_its_way_survives_kills() {
             client.create_topic("orders", 1);
         }
         let found = everything(&mut client);
-        assert!(
-            found.is_sorted_by(|a, b| a < b),
-            "round {round}: once each, and in order"
-        );
+        assert!(found.is_sorted_by(|a, b| a < b), "round {round}: once each, and in order");
         let found: BTreeSet<usize> = found.into_iter().collect();
         let lost = acknowledged.iter().find(|value| !found.contains(value));
         assert_eq!(lost, None, "round {round}");
@@ -589,10 +551,8 @@ fn a_partition_in_two_directories_goes_on_in_one() {
         assert_eq!(records(&mut client, index), ["before", "after"]);
         // Either will do: the controller may not have been told where it was before the first kill.
         let places = [0, 1].map(|at: usize| Path::new(&dirs[at]).join(format!("orders-{index}")));
-        let [home] = [0, 1]
-            .into_iter()
-            .filter(|at: &usize| places[*at].is_dir())
-            .collect::<Vec<_>>()[..]
+        let [home] =
+            [0, 1].into_iter().filter(|at: &usize| places[*at].is_dir()).collect::<Vec<_>>()[..]
         else {
             panic!("it is not in one of {places:?}");
         };
@@ -686,17 +646,14 @@ fn a_crowd_of_connections_takes_no_directory_with_it() {
     let process = Process::start_limited("ulimit -Sn 100; ulimit -Hn 320", &dirs, address);
     let limits = std::fs::read_to_string(format!("/proc/{}/limits", process.0.id()));
     let limits = limits.expect("its limits");
-    let open_files = limits
-        .lines()
-        .find(|line| line.starts_with("Max open files"));
+    let open_files = limits.lines().find(|line| line.starts_with("Max open files"));
     let soft = open_files.and_then(|line| line.split_whitespace().nth(3));
     assert_eq!(soft, Some("320"));
 
     let mut client = Client::connect(address);
     client.create_topic("orders", 90);
-    let crowd: Vec<TcpStream> = (0..400)
-        .map(|_| TcpStream::connect(address).expect("the system accepts for it"))
-        .collect();
+    let crowd: Vec<TcpStream> =
+        (0..400).map(|_| TcpStream::connect(address).expect("the system accepts for it")).collect();
     // More logs than there may be open files.
     for index in (0..90).chain(0..90) {
         assert_eq!(produce(&mut client, index, "in a crowd"), 0);
@@ -722,10 +679,7 @@ fn without_the_journal_of_the_controller_the_broker_cannot_go_on() {
     client.create_topic("orders", 1);
     assert_eq!(produce(&mut client, 0, "before"), 0);
     let replicas: Vec<String> = (0..1000).map(|index| format!("{index}:1")).collect();
-    let config = [(
-        "leader.replication.throttled.replicas",
-        &*replicas.join(","),
-    )];
+    let config = [("leader.replication.throttled.replicas", &*replicas.join(","))];
     let created = (0..100).take_while(|at| {
         let request = Client::new_topic(&format!("topic-{at}"), 1, &config);
         let answer: io::Result<CreateTopicsResponse> = client.try_call(7, &request);
@@ -733,9 +687,7 @@ fn without_the_journal_of_the_controller_the_broker_cannot_go_on() {
     });
     let created = created.count();
     assert!((1..100).contains(&created), "{created}");
-    until("it has ended", || {
-        process.0.try_wait().is_ok_and(|it| it.is_some())
-    });
+    until("it has ended", || process.0.try_wait().is_ok_and(|it| it.is_some()));
     let said = std::fs::read_to_string(said).expect("what it said");
     let why = said
         .lines()
@@ -817,9 +769,7 @@ fn everything(client: &mut Client) -> Vec<usize> {
     let mut found = Vec::new();
     loop {
         let offset = i64::try_from(found.len()).expect("not so many");
-        let request = fetch_request("orders", 0, offset)
-            .with_min_bytes(0)
-            .with_max_wait_ms(0);
+        let request = fetch_request("orders", 0, offset).with_min_bytes(0).with_max_wait_ms(0);
         let response = client.call(12, &request);
         let partition = &response.responses[0].partitions[0];
         assert_eq!(partition.error_code, 0);
@@ -871,11 +821,7 @@ fn directories(client: &mut Client) -> Vec<LogDir> {
             let indexes = topic.partitions.iter().map(|one| one.partition_index);
             indexes.map(move |index| (name.clone(), index))
         });
-        (
-            dir.log_dir.to_string(),
-            dir.error_code,
-            partitions.collect(),
-        )
+        (dir.log_dir.to_string(), dir.error_code, partitions.collect())
     });
     dirs.collect()
 }
@@ -894,9 +840,7 @@ fn leaders(
     let request = MetadataRequest::default().with_topics(Some(vec![asked]));
     let topic = client.call(12, &request).topics.remove(0);
     let partitions = topic.partitions.into_iter();
-    partitions
-        .map(|partition| (partition.partition_index, partition))
-        .collect()
+    partitions.map(|partition| (partition.partition_index, partition)).collect()
 }
 
 /// Error code, leader, in-sync, eligible, last known eligible and offline replicas.
@@ -909,10 +853,7 @@ fn described(client: &mut Client, index: i32) -> Described {
         .with_topics(vec![asked])
         .with_response_partition_limit(100);
     let topic = client.call(0, &request).topics.remove(0);
-    let found = topic
-        .partitions
-        .iter()
-        .find(|one| one.partition_index == index);
+    let found = topic.partitions.iter().find(|one| one.partition_index == index);
     let found = found.expect("a partition");
     let ids = |ids: &[kafka_protocol::messages::BrokerId]| ids.iter().map(|id| id.0).collect();
     let optional = |found: &Option<Vec<_>>| found.as_deref().map(ids).unwrap_or_default();
@@ -930,31 +871,21 @@ fn described(client: &mut Client, index: i32) -> Described {
 fn codes(client: &mut Client, index: i32) -> [i16; 6] {
     let produced = produce(client, index, "more");
     let fetched = client.fetch("orders", index, 0);
-    let partition = ListOffsetsPartition::default()
-        .with_partition_index(index)
-        .with_timestamp(-1);
+    let partition = ListOffsetsPartition::default().with_partition_index(index).with_timestamp(-1);
     let topic = ListOffsetsTopic::default()
         .with_name(topic_name("orders"))
         .with_partitions(vec![partition]);
     let listed = client.call(7, &ListOffsetsRequest::default().with_topics(vec![topic]));
     let (deleted, _) = deleted(client, index..index + 1, 0)[0];
-    let partition = OffsetForLeaderPartition::default()
-        .with_partition(index)
-        .with_current_leader_epoch(-1);
+    let partition =
+        OffsetForLeaderPartition::default().with_partition(index).with_current_leader_epoch(-1);
     let topic = OffsetForLeaderTopic::default()
         .with_topic(topic_name("orders"))
         .with_partitions(vec![partition]);
-    let ended = client.call(
-        4,
-        &OffsetForLeaderEpochRequest::default().with_topics(vec![topic]),
-    );
-    let topic = TopicRequest::default()
-        .with_name(topic_name("orders"))
-        .with_partition_indexes(vec![index]);
-    let producers = client.call(
-        0,
-        &DescribeProducersRequest::default().with_topics(vec![topic]),
-    );
+    let ended = client.call(4, &OffsetForLeaderEpochRequest::default().with_topics(vec![topic]));
+    let topic =
+        TopicRequest::default().with_name(topic_name("orders")).with_partition_indexes(vec![index]);
+    let producers = client.call(0, &DescribeProducersRequest::default().with_topics(vec![topic]));
     [
         produced,
         fetched.responses[0].partitions[0].error_code,
@@ -968,9 +899,7 @@ fn codes(client: &mut Client, index: i32) -> [i16; 6] {
 /// Error code and low watermark of each partition after its records before `offset` were deleted.
 fn deleted(client: &mut Client, indexes: std::ops::Range<i32>, offset: i64) -> Vec<(i16, i64)> {
     let partitions = indexes.map(|index| {
-        DeleteRecordsPartition::default()
-            .with_partition_index(index)
-            .with_offset(offset)
+        DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset)
     });
     let topic = DeleteRecordsTopic::default()
         .with_name(topic_name("orders"))
@@ -978,9 +907,7 @@ fn deleted(client: &mut Client, indexes: std::ops::Range<i32>, offset: i64) -> V
     let request = DeleteRecordsRequest::default().with_topics(vec![topic]);
     let topic = client.call(2, &request).topics.remove(0);
     let results = topic.partitions.iter();
-    results
-        .map(|one| (one.error_code, one.low_watermark))
-        .collect()
+    results.map(|one| (one.error_code, one.low_watermark)).collect()
 }
 
 fn elected(client: &mut Client, election: i8, indexes: &[i32]) -> Vec<i16> {
@@ -1000,9 +927,8 @@ fn moved(client: &mut Client, path: &str, index: i32) -> i16 {
     let topic = AlterReplicaLogDirTopic::default()
         .with_name(topic_name("orders"))
         .with_partitions(vec![index]);
-    let dir = AlterReplicaLogDir::default()
-        .with_path(path.to_owned().into())
-        .with_topics(vec![topic]);
+    let dir =
+        AlterReplicaLogDir::default().with_path(path.to_owned().into()).with_topics(vec![topic]);
     let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
     client.call(2, &request).results[0].partitions[0].error_code
 }

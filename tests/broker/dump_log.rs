@@ -16,10 +16,8 @@ fn every_kind_of_file_is_shown_as_by_kafkas_tool() {
     let mut count = 0;
     for command in commands {
         let (flags, printed) = command.split_once('\n').expect("a line");
-        let (printed, said): (Vec<&str>, Vec<&str>) = printed
-            .trim_end()
-            .lines()
-            .partition(|line| !line.starts_with("2> "));
+        let (printed, said): (Vec<&str>, Vec<&str>) =
+            printed.trim_end().lines().partition(|line| !line.starts_with("2> "));
         let (code, out, err) = dump_log(flags);
         assert_eq!(lines(&out), printed, "$ {flags}\n{err}");
         let said: Vec<&str> = said.iter().map(|line| &line[3..]).collect();
@@ -40,39 +38,20 @@ fn what_cannot_be_read_is_said_in_one_line() {
         path.display().to_string()
     };
     let zeros = write("00000000000000000000.log", &[0; 100]);
-    let old = write(
-        "00000000000000000007.log",
-        &[&[0; 11][..], &[20], &[0; 30]].concat(),
-    );
+    let old = write("00000000000000000007.log", &[&[0; 11][..], &[20], &[0; 30]].concat());
     let snapshot = write("00000000000000000001.snapshot", &[0, 9, 0, 0]);
     let index = write("00000000000000000007.index", &[0, 0, 0, 1, 0, 0, 1, 0, 0]);
     for (flags, want, code) in [
-        (
-            format!("--files nowhere/{}", &log[7..]),
-            "No such file or directory",
-            1,
-        ),
+        (format!("--files nowhere/{}", &log[7..]), "No such file or directory", 1),
         (String::new(), "Missing required argument \"[files]\"", 1),
         (
             format!("--files {zeros}"),
             "Found record size 0 smaller than minimum record overhead (14)",
             1,
         ),
-        (
-            format!("--files {old}"),
-            "a message of format 0, which is not supported",
-            1,
-        ),
-        (
-            format!("--files {snapshot}"),
-            "the snapshot's version is unknown",
-            0,
-        ),
-        (
-            format!("--files {index}"),
-            "There is no whole batch at position 256",
-            1,
-        ),
+        (format!("--files {old}"), "a message of format 0, which is not supported", 1),
+        (format!("--files {snapshot}"), "the snapshot's version is unknown", 0),
+        (format!("--files {index}"), "There is no whole batch at position 256", 1),
         (
             format!("--index-sanity-check --files {index}"),
             "found 9 bytes which is neither positive nor a multiple of 8",
@@ -83,11 +62,7 @@ fn what_cannot_be_read_is_said_in_one_line() {
             "at offset 1 using the specified decoder (message had a missing key)",
             1,
         ),
-        (
-            "--files codecs/notes.log".to_owned(),
-            "is not named after an offset",
-            1,
-        ),
+        ("--files codecs/notes.log".to_owned(), "is not named after an offset", 1),
     ] {
         let (exit, _, err) = dump_log(&flags);
         assert!(err.contains(want), "$ {flags}: {err}");

@@ -66,17 +66,13 @@ fn a_leader_that_is_cut_off_stops_acknowledging_and_keeps_what_it_has_taken() {
     let mut client = nodes.client(1);
     (2..=3).for_each(|id| nodes.signal(id, SIGSTOP));
     let timed_out = ErrorCode::RequestTimedOut.code();
-    nodes.until("acks=1 waits for replicas", 1, |client| {
-        produce(client, 1) == timed_out
-    });
+    nodes.until("acks=1 waits for replicas", 1, |client| produce(client, 1) == timed_out);
     // The followers' waiting fetches have had their responses, so no other node gets this record.
     assert_eq!(produce(&mut client, 1), timed_out);
 
     nodes.signal(1, SIGSTOP);
     (2..=3).for_each(|id| nodes.signal(id, SIGCONT));
-    nodes.until("another broker leads", 2, |client| {
-        leader(client, "t").is_some_and(|it| it != 1)
-    });
+    nodes.until("another broker leads", 2, |client| leader(client, "t").is_some_and(|it| it != 1));
     nodes.signal(1, SIGCONT);
     nodes.until_told(&[1], "has taken with acks=1: they are cut off, and kept");
     let files = fs::read_dir(nodes.home(1).join("data/t-0")).expect("a log");
@@ -111,9 +107,8 @@ fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
     client.create_topic("unsynced", 1);
     let mut request = produce_request("synced", 0, batch(&["v"]));
     let first = request.topic_data[0].partition_data.remove(0);
-    request.topic_data[0].partition_data = (0..PARTITIONS)
-        .map(|index| first.clone().with_index(index))
-        .collect();
+    request.topic_data[0].partition_data =
+        (0..PARTITIONS).map(|index| first.clone().with_index(index)).collect();
     let end = |client: &mut Client, topic, index| {
         client.fetch(topic, index, 0).responses[0].partitions[0].high_watermark
     };
@@ -123,12 +118,7 @@ fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
     for count in [20, 300, 700] {
         for _ in 0..count {
             let response = client.call(9, &request);
-            assert!(
-                response.responses[0]
-                    .partition_responses
-                    .iter()
-                    .all(|it| it.error_code == 0)
-            );
+            assert!(response.responses[0].partition_responses.iter().all(|it| it.error_code == 0));
         }
         acknowledged += count;
         client.produce("unsynced", 0, batch(&["v"]));
@@ -141,11 +131,7 @@ fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
         client = nodes.client(1);
         assert!(end(&mut client, "unsynced", 0) < written);
         for index in 0..PARTITIONS {
-            assert_eq!(
-                end(&mut client, "synced", index),
-                acknowledged,
-                "partition {index}"
-            );
+            assert_eq!(end(&mut client, "synced", index), acknowledged, "partition {index}");
         }
     }
 }
@@ -154,21 +140,15 @@ fn a_real_power_cut_loses_no_synced_record_of_many_partitions() {
 fn written(configs: &[(&str, &str)]) -> Nodes {
     let mut nodes = Nodes::new();
     nodes.start_all();
-    nodes.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    nodes.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     nodes.until("all voters have caught up", 1, have_voters_caught_up);
-    nodes
-        .client(1)
-        .create_topic_replicated("t", &[1, 2, 3], configs);
+    nodes.client(1).create_topic_replicated("t", &[1, 2, 3], configs);
     let mut producer = Producer::new(&nodes.bootstrap(), "t");
     (0..RECORDS).for_each(|_| producer.write());
     // Each broker has applied the first topic to the end when it knows a second one.
     nodes.client(1).create_topic_replicated("later", &[1], &[]);
     for id in nodes.ids() {
-        nodes.until("it knows the topic", id, |client| {
-            leader(client, "later").is_some()
-        });
+        nodes.until("it knows the topic", id, |client| leader(client, "later").is_some());
     }
     nodes
 }
@@ -183,9 +163,7 @@ fn witnessed() -> Nodes {
         nodes.until_told(&[id], "is a witness of broker 1");
     }
     nodes.until("all voters have caught up", 1, have_voters_caught_up);
-    nodes
-        .client(1)
-        .create_topic_replicated("t", &[1, 2, 3], &[MIN_ISR]);
+    nodes.client(1).create_topic_replicated("t", &[1, 2, 3], &[MIN_ISR]);
     Producer::new(&nodes.bootstrap(), "t").write();
     nodes
 }

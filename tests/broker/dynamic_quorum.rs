@@ -18,11 +18,8 @@ use crate::common::{
 const CLUSTER_ID: &str = "4L6g3nShT-eMCtK--X86sw";
 
 /// Of nodes 1 to 3. An id may look like an option.
-const DIRECTORIES: [&str; 3] = [
-    "JEXY6aqzQY-32P5TStzaFg",
-    "-vDxzVmcRsaTz33bUuRU6A",
-    "07R5amHmR32VDA6jHkGbTA",
-];
+const DIRECTORIES: [&str; 3] =
+    ["JEXY6aqzQY-32P5TStzaFg", "-vDxzVmcRsaTz33bUuRU6A", "07R5amHmR32VDA6jHkGbTA"];
 
 const AUTO_JOIN: &str = "controller.quorum.auto.join.enable=true";
 
@@ -37,10 +34,8 @@ fn a_decommission_removes_the_vote_of_a_dead_voter_and_then_its_registration() {
     cluster.until_serving(&[1, 2, 3]);
     cluster.until_voters(1, &[1, 2, 3]);
     cluster.nodes.kill(3);
-    let command = format!(
-        "cluster decommission --id 3 --wait -b {}",
-        cluster.nodes.addresses(1)[0]
-    );
+    let command =
+        format!("cluster decommission --id 3 --wait -b {}", cluster.nodes.addresses(1)[0]);
     let printed = tool(&command).expect("it is empty");
     assert!(printed.contains("Node 3 is no longer a voter"), "{printed}");
     cluster.until_voters(1, &[1, 2]);
@@ -88,18 +83,12 @@ fn a_standalone_controller_grows_to_three_under_load_and_is_lost() {
     cluster.nodes.until("all are in sync", 2, are_in_sync);
     cluster.nodes.kill(1);
     cluster.nodes.create("without-the-first", 2);
-    let removed = cluster
-        .remove(2, 1, " --unregister")
-        .expect("it is removed");
-    assert!(
-        removed.ends_with("Unregistered KRaft controller 1\n"),
-        "{removed}"
-    );
+    let removed = cluster.remove(2, 1, " --unregister").expect("it is removed");
+    assert!(removed.ends_with("Unregistered KRaft controller 1\n"), "{removed}");
     cluster.until_voters(2, &[2, 3]);
     drop(running);
-    let written: Vec<String> = (0..load.join().expect("no write fails"))
-        .map(|it| it.to_string())
-        .collect();
+    let written: Vec<String> =
+        (0..load.join().expect("no write fails")).map(|it| it.to_string()).collect();
     let mut reader = Reader::new(&bootstrap, "t");
     reader.read_all(written.len());
     assert_eq!(reader.read, written);
@@ -131,26 +120,15 @@ fn initial_controllers_shrink_to_one_but_never_below_a_living_majority() {
     let active = cluster.nodes.active();
     let (second, third) = (active % 3 + 1, (active + 1) % 3 + 1);
     let wrong = format!("remove-controller -i {second} -d {CLUSTER_ID}");
-    refused(
-        cluster.quorum_tool(active, &wrong),
-        "lists the voters with their directory ids",
-    );
+    refused(cluster.quorum_tool(active, &wrong), "lists the voters with their directory ids");
     cluster.nodes.kill(third);
-    cluster
-        .nodes
-        .until("the killed node is missed", active, |it| {
-            !brokers(it).contains(&third)
-        });
+    cluster.nodes.until("the killed node is missed", active, |it| !brokers(it).contains(&third));
     refused(cluster.remove(active, second, ""), "majority");
     cluster.start(third);
     cluster.until_serving(&[1, 2, 3]);
 
-    cluster
-        .remove(second, active, "")
-        .expect("the active one is removed");
-    cluster
-        .remove(second, third, "")
-        .expect("another is removed");
+    cluster.remove(second, active, "").expect("the active one is removed");
+    cluster.remove(second, third, "").expect("another is removed");
     refused(cluster.remove(second, second, ""), "it is the last voter");
     cluster.until_voters(second, &[second]);
     // A controller that was removed goes on as a broker.
@@ -176,10 +154,7 @@ fn a_static_quorum_is_upgraded_and_a_new_disk_is_a_new_voter() {
     refused(cluster.remove(1, 3, ""), "--feature kraft.version=1");
     let features = format!("features -b {}", cluster.nodes.addresses(1)[0]);
     let upgraded = tool(&format!("{features} upgrade --feature kraft.version=1"));
-    assert_eq!(
-        upgraded.as_deref(),
-        Ok("kraft.version was upgraded to 1.\n")
-    );
+    assert_eq!(upgraded.as_deref(), Ok("kraft.version was upgraded to 1.\n"));
     cluster.until_voters(1, &[1, 2, 3]);
     assert_eq!(cluster.kraft_version(), "1");
     tool(&format!("{features} downgrade --feature kraft.version=0")).expect_err("it stays");
@@ -217,10 +192,7 @@ fn controllers_join_by_themselves_without_formatting_and_with_a_new_disk() {
 
 #[test]
 fn containers_of_initial_controllers_need_no_formatting() {
-    for variable in [
-        "KAFKA_SORDINI_INITIAL_CONTROLLERS",
-        "KAFKA_INITIAL_CONTROLLERS",
-    ] {
+    for variable in ["KAFKA_SORDINI_INITIAL_CONTROLLERS", "KAFKA_INITIAL_CONTROLLERS"] {
         let mut cluster = Cluster::new();
         cluster.nodes.environment = vec![(variable, cluster.initial_controllers().leak())];
         for id in 1..=4 {
@@ -328,21 +300,9 @@ fn a_refused_format_changes_no_file() {
     let initial = format!("-I {}", cluster.initial_controllers());
     let twice = format!("{initial},1@h:1:{CLUSTER_ID}");
     for (setting, flags, why) in [
-        (
-            &voters,
-            &*initial,
-            "You cannot specify controller.quorum.voters",
-        ),
-        (
-            &voters,
-            "-f kraft.version=1",
-            "Cannot set kraft.version to 1",
-        ),
-        (
-            &servers,
-            &format!("{initial} -f kraft.version=0"),
-            "Cannot set kraft.version to 0",
-        ),
+        (&voters, &*initial, "You cannot specify controller.quorum.voters"),
+        (&voters, "-f kraft.version=1", "Cannot set kraft.version to 1"),
+        (&servers, &format!("{initial} -f kraft.version=0"), "Cannot set kraft.version to 0"),
         (&servers, "-s -f kraft.version=2", "The levels are 0 and 1"),
         (&servers, &format!("{initial} -s"), "cannot be used with"),
         (&servers, &twice, "Node id 1 was specified more than once"),
@@ -353,10 +313,7 @@ fn a_refused_format_changes_no_file() {
         assert!(!cluster.nodes.home(1).join("data").exists(), "{flags}");
     }
     refused(cluster.add(1), "Unable to read meta.properties");
-    refused(
-        cluster.quorum_tool(1, "add-controller"),
-        "You must supply the configuration file",
-    );
+    refused(cluster.quorum_tool(1, "add-controller"), "You must supply the configuration file");
 }
 
 /// Nodes with both roles. Each has a `server.properties`, which its process and the tools share.
@@ -366,9 +323,7 @@ struct Cluster {
 
 impl Cluster {
     fn new() -> Self {
-        Self {
-            nodes: Nodes::new(),
-        }
+        Self { nodes: Nodes::new() }
     }
 
     fn servers(&self) -> String {
@@ -399,10 +354,7 @@ impl Cluster {
     }
 
     fn config_flag(&self, id: i32) -> String {
-        format!(
-            "-c {}",
-            self.nodes.home(id).join("server.properties").display()
-        )
+        format!("-c {}", self.nodes.home(id).join("server.properties").display())
     }
 
     fn format(&self, id: i32, flags: &str) -> Result<String, String> {
@@ -433,21 +385,13 @@ impl Cluster {
 
     fn remove(&self, at: i32, id: i32, flags: &str) -> Result<String, String> {
         let directory = self.directory(id);
-        self.quorum_tool(
-            at,
-            &format!("remove-controller -i {id} -d {directory}{flags}"),
-        )
+        self.quorum_tool(at, &format!("remove-controller -i {id} -d {directory}{flags}"))
     }
 
     fn kraft_version(&self) -> String {
-        let described = tool(&format!(
-            "features -b {} describe",
-            self.nodes.addresses(1)[0]
-        ));
+        let described = tool(&format!("features -b {} describe", self.nodes.addresses(1)[0]));
         let described = described.expect("it is described");
-        let mut words = described
-            .split_whitespace()
-            .skip_while(|it| *it != "kraft.version");
+        let mut words = described.split_whitespace().skip_while(|it| *it != "kraft.version");
         words.find(|it| *it == "FinalizedVersionLevel:");
         words.next().expect(&described).to_owned()
     }
@@ -455,8 +399,7 @@ impl Cluster {
     #[track_caller]
     fn until_serving(&self, ids: &[i32]) {
         for id in ids {
-            self.nodes
-                .until("the brokers serve", *id, |it| brokers(it) == ids);
+            self.nodes.until("the brokers serve", *id, |it| brokers(it) == ids);
         }
     }
 
@@ -491,11 +434,7 @@ impl Cluster {
 /// The tool's standard output, or all that it prints if it fails.
 fn tool(command: &str) -> Result<String, String> {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_sordini"));
-    let ended = tool
-        .env_clear()
-        .args(command.split(' '))
-        .output()
-        .expect("it runs");
+    let ended = tool.env_clear().args(command.split(' ')).output().expect("it runs");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
     match ended.status.success() {
         true => Ok(text(ended.stdout)),

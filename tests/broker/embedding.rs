@@ -20,10 +20,7 @@ async fn two_brokers_share_a_runtime_and_each_advertises_its_own_port() {
         let mut client = Client::connect(address);
         client.create_topic("orders", 1);
         let metadata = client.call(12, &MetadataRequest::default());
-        let advertised = metadata
-            .brokers
-            .iter()
-            .map(|it| format!("{}:{}", it.host, it.port));
+        let advertised = metadata.brokers.iter().map(|it| format!("{}:{}", it.host, it.port));
         assert_eq!(advertised.collect::<Vec<_>>(), [address.to_string()]);
         broker.stop().await;
     }

@@ -17,13 +17,9 @@ const RECORDS_BETWEEN_KILLS: i32 = 100;
 fn a_producer_goes_on_whichever_node_is_killed() {
     let mut nodes = Nodes::new();
     nodes.start_all();
-    nodes.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    nodes.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let configs = [("min.insync.replicas", "2")];
-    nodes
-        .client(1)
-        .create_topic_replicated("t", &[1, 2, 3], &configs);
+    nodes.client(1).create_topic_replicated("t", &[1, 2, 3], &configs);
 
     let mut producer = Producer::new(&nodes.bootstrap(), "t");
     for round in 0..4 {
@@ -57,17 +53,11 @@ fn a_producer_goes_on_whichever_node_is_killed() {
 fn the_first_metadata_after_the_end_of_a_leader_names_the_next_one() {
     let mut nodes = Nodes::new();
     nodes.start_all();
-    nodes.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
-    nodes
-        .client(1)
-        .create_topic_replicated("t", &[1, 2, 3], &[]);
+    nodes.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
+    nodes.client(1).create_topic_replicated("t", &[1, 2, 3], &[]);
     // A new partition is called in sync before its followers have connected. With a record they have.
     Producer::new(&nodes.bootstrap(), "t").write();
-    nodes.until("node 2 knows the leader", 2, |client| {
-        leader(client, "t") == Some(1)
-    });
+    nodes.until("node 2 knows the leader", 2, |client| leader(client, "t") == Some(1));
     let mut client = nodes.client(2);
     assert_eq!(leader(&mut client, "t"), Some(1));
     nodes.kill(1);
@@ -89,11 +79,8 @@ fn metadata_lists_the_fenced_brokers_if_there_are_no_others() {
     nodes.client(BROKER).create_topic("t", 1);
     let active = quorum(&mut nodes.client(BROKER)).leader_id.0;
     let mut controller = nodes.connect(active, nodes.addresses(active)[1]);
-    let mut shut_down = |epoch| {
-        heartbeat(&mut controller, BROKER, epoch, 1000, |it| {
-            it.with_want_shut_down(true)
-        })
-    };
+    let mut shut_down =
+        |epoch| heartbeat(&mut controller, BROKER, epoch, 1000, |it| it.with_want_shut_down(true));
     let epoch = (0..1000).find(|epoch| shut_down(*epoch).error_code == 0);
     nodes.until("the broker knows that it is fenced", BROKER, |client| {
         // The broker applies the start of its shutdown first, or it would take the fence for that of a crash.
@@ -102,10 +89,7 @@ fn metadata_lists_the_fenced_brokers_if_there_are_no_others() {
             && brokers(client).is_empty()
     });
     let metadata = nodes.client(BROKER).call(12, &MetadataRequest::default());
-    assert_eq!(
-        Vec::from_iter(metadata.brokers.iter().map(|it| it.node_id.0)),
-        [BROKER]
-    );
+    assert_eq!(Vec::from_iter(metadata.brokers.iter().map(|it| it.node_id.0)), [BROKER]);
 }
 
 /// As in Docker, where PLAINTEXT is advertised with a port of the host. The controllers' files name no inter-broker listener.
@@ -130,11 +114,7 @@ fn only_an_address_that_has_accepted_shows_the_end_of_a_broker() {
     );
     let mut client = nodes.client(BROKER);
     client.create_topic("first", 1);
-    nodes.until(
-        "every controller has the metadata",
-        BROKER,
-        have_voters_caught_up,
-    );
+    nodes.until("every controller has the metadata", BROKER, have_voters_caught_up);
     nodes.kill(quorum(&mut client).leader_id.0);
     client.create_topic("second", 1);
     let active = quorum(&mut client).leader_id.0;
@@ -150,9 +130,7 @@ fn a_node_that_stays_down_after_all_were_killed_is_fenced_at_once() {
     let mut nodes = Nodes::new();
     nodes.start_all();
     for id in nodes.ids() {
-        nodes.until("three brokers serve", id, |client| {
-            brokers(client) == [1, 2, 3]
-        });
+        nodes.until("three brokers serve", id, |client| brokers(client) == [1, 2, 3]);
     }
     nodes.ids().for_each(|id| nodes.kill(id));
     nodes.start(1);

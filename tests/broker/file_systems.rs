@@ -48,10 +48,7 @@ fn space_that_xfs_has_preallocated_counts_as_free() {
             code => panic!("{code}"),
         }
     }
-    assert!(
-        (room - written).abs_diff(reserve) < reserve / 2,
-        "{written} of {room} bytes"
-    );
+    assert!((room - written).abs_diff(reserve) < reserve / 2, "{written} of {room} bytes");
 }
 
 #[test]
@@ -74,10 +71,7 @@ fn space_that_xfs_has_taken_back_is_counted_once() {
     for file_system in accounts.iter().flat_map(Spaces::file_systems) {
         file_system.measure().unwrap();
         let measured = file_system.space().unwrap().usable;
-        assert!(
-            measured.abs_diff(usable) < 2 << 20,
-            "{measured} of {usable} bytes"
-        );
+        assert!(measured.abs_diff(usable) < 2 << 20, "{measured} of {usable} bytes");
     }
 }
 
@@ -94,26 +88,16 @@ fn a_clean_stop_on_fuse_survives_a_power_cut() {
     };
     nodes.start_alone(1);
     let mut client = nodes.client(1);
-    client.create_topic_with(
-        "t",
-        PARTITIONS,
-        &[("flush.messages", "1"), ("retention.ms", "-1")],
-    );
+    client.create_topic_with("t", PARTITIONS, &[("flush.messages", "1"), ("retention.ms", "-1")]);
     // A write to one partition would bypass the journal.
     let batch = batch(&[&"v".repeat(1000)]);
     let mut request = produce_request("t", 0, batch.clone());
     let first = request.topic_data[0].partition_data.remove(0);
-    request.topic_data[0].partition_data = (0..PARTITIONS)
-        .map(|index| first.clone().with_index(index))
-        .collect();
+    request.topic_data[0].partition_data =
+        (0..PARTITIONS).map(|index| first.clone().with_index(index)).collect();
     for _ in 0..RECORDS {
         let topic = client.call(9, &request).responses.remove(0);
-        assert!(
-            topic
-                .partition_responses
-                .iter()
-                .all(|it| it.error_code == 0)
-        );
+        assert!(topic.partition_responses.iter().all(|it| it.error_code == 0));
     }
     drop(client);
     nodes.stop(1);

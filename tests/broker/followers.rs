@@ -36,11 +36,7 @@ impl Cluster {
         let minimum = [("min.insync.replicas", min_insync_replicas)];
         let mut client = broker.client();
         client.create_topic_replicated("t", &[1, 2], &minimum);
-        Self {
-            broker,
-            controller,
-            epoch,
-        }
+        Self { broker, controller, epoch }
     }
 
     /// Node 2 asks for what comes after `offset`.
@@ -50,12 +46,10 @@ impl Cluster {
     }
 
     fn follower_fetch(&self, client: &mut Client, offset: i64, max_wait_ms: i32) -> FetchRequest {
-        let state = ReplicaState::default()
-            .with_replica_id(BrokerId(2))
-            .with_replica_epoch(self.epoch);
-        let mut request = fetch_request("t", 0, offset)
-            .with_replica_state(state)
-            .with_max_wait_ms(max_wait_ms);
+        let state =
+            ReplicaState::default().with_replica_id(BrokerId(2)).with_replica_epoch(self.epoch);
+        let mut request =
+            fetch_request("t", 0, offset).with_replica_state(state).with_max_wait_ms(max_wait_ms);
         request.topics[0].topic_id = topic_id(client);
         request
     }
@@ -112,24 +106,15 @@ fn records_are_done_and_visible_when_the_follower_has_them() {
     let waiting = cluster.follower_fetch(&mut follower, 0, 3_600_000);
     follower.send(15, &waiting);
     let mut producer = cluster.broker.client();
-    producer.send(
-        9,
-        &produce_request("t", 0, batch(&["a"])).with_timeout_ms(3_600_000),
-    );
+    producer.send(9, &produce_request("t", 0, batch(&["a"])).with_timeout_ms(3_600_000));
     let found = fetched(follower.receive::<FetchRequest>(15));
     assert_eq!(found.high_watermark, 0);
-    assert_eq!(
-        values(found.records.expect("records")),
-        [(0, "a".to_owned())]
-    );
+    assert_eq!(values(found.records.expect("records")), [(0, "a".to_owned())]);
 
     let mut consumer = cluster.broker.client();
     let look = fetch_request("t", 0, 0).with_max_wait_ms(0);
     let seen = fetched(consumer.call(12, &look));
-    assert_eq!(
-        (seen.high_watermark, seen.records),
-        (0, Some(Default::default()))
-    );
+    assert_eq!((seen.high_watermark, seen.records), (0, Some(Default::default())));
 
     assert_eq!(cluster.follow(&mut follower, 1, 0).high_watermark, 1);
     assert_eq!(produced(&mut producer), 0);
@@ -146,11 +131,7 @@ fn a_follower_that_lags_leaves_the_in_sync_set_and_returns() {
     client.send(9, &leader_only);
     assert_eq!(produced(&mut client), 0);
     cluster.until_in_sync(&[1]);
-    let metric = |name| {
-        cluster
-            .broker
-            .metric(&format!("kafka_server_replicamanager_{name}"))
-    };
+    let metric = |name| cluster.broker.metric(&format!("kafka_server_replicamanager_{name}"));
     // Clients may hear of the change before the leader has its answer, and counts it.
     while metric("isrshrinks_total") != 1.0 {}
     assert_eq!(metric("underreplicatedpartitions"), 1.0);
@@ -223,10 +204,7 @@ fn a_replica_that_is_being_added_is_not_missing() {
         .with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
     let answer = client.call(1, &request);
-    assert_eq!(
-        answer.responses[0].partitions[0].error_code, 0,
-        "{answer:?}"
-    );
+    assert_eq!(answer.responses[0].partitions[0].error_code, 0, "{answer:?}");
     let replicas = "kafka_topic_partition_replicas{topic=\"grows\"";
     while cluster.broker.metric(replicas) != 2.0 {}
     let under_replicated = "kafka_server_replicamanager_underreplicatedpartitions";
@@ -269,10 +247,7 @@ fn who_follows_must_have_a_replica_and_be_the_process_that_is_registered() {
     };
     assert_eq!(ask(&|_| ()), 0);
     let not_leader = ErrorCode::NotLeaderOrFollower.code();
-    assert_eq!(
-        ask(&|it| it.replica_state.replica_id = BrokerId(3)),
-        not_leader
-    );
+    assert_eq!(ask(&|it| it.replica_state.replica_id = BrokerId(3)), not_leader);
     assert_eq!(ask(&|it| it.replica_state.replica_epoch -= 1), not_leader);
     // The epoch is right, so its metadata may be newer than ours.
     let unknown = ErrorCode::UnknownLeaderEpoch.code();
@@ -294,9 +269,8 @@ fn who_follows_must_have_a_replica_and_be_the_process_that_is_registered() {
     let found = fetched(client.call(15, &request));
     assert_eq!((found.diverging_epoch.epoch, found.high_watermark), (0, 0));
     // Fenced: who waits for it no longer has to.
-    let stops = heartbeat(&mut cluster.controller, 2, cluster.epoch, 1000, |it| {
-        it.with_want_fence(true)
-    });
+    let stops =
+        heartbeat(&mut cluster.controller, 2, cluster.epoch, 1000, |it| it.with_want_fence(true));
     assert!(stops.is_fenced);
     assert_eq!(produced(&mut producer), 0);
 }

@@ -67,11 +67,7 @@ fn three_flooded_nodes_serve_all_but_producers_and_resume_after_a_deletion() {
     transactions.write();
 
     let refusal = flood(&mut admin, "flood");
-    assert!(
-        refusal
-            .error_message
-            .is_some_and(|it| it.contains("disk for this partition is full"))
-    );
+    assert!(refusal.error_message.is_some_and(|it| it.contains("disk for this partition is full")));
     // The disks differ by a few blocks.
     for id in nodes.ids() {
         let (mut client, topic) = (nodes.client(id), format!("rest-{id}"));
@@ -80,11 +76,7 @@ fn three_flooded_nodes_serve_all_but_producers_and_resume_after_a_deletion() {
         nodes.until_told(&[id], FULL);
     }
     for disk in &disks {
-        assert!(
-            reserve(disk) / 3 < disk.usable_bytes(),
-            "{}",
-            disk.usable_bytes()
-        );
+        assert!(reserve(disk) / 3 < disk.usable_bytes(), "{}", disk.usable_bytes());
     }
 
     transactions.end();
@@ -92,9 +84,7 @@ fn three_flooded_nodes_serve_all_but_producers_and_resume_after_a_deletion() {
     reader.read_all(1);
     assert_eq!(reader.read, ["1"]);
     let mut group = Link::new(&bootstrap, Wanted::Group("readers"));
-    group.call(8, &commit("orders", 0), |it| {
-        it.topics[0].partitions[0].error_code
-    });
+    group.call(8, &commit("orders", 0), |it| it.topics[0].partitions[0].error_code);
 
     nodes.kill(3);
     // A flood ends up to a batch above the reserve.
@@ -109,11 +99,7 @@ fn three_flooded_nodes_serve_all_but_producers_and_resume_after_a_deletion() {
     assert!(deleted.elapsed() < RESUMPTION, "{:?}", deleted.elapsed());
     for id in nodes.ids() {
         nodes.until_told(&[id], RESUMED);
-        assert!(
-            nodes.runs(id) && !nodes.log(id).contains("ERROR"),
-            "{}",
-            nodes.log(id)
-        );
+        assert!(nodes.runs(id) && !nodes.log(id).contains("ERROR"), "{}", nodes.log(id));
     }
     nodes.until("all replicas are in sync", 1, are_in_sync);
 }
@@ -128,49 +114,27 @@ fn a_flood_stops_at_the_reserve_and_the_log_the_metrics_and_the_console_say_so()
     assert_eq!(metric(&nodes, "sordini_log_directory_full"), 0);
     flood(&mut client, "flood");
     for _ in 0..100 {
-        assert_eq!(
-            send(&mut client, "flood", 0, large(None)).error_code,
-            KAFKA_STORAGE_ERROR
-        );
+        assert_eq!(send(&mut client, "flood", 0, large(None)).error_code, KAFKA_STORAGE_ERROR);
     }
     let (usable, reserve) = (disk.usable_bytes(), reserve(&disk));
-    assert!(
-        (reserve - MIB / 4..reserve + MIB).contains(&usable),
-        "{usable} {reserve}"
-    );
+    assert!((reserve - MIB / 4..reserve + MIB).contains(&usable), "{usable} {reserve}");
 
     nodes.until_told(&[1], FULL);
     assert_eq!(metric(&nodes, "sordini_log_directory_full"), 1);
-    assert_eq!(
-        metric(&nodes, "sordini_log_directory_total_bytes"),
-        disk.total_bytes()
-    );
-    assert_eq!(
-        metric(&nodes, "sordini_log_directory_reserve_bytes"),
-        reserve
-    );
+    assert_eq!(metric(&nodes, "sordini_log_directory_total_bytes"), disk.total_bytes());
+    assert_eq!(metric(&nodes, "sordini_log_directory_reserve_bytes"), reserve);
     assert!(metric(&nodes, "sordini_log_directory_usable_bytes").abs_diff(usable) < MIB);
-    let page = Http::new(address(&nodes, "serving the console"))
-        .get("/")
-        .text();
+    let page = Http::new(address(&nodes, "serving the console")).get("/").text();
     assert!(page.contains("refuses producers"), "{page}");
     // The coordinator's topic does not exist yet.
     let mut group = Link::new(&nodes.bootstrap(), Wanted::Group("readers"));
-    group.call(8, &commit("flood", 0), |it| {
-        it.topics[0].partitions[0].error_code
-    });
+    group.call(8, &commit("flood", 0), |it| it.topics[0].partitions[0].error_code);
 
     client.delete_records("flood", -1);
-    until_within(RESUMPTION, "writes resume", || {
-        is_accepted(&mut client, "flood")
-    });
+    until_within(RESUMPTION, "writes resume", || is_accepted(&mut client, "flood"));
     nodes.until_told(&[1], RESUMED);
     let log = nodes.log(1);
-    assert_eq!(
-        (log.matches(FULL).count(), log.matches(RESUMED).count()),
-        (1, 1),
-        "{log}"
-    );
+    assert_eq!((log.matches(FULL).count(), log.matches(RESUMED).count()), (1, 1), "{log}");
 }
 
 #[test]
@@ -183,20 +147,11 @@ fn directories_on_one_file_system_share_its_reserve() {
     start(&mut nodes, &["sordini.log.dir.reserve.bytes=20000000"]);
     let mut client = nodes.client(1);
     client.create_topic("flood", 2);
-    assert_ne!(
-        nodes.is_in_second(1, "flood-0"),
-        nodes.is_in_second(1, "flood-1")
-    );
-    while (0..2)
-        .map(|index| send(&mut client, "flood", index, large(None)).error_code)
-        .min()
+    assert_ne!(nodes.is_in_second(1, "flood-0"), nodes.is_in_second(1, "flood-1"));
+    while (0..2).map(|index| send(&mut client, "flood", index, large(None)).error_code).min()
         == Some(0)
     {}
-    assert!(
-        disk.usable_bytes().abs_diff(20_000_000) < MIB,
-        "{}",
-        disk.usable_bytes()
-    );
+    assert!(disk.usable_bytes().abs_diff(20_000_000) < MIB, "{}", disk.usable_bytes());
 }
 
 #[test]
@@ -215,11 +170,7 @@ fn deleted_topics_go_oldest_first_before_a_write_is_refused() {
         delete(&mut client, topic);
     }
     client.create_topic("orders", 1);
-    write(
-        &mut client,
-        "orders",
-        disk.usable_bytes() - 3 * reserve(&disk),
-    );
+    write(&mut client, "orders", disk.usable_bytes() - 3 * reserve(&disk));
     assert!(is_kept("older") && is_kept("newer"));
     write(&mut client, "orders", 25 * MIB);
     assert!(!is_kept("older") && is_kept("newer"));
@@ -238,10 +189,7 @@ fn a_node_starts_on_a_disk_that_another_program_has_filled() {
         client.create_topic("old", 1);
         write(&mut client, "old", 30 * MIB);
         for index in 0..20 {
-            assert_eq!(
-                send(&mut client, "orders", index, large(None)).error_code,
-                0
-            );
+            assert_eq!(send(&mut client, "orders", index, large(None)).error_code, 0);
         }
         stop(&mut nodes, 1);
         // The other program takes whatever each run has left.
@@ -255,14 +203,9 @@ fn a_node_starts_on_a_disk_that_another_program_has_filled() {
         disk.fill();
         start(&mut nodes, &[]);
         let mut client = nodes.client(1);
-        assert_eq!(
-            client.fetch("orders", 19, 0).responses[0].partitions[0].high_watermark,
-            1
-        );
+        assert_eq!(client.fetch("orders", 19, 0).responses[0].partitions[0].high_watermark, 1);
         delete(&mut client, "old");
-        until_within(RESUMPTION, "writes resume", || {
-            is_accepted(&mut client, "orders")
-        });
+        until_within(RESUMPTION, "writes resume", || is_accepted(&mut client, "orders"));
         assert!(!nodes.log(1).contains("ERROR"), "{}", nodes.log(1));
     }
 }
@@ -282,10 +225,7 @@ fn a_running_node_outlives_another_program_that_takes_every_block() {
     transactions.write();
 
     disk.fill();
-    assert_eq!(
-        send(&mut client, "old", 0, large(None)).error_code,
-        KAFKA_STORAGE_ERROR
-    );
+    assert_eq!(send(&mut client, "old", 0, large(None)).error_code, KAFKA_STORAGE_ERROR);
     transactions.end();
     let mut reader = Reader::new(&bootstrap, "orders");
     reader.read_all(1);
@@ -293,14 +233,8 @@ fn a_running_node_outlives_another_program_that_takes_every_block() {
 
     disk.fill();
     delete(&mut client, "old");
-    until_within(RESUMPTION, "writes resume", || {
-        is_accepted(&mut client, "orders")
-    });
-    assert!(
-        nodes.runs(1) && !nodes.log(1).contains("ERROR"),
-        "{}",
-        nodes.log(1)
-    );
+    until_within(RESUMPTION, "writes resume", || is_accepted(&mut client, "orders"));
+    assert!(nodes.runs(1) && !nodes.log(1).contains("ERROR"), "{}", nodes.log(1));
 }
 
 #[test]
@@ -325,11 +259,7 @@ fn a_program_that_keeps_writing_does_not_get_the_ballast() {
             let _ = file.write_all(&[1; 4096]);
         }
     });
-    assert!(
-        nodes.runs(1) && !nodes.log(1).contains("ERROR"),
-        "{}",
-        nodes.log(1)
-    );
+    assert!(nodes.runs(1) && !nodes.log(1).contains("ERROR"), "{}", nodes.log(1));
     assert!(0 < ballast_bytes(&nodes, 1));
 }
 
@@ -341,16 +271,12 @@ fn neither_commits_nor_new_topics_use_up_the_disk() {
     let mut client = nodes.client(1);
     client.create_topic("flood", 1);
     let mut group = Link::new(&nodes.bootstrap(), Wanted::Group("readers"));
-    group.call(8, &commit("flood", 0), |it| {
-        it.topics[0].partitions[0].error_code
-    });
+    group.call(8, &commit("flood", 0), |it| it.topics[0].partitions[0].error_code);
     flood(&mut client, "flood");
 
     // More partitions than there is room for.
     client.create_topic("wide", 1000);
-    group.call(8, &commit("wide", 0), |it| {
-        it.topics[0].partitions[0].error_code
-    });
+    group.call(8, &commit("wide", 0), |it| it.topics[0].partitions[0].error_code);
     assert!(0 < metric(&nodes, "kafka_server_replicamanager_offlinereplicacount"));
     // On XFS, the first refusal can end when the node has counted the preallocated space again.
     until(|| {
@@ -362,21 +288,12 @@ fn neither_commits_nor_new_topics_use_up_the_disk() {
     assert!(0 < disk.usable_bytes());
 
     delete(&mut client, "flood");
-    until_equal(
-        || metric(&nodes, "kafka_server_replicamanager_offlinereplicacount"),
-        0,
-    );
+    until_equal(|| metric(&nodes, "kafka_server_replicamanager_offlinereplicacount"), 0);
     until(|| {
         (0..1000).all(|index| send(&mut client, "wide", index, batch(&["a"])).error_code == 0)
     });
-    group.call(8, &commit("wide", 0), |it| {
-        it.topics[0].partitions[0].error_code
-    });
-    assert!(
-        nodes.runs(1) && !nodes.log(1).contains("ERROR"),
-        "{}",
-        nodes.log(1)
-    );
+    group.call(8, &commit("wide", 0), |it| it.topics[0].partitions[0].error_code);
+    assert!(nodes.runs(1) && !nodes.log(1).contains("ERROR"), "{}", nodes.log(1));
 }
 
 #[test]
@@ -400,16 +317,10 @@ fn an_idempotent_producer_keeps_its_order_and_its_duplicates() {
     disk.fill_until(MIB);
     nodes.until_told(&[1], FULL);
     assert_eq!(send(1, 0), 0, "a duplicate");
-    assert_eq!(
-        [send(1, 1), send(1, 2), send(2, 0)],
-        [KAFKA_STORAGE_ERROR; 3]
-    );
+    assert_eq!([send(1, 1), send(1, 2), send(2, 0)], [KAFKA_STORAGE_ERROR; 3]);
     disk.unfill();
     nodes.until_told(&[1], RESUMED);
-    assert_eq!(
-        [send(2, 1), send(2, 0), send(2, 1)],
-        [NOT_ENOUGH_REPLICAS, 0, 0]
-    );
+    assert_eq!([send(2, 1), send(2, 0), send(2, 1)], [NOT_ENOUGH_REPLICAS, 0, 0]);
     assert_eq!(metric(&nodes, PRODUCER_IDS), 2);
 }
 
@@ -460,10 +371,7 @@ fn a_compaction_waits_until_its_copy_fits() {
     let mut client = nodes.client(1);
     client.create_topic_with("table", 1, &[("segment.bytes", "20000000")]);
     for key in 0..100 {
-        assert_eq!(
-            send(&mut client, "table", 0, large(Some(key))).error_code,
-            0
-        );
+        assert_eq!(send(&mut client, "table", 0, large(Some(key))).error_code, 0);
     }
     disk.fill_until(15 * MIB);
     until(|| metric(&nodes, "sordini_log_directory_usable_bytes") < 16 * MIB);
@@ -487,10 +395,7 @@ fn a_compaction_needs_no_room_for_the_records_that_it_removes() {
     let mut client = nodes.client(1);
     client.create_topic_with("table", 1, &[("segment.bytes", "20000000")]);
     for key in 0..100 {
-        assert_eq!(
-            send(&mut client, "table", 0, large(Some(key % 5))).error_code,
-            0
-        );
+        assert_eq!(send(&mut client, "table", 0, large(Some(key % 5))).error_code, 0);
     }
     disk.fill_until(15 * MIB);
     until(|| metric(&nodes, "sordini_log_directory_usable_bytes") < 16 * MIB);
@@ -549,15 +454,11 @@ fn new_partitions_avoid_a_nearly_full_disk() {
     let mut client = nodes.client(1);
     client.create_topic("even", 8);
     let in_second = |topic, count| {
-        (0..count)
-            .filter(|it| nodes.is_in_second(1, &format!("{topic}-{it}")))
-            .count()
+        (0..count).filter(|it| nodes.is_in_second(1, &format!("{topic}-{it}"))).count()
     };
     assert_eq!(in_second("even", 8), 4);
-    for index in (0..8)
-        .filter(|it| nodes.is_in_second(1, &format!("even-{it}")))
-        .skip(1)
-        .collect::<Vec<_>>()
+    for index in
+        (0..8).filter(|it| nodes.is_in_second(1, &format!("even-{it}"))).skip(1).collect::<Vec<_>>()
     {
         assert_eq!(relocate(&nodes, "even", index, METADATA), 0);
     }
@@ -586,18 +487,11 @@ fn a_move_that_does_not_fit_is_refused_or_given_up() {
     let rate = "replica.alter.log.dirs.io.max.bytes.per.second";
     configure(&mut client, (4, "1"), rate, "1000000");
     assert_eq!(relocate(&nodes, "orders", 0, SECOND), 0);
-    assert_eq!(
-        relocate(&nodes, "other", 0, SECOND),
-        KAFKA_STORAGE_ERROR,
-        "both do not fit"
-    );
+    assert_eq!(relocate(&nodes, "other", 0, SECOND), KAFKA_STORAGE_ERROR, "both do not fit");
     second.fill();
     nodes.until_told(&[1], "the move is given up");
     assert!(!nodes.is_in_second(1, "orders-0") && is_accepted(&mut client, "orders"));
-    assert_eq!(
-        metric(&nodes, "kafka_log_logmanager_offlinelogdirectorycount"),
-        0
-    );
+    assert_eq!(metric(&nodes, "kafka_log_logmanager_offlinelogdirectorycount"), 0);
 }
 
 fn one_node(settings: &[&str]) -> Option<(Nodes, Arc<SmallDisk>)> {
@@ -622,9 +516,7 @@ fn three_nodes() -> Option<(Nodes, Vec<Arc<SmallDisk>>)> {
 
 fn three_nodes_with(lag: &str) -> Option<(Nodes, Vec<Arc<SmallDisk>>)> {
     let mut nodes = Nodes::new();
-    let disks = nodes
-        .ids()
-        .map(|id| nodes.small_disk(id, METADATA, DISK_BYTES));
+    let disks = nodes.ids().map(|id| nodes.small_disk(id, METADATA, DISK_BYTES));
     let disks = disks.collect::<Option<_>>()?;
     let own = [
         lag,
@@ -685,12 +577,7 @@ fn large(key: Option<u32>) -> Bytes {
 /// With `acks=1`, which is the fastest that has a response.
 fn send(client: &mut Client, topic: &str, index: i32, batch: Bytes) -> PartitionProduceResponse {
     let request = produce_request(topic, index, batch).with_acks(1);
-    client
-        .call(9, &request)
-        .responses
-        .remove(0)
-        .partition_responses
-        .remove(0)
+    client.call(9, &request).responses.remove(0).partition_responses.remove(0)
 }
 
 fn is_accepted(client: &mut Client, topic: &str) -> bool {
@@ -703,13 +590,8 @@ fn is_accepted(client: &mut Client, topic: &str) -> bool {
 
 /// A broker learns of a new topic after the controller has responded.
 fn until_led(client: &mut Client, topic: &str) {
-    let request = fetch_request(topic, 0, 0)
-        .with_max_wait_ms(0)
-        .with_max_bytes(1);
-    until_equal(
-        || client.call(12, &request).responses[0].partitions[0].error_code,
-        0,
-    );
+    let request = fetch_request(topic, 0, 0).with_max_wait_ms(0).with_max_bytes(1);
+    until_equal(|| client.call(12, &request).responses[0].partitions[0].error_code, 0);
 }
 
 /// Writes so much with `acks=all`. No batch may be refused.
@@ -742,9 +624,7 @@ fn commit(topic: &str, metadata_size: usize) -> OffsetCommitRequest {
     let topic = OffsetCommitRequestTopic::default()
         .with_name(topic_name(topic))
         .with_partitions(vec![partition]);
-    OffsetCommitRequest::default()
-        .with_group_id(GroupId("readers".into()))
-        .with_topics(vec![topic])
+    OffsetCommitRequest::default().with_group_id(GroupId("readers".into())).with_topics(vec![topic])
 }
 
 fn delete(client: &mut Client, topic: &str) {
@@ -760,9 +640,7 @@ fn configure(
     key: &'static str,
     value: &'static str,
 ) {
-    let config = AlterableConfig::default()
-        .with_name(key.into())
-        .with_value(Some(value.into()));
+    let config = AlterableConfig::default().with_name(key.into()).with_value(Some(value.into()));
     let resource = AlterConfigsResource::default()
         .with_resource_type(kind)
         .with_resource_name(name.into())
@@ -772,9 +650,7 @@ fn configure(
 }
 
 fn relocate(nodes: &Nodes, topic: &str, index: i32, directory: &str) -> i16 {
-    nodes
-        .client(1)
-        .move_replica(topic, index, &nodes.home(1).join(directory))
+    nodes.client(1).move_replica(topic, index, &nodes.home(1).join(directory))
 }
 
 /// The address in the last line of node 1's log that has `words`.
@@ -789,9 +665,7 @@ fn address(nodes: &Nodes, words: &str) -> SocketAddr {
 
 /// The first series of a metric of node 1.
 fn metric(nodes: &Nodes, name: &str) -> u64 {
-    let scrape = Http::new(address(nodes, "metrics are served"))
-        .get("/metrics")
-        .body;
+    let scrape = Http::new(address(nodes, "metrics are served")).get("/metrics").body;
     let line = scrape.lines().find(|it| it.starts_with(name)).expect(name);
     line.rsplit_once(' ').unwrap().1.parse().unwrap()
 }

@@ -34,10 +34,8 @@ use uuid::Uuid;
 use crate::common::{Client, TestBroker, batch, receive_of, topic_name};
 
 /// Two partitions, and members that need not wait for one another.
-const SETTINGS: [(&str, &str); 2] = [
-    ("offsets.topic.num.partitions", "2"),
-    ("group.initial.rebalance.delay.ms", "0"),
-];
+const SETTINGS: [(&str, &str); 2] =
+    [("offsets.topic.num.partitions", "2"), ("group.initial.rebalance.delay.ms", "0")];
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -62,16 +60,9 @@ fn find_coordinator(client: &mut Client, group: &str) {
             if code == 0 {
                 return;
             }
-            assert!(
-                Instant::now() < deadline,
-                "the coordinator still answers {code}"
-            );
+            assert!(Instant::now() < deadline, "the coordinator still answers {code}");
         } else {
-            assert_eq!(
-                found.error_code,
-                ErrorCode::CoordinatorNotAvailable.code(),
-                "{found:?}"
-            );
+            assert_eq!(found.error_code, ErrorCode::CoordinatorNotAvailable.code(), "{found:?}");
         }
         assert!(Instant::now() < deadline, "no coordinator: {found:?}");
     }
@@ -123,10 +114,7 @@ fn codes(answer: &OffsetCommitResponse) -> Vec<(String, i32, i16)> {
 
 fn commit(client: &mut Client, group: &str, who: Who<'_>, offsets: &[Offset<'_>]) -> Vec<i16> {
     let answer = client.call(9, &commit_request(group, who, offsets));
-    codes(&answer)
-        .into_iter()
-        .map(|(_, _, code)| code)
-        .collect()
+    codes(&answer).into_iter().map(|(_, _, code)| code).collect()
 }
 
 /// Offsets of these partitions, or all if none is named.
@@ -210,9 +198,8 @@ fn heartbeat(client: &mut Client, group: &str, (member_id, generation): Who<'_>)
 
 fn leave(client: &mut Client, group: &str, member_id: &str) {
     let member = MemberIdentity::default().with_member_id(member_id.to_owned().into());
-    let request = LeaveGroupRequest::default()
-        .with_group_id(group_id(group))
-        .with_members(vec![member]);
+    let request =
+        LeaveGroupRequest::default().with_group_id(group_id(group)).with_members(vec![member]);
     let answer = client.call(5, &request);
     assert_eq!((answer.error_code, answer.members[0].error_code), (0, 0));
 }
@@ -276,21 +263,12 @@ fn a_member_and_its_offsets_are_there_after_a_restart() {
     let asked = DescribeGroupsRequest::default().with_groups(vec![group_id("g")]);
     let described = client.call(5, &asked).groups.remove(0);
     assert_eq!(
-        (
-            described.error_code,
-            &*described.group_state,
-            &*described.protocol_data
-        ),
+        (described.error_code, &*described.group_state, &*described.protocol_data),
         (0, "Stable", "range")
     );
     let member = &described.members[0];
     assert_eq!(
-        (
-            &*member.member_id,
-            &*member.client_id,
-            &*member.client_host,
-            &*member.member_assignment
-        ),
+        (&*member.member_id, &*member.client_id, &*member.client_host, &*member.member_assignment),
         (who.0, "test", "/127.0.0.1", &b"mine"[..])
     );
 }
@@ -313,11 +291,7 @@ fn a_member_that_came_by_ipv4_has_an_ipv4_host_on_the_default_listener() {
 #[test]
 fn offsets_are_compressed_if_asked_for_and_read_all_the_same() {
     const ZSTD: u8 = 4;
-    let zstd = [
-        SETTINGS[0],
-        SETTINGS[1],
-        ("offsets.topic.compression.codec", "4"),
-    ];
+    let zstd = [SETTINGS[0], SETTINGS[1], ("offsets.topic.compression.codec", "4")];
     let broker = TestBroker::start_with(&zstd);
     let mut client = broker.client();
     client.create_topic("t", 1);
@@ -345,10 +319,7 @@ fn what_was_answered_is_there_after_the_broker_was_killed() {
     let (member_id, generation) = live(&mut client, "g");
     for offset in 0..100 {
         let offsets = [("t", 0, offset, "")];
-        assert_eq!(
-            commit(&mut client, "g", (&member_id, generation), &offsets),
-            [0]
-        );
+        assert_eq!(commit(&mut client, "g", (&member_id, generation), &offsets), [0]);
     }
     let left = tempfile::tempdir().expect("a temporary directory");
     copy(broker.dir.path(), left.path());
@@ -393,22 +364,13 @@ fn every_version_of_commit_and_fetch_is_answered() {
         let answer = client.call(version, &request);
         let partitions = &answer.topics[0].partitions;
         let offsets: Vec<i64> = partitions.iter().map(|it| it.committed_offset).collect();
-        assert_eq!(
-            (answer.error_code, &offsets[..]),
-            (0, &[9, -1][..]),
-            "v{version}"
-        );
+        assert_eq!((answer.error_code, &offsets[..]), (0, &[9, -1][..]), "v{version}");
         assert_eq!(partitions[1].error_code, 0);
     }
     for version in 2..=7 {
-        let request = OffsetFetchRequest::default()
-            .with_group_id(group_id("g"))
-            .with_topics(None);
+        let request = OffsetFetchRequest::default().with_group_id(group_id("g")).with_topics(None);
         let answer = client.call(version, &request);
-        assert_eq!(
-            answer.topics[0].partitions[0].committed_offset, 9,
-            "v{version}"
-        );
+        assert_eq!(answer.topics[0].partitions[0].committed_offset, 9, "v{version}");
     }
     for version in 8..=9 {
         let groups = ["g", "nobody", "g"].map(|group| {
@@ -438,10 +400,8 @@ fn every_version_of_find_coordinator_is_answered() {
         let keys = ["h", "g", "i"].map(StrBytes::from_static_str);
         let request = FindCoordinatorRequest::default().with_coordinator_keys(keys.to_vec());
         let found = client.call(version, &request).coordinators;
-        let named: Vec<_> = found
-            .iter()
-            .map(|it| (&*it.key, it.error_code, *it.node_id, it.port))
-            .collect();
+        let named: Vec<_> =
+            found.iter().map(|it| (&*it.key, it.error_code, *it.node_id, it.port)).collect();
         let node = |key| (key, 0, 1, port);
         assert_eq!(named, [node("h"), node("g"), node("i")], "v{version}");
     }
@@ -460,15 +420,8 @@ fn every_version_of_a_members_requests_is_answered() {
             assert_eq!(joined.error_code, required, "v{version}");
             joined = join_in(&mut client, version, &group, &joined.member_id);
         }
-        assert_eq!(
-            (joined.error_code, joined.generation_id),
-            (0, 1),
-            "v{version}"
-        );
-        assert_eq!(
-            (&joined.leader, joined.members.len()),
-            (&joined.member_id, 1)
-        );
+        assert_eq!((joined.error_code, joined.generation_id), (0, 1), "v{version}");
+        assert_eq!((&joined.leader, joined.members.len()), (&joined.member_id, 1));
 
         let assignment = SyncGroupRequestAssignment::default()
             .with_member_id(joined.member_id.clone())
@@ -492,11 +445,7 @@ fn every_version_of_a_members_requests_is_answered() {
 
         let describe = DescribeGroupsRequest::default().with_groups(vec![group_id(&group)]);
         let described = client.call(version.min(6), &describe).groups.remove(0);
-        let shown = (
-            described.error_code,
-            &*described.group_state,
-            &*described.protocol_data,
-        );
+        let shown = (described.error_code, &*described.group_state, &*described.protocol_data);
         assert_eq!(shown, (0, "Stable", "range"), "v{version}");
         let member = &described.members[0];
         assert_eq!(member.member_id, joined.member_id);
@@ -514,11 +463,7 @@ fn every_version_of_a_members_requests_is_answered() {
             }
             let left = client.call(version.min(5), &leave);
             let of_member = left.members.first().map(|it| it.error_code);
-            let want = if version < 3 {
-                (code, None)
-            } else {
-                (0, Some(code))
-            };
+            let want = if version < 3 { (code, None) } else { (0, Some(code)) };
             assert_eq!((left.error_code, of_member), want, "v{version}");
         }
     }
@@ -528,10 +473,7 @@ fn every_version_of_a_members_requests_is_answered() {
 #[test]
 fn who_is_taken_out_of_a_group_is_named_as_in_the_request() {
     const ID: &str = "the member's own id";
-    let (unknown, fenced) = (
-        ErrorCode::UnknownMemberId.code(),
-        ErrorCode::FencedInstanceId.code(),
-    );
+    let (unknown, fenced) = (ErrorCode::UnknownMemberId.code(), ErrorCode::FencedInstanceId.code());
     let (_broker, mut client) = started();
     for version in 3..=5 {
         for (identities, outcomes) in [
@@ -617,19 +559,11 @@ fn topics_may_go_by_their_ids() {
     let answer: OffsetFetchResponse = receive_of(&mut client, 1, 10);
     let topics = answer.groups[0].topics.iter().map(|topic| {
         let it = &topic.partitions[0];
-        (
-            topic.topic_id,
-            it.committed_offset,
-            it.committed_leader_epoch,
-            it.error_code,
-        )
+        (topic.topic_id, it.committed_offset, it.committed_leader_epoch, it.error_code)
     });
     assert_eq!(
         topics.collect::<Vec<_>>(),
-        [
-            (t, 5, 6, 0),
-            (stranger, -1, -1, ErrorCode::UnknownTopicId.code())
-        ]
+        [(t, 5, 6, 0), (stranger, -1, -1, ErrorCode::UnknownTopicId.code())]
     );
 }
 
@@ -650,25 +584,12 @@ fn a_great_many_topics_are_refused_in_no_time() {
 #[test]
 fn a_commit_is_refused_partition_by_partition() {
     let (_broker, mut client) = started();
-    let offsets = [
-        ("t", 0, 1, ""),
-        ("t", 7, 1, ""),
-        ("nope", 0, 1, ""),
-        ("u", 0, 3, ""),
-    ];
+    let offsets = [("t", 0, 1, ""), ("t", 7, 1, ""), ("nope", 0, 1, ""), ("u", 0, 3, "")];
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     let answer = client.call(9, &commit_request("g", NOBODY, &offsets));
     // What was refused stands first.
-    let want = [
-        ("t", 7, unknown),
-        ("t", 0, 0),
-        ("nope", 0, unknown),
-        ("u", 0, 0),
-    ];
-    assert_eq!(
-        codes(&answer),
-        want.map(|(topic, index, code)| (topic.to_owned(), index, code))
-    );
+    let want = [("t", 7, unknown), ("t", 0, 0), ("nope", 0, unknown), ("u", 0, 0)];
+    assert_eq!(codes(&answer), want.map(|(topic, index, code)| (topic.to_owned(), index, code)));
     assert_eq!(committed(&mut client, "g"), ["t-0=1:", "u-0=3:"]);
 
     let long = "x".repeat(4097);
@@ -714,26 +635,14 @@ fn who_is_not_of_this_generation_does_not_commit() {
     let (_broker, mut client) = started();
     let offsets = [("t", 0, 1, "")];
     let refused = |code: ErrorCode| [code.code()];
-    assert_eq!(
-        commit(&mut client, "g", ("m", 0), &offsets),
-        refused(ErrorCode::GroupIdNotFound)
-    );
+    assert_eq!(commit(&mut client, "g", ("m", 0), &offsets), refused(ErrorCode::GroupIdNotFound));
     let (member_id, generation) = live(&mut client, "g");
     let unknown = refused(ErrorCode::UnknownMemberId);
-    assert_eq!(
-        commit(&mut client, "g", ("stranger", generation), &offsets),
-        unknown
-    );
+    assert_eq!(commit(&mut client, "g", ("stranger", generation), &offsets), unknown);
     assert_eq!(commit(&mut client, "g", NOBODY, &offsets), unknown);
     let stale = refused(ErrorCode::IllegalGeneration);
-    assert_eq!(
-        commit(&mut client, "g", (&member_id, generation - 1), &offsets),
-        stale
-    );
-    assert_eq!(
-        commit(&mut client, "g", (&member_id, generation), &offsets),
-        [0]
-    );
+    assert_eq!(commit(&mut client, "g", (&member_id, generation - 1), &offsets), stale);
+    assert_eq!(commit(&mut client, "g", (&member_id, generation), &offsets), [0]);
     assert!(heartbeat(&mut client, "g", (&member_id, generation + 1)) != 0);
 }
 
@@ -742,10 +651,7 @@ fn a_group_with_members_keeps_itself_and_what_they_read() {
     let (_broker, mut client) = started();
     let (member_id, generation) = live(&mut client, "g");
     let offsets = [("t", 0, 1, ""), ("u", 0, 2, "")];
-    assert_eq!(
-        commit(&mut client, "g", (&member_id, generation), &offsets),
-        [0, 0]
-    );
+    assert_eq!(commit(&mut client, "g", (&member_id, generation), &offsets), [0, 0]);
     let delete_offsets = |client: &mut Client, group: &str| {
         let topics = ["t", "u"].map(|topic| {
             let partition = OffsetDeleteRequestPartition::default().with_partition_index(0);
@@ -757,10 +663,7 @@ fn a_group_with_members_keeps_itself_and_what_they_read() {
             .with_group_id(group_id(group))
             .with_topics(topics.into());
         let answer = client.call(0, &request);
-        let codes = answer
-            .topics
-            .iter()
-            .map(|topic| topic.partitions[0].error_code);
+        let codes = answer.topics.iter().map(|topic| topic.partitions[0].error_code);
         (answer.error_code, codes.collect::<Vec<_>>())
     };
     let subscribed = ErrorCode::GroupSubscribedToTopic.code();
@@ -796,10 +699,7 @@ fn offsets_of_a_deleted_topic_are_gone_also_when_its_name_is_used_again() {
     client.produce("u", 0, batch(&["new"]));
     let deadline = Instant::now() + PATIENCE;
     while committed(&mut client, "g").len() != 1 {
-        assert!(
-            Instant::now() < deadline,
-            "the offset of a deleted topic stays"
-        );
+        assert!(Instant::now() < deadline, "the offset of a deleted topic stays");
     }
     assert_eq!(committed(&mut client, "g"), ["t-0=1:"]);
     let broker = broker.restart(&SETTINGS);
@@ -825,9 +725,7 @@ fn scrape(broker: &TestBroker) -> Vec<String> {
     let running = broker.running.as_ref().expect("a broker");
     let address = running.metrics_address().expect("metrics are served");
     let mut socket = TcpStream::connect(address).expect("an endpoint");
-    socket
-        .write_all(b"GET /metrics HTTP/1.1\r\n\r\n")
-        .expect("a request sent");
+    socket.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").expect("a request sent");
     let mut answer = String::new();
     socket.read_to_string(&mut answer).expect("an answer");
     answer.lines().map(str::to_owned).collect()
@@ -942,9 +840,8 @@ fn prometheus_is_told_of_groups_of_the_newer_protocol_and_of_what_is_deleted() {
     let topic = OffsetDeleteRequestTopic::default()
         .with_name(topic_name("t"))
         .with_partitions(partitions.into());
-    let request = OffsetDeleteRequest::default()
-        .with_group_id(group_id("h"))
-        .with_topics(vec![topic]);
+    let request =
+        OffsetDeleteRequest::default().with_group_id(group_id("h")).with_topics(vec![topic]);
     assert_eq!(client.call(0, &request).error_code, 0);
 
     let lines = scrape(&broker);

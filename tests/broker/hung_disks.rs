@@ -176,9 +176,7 @@ fn other_replicas_take_over_from_a_hung_directory_and_the_healthy_one_goes_on() 
     let request = produce_request("hung-leader", 0, batch(&["stuck"])).with_acks(1);
     let mut stuck: Vec<Client> = (0..32).map(|_| nodes.client(1)).collect();
     stuck.iter_mut().for_each(|it| it.send(9, &request));
-    nodes
-        .client(2)
-        .send(9, &produce_request("hung-follower", 0, batch(&["stuck"])));
+    nodes.client(2).send(9, &produce_request("hung-follower", 0, batch(&["stuck"])));
     producers.iter_mut().for_each(Producer::write);
     assert!(frozen.elapsed() < TAKEOVER_MAX, "{:?}", frozen.elapsed());
     for client in &mut stuck {
@@ -186,10 +184,7 @@ fn other_replicas_take_over_from_a_hung_directory_and_the_healthy_one_goes_on() 
         let code = response.map(|it| it.responses[0].partition_responses[0].error_code);
         assert!(!matches!(code, Ok(0)), "a write was acknowledged");
     }
-    assert!(
-        frozen.elapsed() < 2 * TAKEOVER_MAX,
-        "a client was left waiting"
-    );
+    assert!(frozen.elapsed() < 2 * TAKEOVER_MAX, "a client was left waiting");
 
     let mut client = nodes.client(1);
     for (topic, leader_id, isr_size) in [
@@ -212,11 +207,7 @@ fn other_replicas_take_over_from_a_hung_directory_and_the_healthy_one_goes_on() 
     let path = nodes.home(1).join(SECOND).display().to_string();
     let log = nodes.log(1);
     let mut errors = log.lines().filter(|it| it.contains("ERROR"));
-    assert!(
-        errors
-            .next()
-            .is_some_and(|it| it.contains(HANGS) && it.contains(&path))
-    );
+    assert!(errors.next().is_some_and(|it| it.contains(HANGS) && it.contains(&path)));
     assert_eq!(errors.next(), None);
     assert_eq!(cluster.hung(1), [SECOND]);
     assert!(cluster.get(1, "/health/ready").contains("hangs"));
@@ -245,9 +236,7 @@ fn the_active_controller_hands_over_when_its_metadata_hangs() {
 
     cluster.disk(id).freeze();
     let frozen = Instant::now();
-    nodes
-        .client(id)
-        .send(9, &produce_request("t", 0, batch(&["stuck"])));
+    nodes.client(id).send(9, &produce_request("t", 0, batch(&["stuck"])));
     nodes.until("another broker leads", replicas[1], |client| {
         leader(client, "t") == Some(replicas[1])
     });
@@ -274,13 +263,9 @@ fn no_leader_changes_when_the_disks_of_all_replicas_hang() {
     let before = partition(&mut nodes.client(1), "t");
 
     nodes.ids().for_each(|id| cluster.disk(id).freeze());
-    nodes
-        .client(1)
-        .send(9, &produce_request("t", 0, batch(&["stuck"])));
+    nodes.client(1).send(9, &produce_request("t", 0, batch(&["stuck"])));
     nodes.until_told(&[1], HANGS);
-    nodes
-        .ids()
-        .for_each(|id| until(|| cluster.hung(id) == [SECOND]));
+    nodes.ids().for_each(|id| until(|| cluster.hung(id) == [SECOND]));
     // The disks come back one after the other.
     for id in [3, 2, 1] {
         cluster.disk(id).thaw();

@@ -352,8 +352,7 @@ fn write_a_hundred_days(dir: &Path) -> Vec<i64> {
         let then = now - (99 - id / 30) * DAY_MS;
         log.append(&batch(id, 0, then), 0, then).unwrap();
     }
-    log.append(&batch(3000, 0, now - 2 * DAY_MS), 0, now)
-        .unwrap();
+    log.append(&batch(3000, 0, now - 2 * DAY_MS), 0, now).unwrap();
     log.close().unwrap();
     Vec::from_iter(2970..=3000)
 }
@@ -372,9 +371,8 @@ fn two_brokers(replicas: &[i32]) -> (TestBroker, TestBroker) {
 /// Makes this broker the only replica.
 pub(crate) fn move_to(broker: &TestBroker, id: i32) {
     let partition = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(id)]));
-    let topic = ReassignableTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![partition]);
+    let topic =
+        ReassignableTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
     let mut client = broker.client();
     client.call(0, &request);
@@ -419,9 +417,7 @@ fn outcome(response: &ProduceResponse) -> Result<i64, ErrorCode> {
 }
 
 fn producers(broker: &TestBroker) -> Vec<i64> {
-    let topic = TopicRequest::default()
-        .with_name(topic_name("t"))
-        .with_partition_indexes(vec![0]);
+    let topic = TopicRequest::default().with_name(topic_name("t")).with_partition_indexes(vec![0]);
     let request = DescribeProducersRequest::default().with_topics(vec![topic]);
     let response = broker.client().call(0, &request);
     let producers = &response.topics[0].partitions[0].active_producers;

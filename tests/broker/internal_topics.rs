@@ -48,14 +48,7 @@ fn each_internal_topic_allows_its_changes() {
         });
         let mut client = nodes.client(1);
         let is_internal = client.call(12, &request).topics[0].is_internal;
-        let changes = [
-            produce,
-            add_to_transaction,
-            delete_records,
-            add_partitions,
-            tier,
-            delete,
-        ];
+        let changes = [produce, add_to_transaction, delete_records, add_partitions, tier, delete];
         let codes = changes.map(|change| change(&mut client, topic).to_string());
         [&[topic.to_owned(), is_internal.to_string()], &codes[..]].concat()
     };
@@ -68,9 +61,8 @@ fn produce(client: &mut Client, topic: &str) -> i16 {
 }
 
 fn add_to_transaction(client: &mut Client, topic: &str) -> i16 {
-    let topic = AddPartitionsToTxnTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(vec![0]);
+    let topic =
+        AddPartitionsToTxnTopic::default().with_name(topic_name(topic)).with_partitions(vec![0]);
     let request = AddPartitionsToTxnRequest::default()
         .with_v3_and_below_transactional_id(TransactionalId("t".into()))
         .with_v3_and_below_topics(vec![topic]);
@@ -82,9 +74,7 @@ fn delete_records(client: &mut Client, topic: &str) -> i16 {
     let topic = DeleteRecordsTopic::default()
         .with_name(topic_name(topic))
         .with_partitions(vec![DeleteRecordsPartition::default()]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(10_000);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
     client.call(2, &request).topics[0].partitions[0].error_code
 }
 
@@ -93,9 +83,8 @@ fn add_partitions(client: &mut Client, topic: &str) -> i16 {
         .with_name(topic_name(topic))
         .with_count(51)
         .with_assignments(None);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(10_000);
+    let request =
+        CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
     client.call(3, &request).results[0].error_code
 }
 

@@ -36,11 +36,7 @@ macro_rules! named {
         assert_eq!(partition.error_code, 0);
         let endpoints = response.node_endpoints.iter();
         let endpoints = endpoints.map(|it| format!("{}@{}:{}", it.node_id.0, it.host, it.port));
-        let named: Named = (
-            partition.leader_id.0,
-            partition.leader_epoch,
-            endpoints.collect(),
-        );
+        let named: Named = (partition.leader_id.0, partition.leader_epoch, endpoints.collect());
         named
     }};
 }
@@ -54,9 +50,7 @@ fn vote(sender: i32, epoch: i32) -> VoteRequest {
     let topic = vote_request::TopicData::default()
         .with_topic_name(topic_name(METADATA))
         .with_partitions(vec![partition]);
-    VoteRequest::default()
-        .with_cluster_id(None)
-        .with_topics(vec![topic])
+    VoteRequest::default().with_cluster_id(None).with_topics(vec![topic])
 }
 
 /// Sends Vote, a pre-vote, BeginQuorumEpoch and EndQuorumEpoch in this version, or in the newest one. All must name the same leader.
@@ -65,11 +59,7 @@ fn leader_for(client: &mut Client, version: i16, sender: i32, epoch: i32) -> Nam
     let mut pre_vote = vote(sender, epoch);
     pre_vote.topics[0].partitions[0].pre_vote = version == 2;
     let votes = [vote(sender, epoch), pre_vote].map(|it| client.call(version, &it));
-    assert!(
-        votes
-            .iter()
-            .all(|it| !it.topics[0].partitions[0].vote_granted)
-    );
+    assert!(votes.iter().all(|it| !it.topics[0].partitions[0].vote_granted));
     let [named, of_pre_vote] = votes.map(|it| named!(it));
     assert_eq!(of_pre_vote, named);
     macro_rules! check {
@@ -80,9 +70,7 @@ fn leader_for(client: &mut Client, version: i16, sender: i32, epoch: i32) -> Nam
             let topic = $module::TopicData::default()
                 .with_topic_name(topic_name(METADATA))
                 .with_partitions(vec![partition]);
-            let request = $request::default()
-                .with_cluster_id(None)
-                .with_topics(vec![topic]);
+            let request = $request::default().with_cluster_id(None).with_topics(vec![topic]);
             assert_eq!(named!(client.call(version.min(1), &request)), named);
         };
     }
@@ -109,17 +97,10 @@ fn registration(
 
 fn unregister(client: &mut Client, controller_id: i32) -> (i16, String) {
     let request = UnregisterControllerRequest { controller_id }.encode(0);
-    let response = client.call_own(
-        ApiKey::UnregisterController,
-        0,
-        &request.expect("a request"),
-    );
+    let response = client.call_own(ApiKey::UnregisterController, 0, &request.expect("a request"));
     let response = UnregisterControllerResponse::decode(response.expect("a response"), 0);
     let response = response.expect("it decodes");
-    (
-        response.error_code,
-        response.error_message.unwrap_or_default().to_string(),
-    )
+    (response.error_code, response.error_message.unwrap_or_default().to_string())
 }
 
 fn controllers(client: &mut Client) -> Vec<i32> {
@@ -144,11 +125,7 @@ fn a_voter_of_apache_kafka_gets_no_vote_and_is_told_of_the_leader() {
             assert_eq!(named, (1, epoch, leader.clone()));
         }
         let ahead = leader_for(&mut client, version, 2, epoch + 5);
-        assert_eq!(
-            ahead,
-            (-1, epoch + 5, vec![]),
-            "no leader is known for that epoch"
-        );
+        assert_eq!(ahead, (-1, epoch + 5, vec![]), "no leader is known for that epoch");
         let itself = leader_for(&mut client, version, 1, epoch - 1);
         assert_eq!(itself, (-1, epoch, vec![]), "the sender is never named");
     }
@@ -172,14 +149,8 @@ fn a_vote_for_another_cluster_or_another_log_is_refused_as_a_whole() {
         refusal(|it| it.cluster_id = Some("x".into())),
         Some(ErrorCode::InconsistentClusterId)
     );
-    assert_eq!(
-        refusal(|it| it.topics[0].topic_name = topic_name("t")),
-        invalid
-    );
-    assert_eq!(
-        refusal(|it| it.topics[0].partitions[0].partition_index = 1),
-        invalid
-    );
+    assert_eq!(refusal(|it| it.topics[0].topic_name = topic_name("t")), invalid);
+    assert_eq!(refusal(|it| it.topics[0].partitions[0].partition_index = 1), invalid);
     assert_eq!(refusal(|it| it.topics.push(it.topics[0].clone())), invalid);
 }
 
@@ -228,13 +199,8 @@ fn a_follower_names_the_leader_and_its_broker_forwards() {
     assert_eq!(controllers(&mut follower), [1, 2, 3]);
 
     let not_controller = ErrorCode::NotController.code();
-    assert_eq!(
-        follower.call(0, &registration(5, 1, 0)).error_code,
-        not_controller
-    );
-    let registered = cluster
-        .connect(active, at_active)
-        .call(0, &registration(5, 1, 0));
+    assert_eq!(follower.call(0, &registration(5, 1, 0)).error_code, not_controller);
+    let registered = cluster.connect(active, at_active).call(0, &registration(5, 1, 0));
     assert_eq!(registered.error_code, 0);
     assert_eq!(unregister(&mut follower, 5).0, not_controller);
     assert_eq!(unregister(&mut admin, 5).0, 0);

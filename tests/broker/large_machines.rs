@@ -19,9 +19,7 @@ fn the_workers_follow_their_setting_and_not_the_machine() {
         ];
         nodes.start_with(id, settings.into_iter());
         nodes.client(id).call(9, &MetadataRequest::default());
-        fs::read_dir(format!("/proc/{}/task", nodes.pid_of(id)))
-            .unwrap()
-            .count()
+        fs::read_dir(format!("/proc/{}/task", nodes.pid_of(id))).unwrap().count()
     });
     assert!(few < 48 && 96 < many, "{few} and {many} threads");
 }

@@ -9,10 +9,7 @@ use std::{collections::BTreeSet, fs, process::Command};
 fn every_dependency_has_a_licence_that_is_allowed() {
     let allowed = allowed();
     for (package, licence) in packages() {
-        assert!(
-            satisfies(&licence, &allowed),
-            "{package} has the licence {licence}"
-        );
+        assert!(satisfies(&licence, &allowed), "{package} has the licence {licence}");
     }
 }
 
@@ -52,10 +49,7 @@ fn satisfies(expression: &str, allowed: &BTreeSet<String>) -> bool {
     if let Some((left, right)) = split_at(" AND ") {
         return satisfies(left, allowed) && satisfies(right, allowed);
     }
-    match expression
-        .strip_prefix('(')
-        .and_then(|rest| rest.strip_suffix(')'))
-    {
+    match expression.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
         Some(inner) => satisfies(inner, allowed),
         None => allowed.contains(expression),
     }
@@ -65,10 +59,7 @@ fn satisfies(expression: &str, allowed: &BTreeSet<String>) -> bool {
 fn allowed() -> BTreeSet<String> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/deny.toml");
     let text = fs::read_to_string(path).expect("deny.toml");
-    let list = text
-        .split("allow = [")
-        .nth(1)
-        .and_then(|rest| rest.split(']').next());
+    let list = text.split("allow = [").nth(1).and_then(|rest| rest.split(']').next());
     let lines = list.expect("a list of licences").lines();
     lines
         .filter_map(|line| Some(line.trim().strip_suffix(',')?.trim_matches('"').to_owned()))
@@ -81,21 +72,11 @@ fn packages() -> Vec<(String, String)> {
     // Not offline: the benchmark's crates are in the list too, and building the product does not fetch them.
     let target = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let output = Command::new(env!("CARGO"))
-        .args([
-            "metadata",
-            "--format-version",
-            "1",
-            "--locked",
-            "--all-features",
-        ])
+        .args(["metadata", "--format-version", "1", "--locked", "--all-features"])
         .args(["--filter-platform", &target, "--manifest-path", manifest])
         .output()
         .expect("cargo runs");
-    assert!(
-        output.status.success(),
-        "{}",
-        String::from_utf8_lossy(&output.stderr)
-    );
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: serde_json::Value =
         serde_json::from_slice(&output.stdout).expect("cargo's metadata");
     let packages = metadata["packages"].as_array().expect("packages");

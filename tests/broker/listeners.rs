@@ -90,10 +90,7 @@ fn a_listener_is_added_served_and_removed_with_its_connections() {
     let mut old = broker.client();
     let more = format!("{FIRST},NEW://127.0.0.1:0");
     let map = format!("{MAP},NEW:PLAINTEXT");
-    let both = [
-        ("listeners", Some(&*more)),
-        ("listener.security.protocol.map", Some(&map)),
-    ];
+    let both = [("listeners", Some(&*more)), ("listener.security.protocol.map", Some(&map))];
     alter(&broker, "1", &both).expect("a new listener");
     let mut new = connect(&broker, "NEW").expect("it is open");
     let running = broker.running.as_ref().expect("it runs");
@@ -102,17 +99,11 @@ fn a_listener_is_added_served_and_removed_with_its_connections() {
 
     alter(&broker, "1", &[("listeners", None)]).expect("it is removed");
     assert!(connect(&broker, "NEW").is_none());
-    let ended = new
-        .try_call(13, &MetadataRequest::default())
-        .expect_err("it is cut off");
+    let ended = new.try_call(13, &MetadataRequest::default()).expect_err("it is cut off");
     let ended = ended.kind();
     assert!(
-        [
-            io::ErrorKind::UnexpectedEof,
-            io::ErrorKind::ConnectionReset,
-            io::ErrorKind::BrokenPipe
-        ]
-        .contains(&ended),
+        [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset, io::ErrorKind::BrokenPipe]
+            .contains(&ended),
         "{ended}"
     );
     assert_eq!(ports(&mut old), [i32::from(broker.address.port())]);
@@ -167,11 +158,7 @@ fn what_is_in_use_is_not_changed() {
     let more = format!("{FIRST},NEW://127.0.0.1:0");
     for (key, value, why) in [
         ("listeners", "SIDE://127.0.0.1:0", "advertised"),
-        (
-            "listeners",
-            &more,
-            "No security protocol defined for listener NEW",
-        ),
+        ("listeners", &more, "No security protocol defined for listener NEW"),
         (
             "listener.security.protocol.map",
             "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SIDE:SSL",
@@ -203,10 +190,7 @@ fn a_broker_of_a_cluster_adds_a_listener_too() {
     let first = TestBroker::start_with_controller(&[]);
     let second = first.join(&[]);
     let configs = [
-        (
-            "listeners",
-            Some("PLAINTEXT://127.0.0.1:0,NEW://127.0.0.1:0"),
-        ),
+        ("listeners", Some("PLAINTEXT://127.0.0.1:0,NEW://127.0.0.1:0")),
         (
             "listener.security.protocol.map",
             Some("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,NEW:PLAINTEXT"),
@@ -216,11 +200,7 @@ fn a_broker_of_a_cluster_adds_a_listener_too() {
     // It hears of the change a moment after the controller has answered.
     let running = second.running.as_ref().expect("it runs");
     // The port is bound before it listens.
-    until(|| {
-        running
-            .address("NEW")
-            .is_some_and(|it| Client::try_connect(it).is_ok())
-    });
+    until(|| running.address("NEW").is_some_and(|it| Client::try_connect(it).is_ok()));
     let mut client = connect(&second, "NEW").expect("it is open");
     until(|| ports(&mut client).len() == 1);
     assert_eq!(ports(&mut first.client()).len(), 2);
@@ -230,14 +210,8 @@ fn a_broker_of_a_cluster_adds_a_listener_too() {
 fn a_broker_judges_its_listeners_before_it_asks_the_controller_of_another_node() {
     let first = TestBroker::start_with_controller(&[]);
     let second = first.join(&[]);
-    let mechanisms = [(
-        "listener.name.plaintext.sasl.enabled.mechanisms",
-        Some("PLAIN"),
-    )];
-    for (id, why) in [
-        ("2", "create a new listener"),
-        ("1", "Unexpected broker id"),
-    ] {
+    let mechanisms = [("listener.name.plaintext.sasl.enabled.mechanisms", Some("PLAIN"))];
+    for (id, why) in [("2", "create a new listener"), ("1", "Unexpected broker id")] {
         let refused = alter(&second, id, &mechanisms).expect_err(why);
         assert!(refused.contains(why), "{refused}");
     }
@@ -253,12 +227,7 @@ fn of_a_listener_only_limits_are_set_for_all_brokers() {
         let refused = alter(&broker, "", &[(key, Some(value))]).expect_err(key);
         assert!(refused.contains("broker id must be specified"), "{refused}");
     }
-    alter(
-        &broker,
-        "",
-        &[("listener.name.side.max.connections", Some("5"))],
-    )
-    .expect("a limit");
+    alter(&broker, "", &[("listener.name.side.max.connections", Some("5"))]).expect("a limit");
 }
 
 fn is_served(client: &mut Client) -> bool {
@@ -268,12 +237,7 @@ fn is_served(client: &mut Client) -> bool {
 #[test]
 fn a_listener_has_a_limit_on_connections_of_its_own() {
     let broker = start();
-    alter(
-        &broker,
-        "1",
-        &[("listener.name.side.max.connections", Some("1"))],
-    )
-    .expect("a limit");
+    alter(&broker, "1", &[("listener.name.side.max.connections", Some("1"))]).expect("a limit");
     let side = || connect(&broker, "SIDE").expect("it is open");
     let mut first = side();
     assert!(is_served(&mut first));

@@ -61,9 +61,7 @@ fn a_new_disk_with_the_id_of_the_old_one_is_not_taken_for_it() {
     let mut cluster = Cluster::stopped("1");
     let (real, disk) = (disk::real(), cluster.path(2, DISK));
     let identity = Identity {
-        cluster_id: directory::cluster_id(&*real, &disk)
-            .expect("read")
-            .expect("an id"),
+        cluster_id: directory::cluster_id(&*real, &disk).expect("read").expect("an id"),
         node_id: 2,
     };
     let id = directory::id(&*real, &disk).expect("read").expect("an id");
@@ -121,10 +119,7 @@ fn a_start_that_ends_before_its_registration_does_not_undo_a_clean_stop() {
     let mut cluster = Cluster::stopped("2");
     let disk = cluster.path(2, DISK);
     let cluster_id = directory::cluster_id(&*disk::real(), &disk).expect("it is read");
-    let identity = Identity {
-        cluster_id: cluster_id.expect("it has one"),
-        node_id: 2,
-    };
+    let identity = Identity { cluster_id: cluster_id.expect("it has one"), node_id: 2 };
     // A broker that waits for the controllers has done no more than this.
     drop(Directory::open(disk::real(), &disk, &identity, 16, 0).expect("it opens"));
     cluster.start(2);
@@ -200,9 +195,7 @@ fn the_killed_leader_returns_if_the_eligible_replica_has_no_log() {
 fn the_only_controller_is_not_elected_without_its_log() {
     let mut first = TestBroker::start_with_controller(&[]);
     let mut second = first.join(&[("controlled.shutdown.enable", "false")]);
-    first
-        .client()
-        .create_topic_replicated("t", &[2, 1], &[("min.insync.replicas", "2")]);
+    first.client().create_topic_replicated("t", &[2, 1], &[("min.insync.replicas", "2")]);
     until(&first, |_| leader(&mut second.client(), "t") == Some(2));
     let produced = second.client().produce("t", 0, batch(&["a"]));
     assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
@@ -269,12 +262,9 @@ fn a_log_that_is_lost_without_a_trace_does_not_outrank_another() {
 fn deleted_records_stay_deleted_when_a_killed_follower_leads() {
     let mut cluster = Cluster::running("2");
     let partition = DeleteRecordsPartition::default().with_offset(1);
-    let topic = DeleteRecordsTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(15_000);
+    let topic =
+        DeleteRecordsTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(15_000);
     let deleted = cluster.brokers[&2].client().call(2, &request);
     assert_eq!(deleted.topics[0].partitions[0].low_watermark, 1);
 
@@ -311,13 +301,8 @@ impl Cluster {
         let join = |id: i32| (id, controller.join(&[("node.id", &id.to_string())]));
         let brokers = [2, 3].map(join).into();
         let configs = [("min.insync.replicas", min_insync_replicas)];
-        controller
-            .client()
-            .create_topic_replicated("t", &[2, 3], &configs);
-        let cluster = Self {
-            brokers,
-            controller,
-        };
+        controller.client().create_topic_replicated("t", &[2, 3], &configs);
+        let cluster = Self { brokers, controller };
         cluster.until(|_| leader(&mut cluster.brokers[&2].client(), "t") == Some(2));
         let produced = cluster.brokers[&2].client().produce("t", 0, batch(&["a"]));
         assert_eq!(produced.responses[0].partition_responses[0].error_code, 0);
@@ -344,9 +329,7 @@ impl Cluster {
             .with_partitions(vec![partition]);
         let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
         self.controller.client().call(0, &request);
-        until(&self.brokers[&3], |partition| {
-            partition.replica_nodes == replicas
-        });
+        until(&self.brokers[&3], |partition| partition.replica_nodes == replicas);
     }
 
     fn path(&self, id: i32, name: &str) -> PathBuf {
@@ -365,9 +348,7 @@ impl Cluster {
     fn elect_unclean(&self) {
         const UNCLEAN: i8 = 1;
         self.until(|partition| partition.leader_id.0 < 0);
-        let topic = TopicPartitions::default()
-            .with_topic(topic_name("t"))
-            .with_partitions(vec![0]);
+        let topic = TopicPartitions::default().with_topic(topic_name("t")).with_partitions(vec![0]);
         let request = ElectLeadersRequest::default()
             .with_election_type(UNCLEAN)
             .with_topic_partitions(Some(vec![topic]));
@@ -383,10 +364,7 @@ impl Cluster {
         let segment = |id| self.path(id, SEGMENT);
         let [second, third] = [2, 3].map(|id| fs::read(segment(id)).expect("a segment"));
         assert_eq!(second, third);
-        values(second.into())
-            .into_iter()
-            .map(|(_, value)| value)
-            .collect()
+        values(second.into()).into_iter().map(|(_, value)| value).collect()
     }
 
     fn until(&self, is_so: impl FnMut(&MetadataResponsePartition) -> bool) {
@@ -399,8 +377,6 @@ fn until(broker: &TestBroker, mut is_so: impl FnMut(&MetadataResponsePartition) 
     until_ok(|| {
         let metadata = client.call(12, &MetadataRequest::default().with_topics(None));
         let partition = &metadata.topics[0].partitions[0];
-        is_so(partition)
-            .then_some(())
-            .ok_or_else(|| format!("{partition:?}"))
+        is_so(partition).then_some(()).ok_or_else(|| format!("{partition:?}"))
     });
 }

@@ -145,17 +145,12 @@ fn the_lag_of_a_share_group_adds_up_over_the_brokers() {
     let mut client = first.client();
     let topic_id = client.call(7, &Client::new_topic("t", 8, &[])).topics[0].topic_id;
     let bootstrap = [(1, first.address), (2, second.address)].into();
-    produce(
-        &mut Link::new(&bootstrap, Wanted::Leader("t", 5)),
-        5,
-        &["a", "b"],
-    );
+    produce(&mut Link::new(&bootstrap, Wanted::Leader("t", 5)), 5, &["a", "b"]);
 
     let group = "q".repeat(30_000);
     let key = format!("g:{}:0", storage::properties::encode_uuid(topic_id));
-    let find = FindCoordinatorRequest::default()
-        .with_key_type(2)
-        .with_coordinator_keys(vec![key.into()]);
+    let find =
+        FindCoordinatorRequest::default().with_key_type(2).with_coordinator_keys(vec![key.into()]);
     until_equal(|| client.call(6, &find).coordinators[0].error_code, 0);
     let partitions = (0..8).map(|index| PartitionData::default().with_partition(index));
     let topic = InitializeStateData::default()
@@ -220,13 +215,7 @@ fn a_request_behind_a_waiting_one_has_a_queue_time() {
     until_equal(|| 200.0 <= time("requestqueue", "ApiVersions"), true);
     assert!(0.0 < broker.metric("kafka_network_requestchannel_requestqueuesize"));
     assert!(0.0 < time("remote", "Fetch") && 0.0 < time("responsesend", "Fetch"));
-    let stages = [
-        "requestqueue",
-        "local",
-        "remote",
-        "responsequeue",
-        "responsesend",
-    ];
+    let stages = ["requestqueue", "local", "remote", "responsequeue", "responsesend"];
     let stages: f64 = stages.iter().map(|stage| time(stage, "Fetch")).sum();
     assert!((time("total", "Fetch") - stages).abs() < 0.01, "{stages}");
 }
@@ -287,10 +276,7 @@ fn a_follower_that_takes_the_session_of_a_consumer_is_an_eviction() {
     let mut client = first.client();
     client.create_topic("read", 1);
     let request = fetch_request("read", 0, 0).with_max_wait_ms(0);
-    assert_ne!(
-        client.call(12, &request.with_session_epoch(0)).session_id,
-        0
-    );
+    assert_ne!(client.call(12, &request.with_session_epoch(0)).session_id, 0);
     let name = "kafka_server_fetchsessioncache_incrementalfetchsessionevictionspersec";
     assert_eq!(first.metric(name), 0.0);
     let _second = join(&first, 2);
@@ -320,9 +306,8 @@ fn only_the_election_of_a_replica_outside_the_isr_is_unclean() {
     third.stop();
     let _second = first.rejoin(second, 2);
     assert_eq!(unclean(), 0.0);
-    let partitions = TopicPartitions::default()
-        .with_topic(topic_name("t"))
-        .with_partitions(vec![0]);
+    let partitions =
+        TopicPartitions::default().with_topic(topic_name("t")).with_partitions(vec![0]);
     let request = ElectLeadersRequest::default()
         .with_election_type(1)
         .with_topic_partitions(Some(vec![partitions]));
@@ -341,12 +326,7 @@ fn a_node_that_is_only_a_broker_observes_the_quorum() {
         assert_eq!(raft(node, &state), 1.0);
         assert_eq!(raft(node, "metrics_current_vote"), vote);
     }
-    for name in [
-        "current_leader",
-        "current_epoch",
-        "high_watermark",
-        "log_end_offset",
-    ] {
+    for name in ["current_leader", "current_epoch", "high_watermark", "log_end_offset"] {
         let name = format!("metrics_{name}");
         until_equal(|| raft(&second, &name) - raft(&first, &name), 0.0);
     }
@@ -397,9 +377,8 @@ fn commit(coordinator: &mut Link, group: &str, offsets: &[(i32, i64)]) {
 /// Writes to a partition of the topic `t`, and returns its end offset.
 fn produce(leader: &mut Link, index: i32, values: &[&str]) -> i64 {
     let request = produce_request("t", index, batch(values));
-    let response = leader.call(9, &request, |response| {
-        response.responses[0].partition_responses[0].error_code
-    });
+    let response = leader
+        .call(9, &request, |response| response.responses[0].partition_responses[0].error_code);
     let count = i64::try_from(values.len()).expect("a few");
     response.responses[0].partition_responses[0].base_offset + count
 }

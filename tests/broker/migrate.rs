@@ -16,11 +16,7 @@ fn check_passes_only_with_a_good_file_for_every_node() {
     let check = format!("check {server} {}", files.join(" "));
     until(&check, 0, &["The cluster can move."]);
     let two = format!("check {server} {} {}", files[0], files[1]);
-    until(
-        &two,
-        1,
-        &["UNCHECKED node 3: The node's file was not given."],
-    );
+    until(&two, 1, &["UNCHECKED node 3: The node's file was not given."]);
     let with_variable = format!("{check} --env KAFKA_NUM_PARTITIONS");
     until(&with_variable, 1, &["env KAFKA_NUM_PARTITIONS"]);
 
@@ -84,15 +80,10 @@ fn status_says_to_wait_while_a_node_is_down() {
     cluster.start(BROKER);
     let server = format!("-b {}", cluster.addresses(1)[0]);
     let status = format!("status {server}");
-    let ready = [
-        "3 broker,controller sordini",
-        "4 broker sordini",
-        "Every node runs sordini.",
-    ];
+    let ready = ["3 broker,controller sordini", "4 broker sordini", "Every node runs sordini."];
     until(&status, 0, &ready);
-    let (code, said) = sordini(&format!(
-        "topics {server} --create --topic a --replica-assignment 1:4"
-    ));
+    let (code, said) =
+        sordini(&format!("topics {server} --create --topic a --replica-assignment 1:4"));
     assert_eq!(code, 0, "{said}");
     until(&format!("{status} --back"), 0, &["may be swapped now"]);
     let too_old = format!("{status} --back --release-version 3.9");
@@ -109,11 +100,7 @@ fn revert_changes_only_a_stopped_controller_that_kafka_can_start_as() {
     let mut cluster = Nodes::new();
     cluster.start_all();
     cluster.start(BROKER);
-    until(
-        &format!("status -b {}", cluster.addresses(1)[0]),
-        0,
-        &["4 broker sordini"],
-    );
+    until(&format!("status -b {}", cluster.addresses(1)[0]), 0, &["4 broker sordini"]);
     let revert = format!("revert {}", file(&cluster, 3, ""));
     until(&revert, 1, &["Stop node 3 first."]);
 
@@ -121,25 +108,14 @@ fn revert_changes_only_a_stopped_controller_that_kafka_can_start_as() {
     let of_broker = format!("revert {}", file(&cluster, BROKER, ""));
     until(&of_broker, 0, &["nothing needs to be reverted"]);
     // A broker of sordini keeps no metadata log, so it has never created this directory.
-    file(
-        &cluster,
-        BROKER,
-        &format!("metadata.log.dir={}/meta", cluster.home(BROKER).display()),
-    );
-    until(
-        &of_broker,
-        1,
-        &["meta is not formatted. Run: kafka-storage.sh format"],
-    );
+    file(&cluster, BROKER, &format!("metadata.log.dir={}/meta", cluster.home(BROKER).display()));
+    until(&of_broker, 1, &["meta is not formatted. Run: kafka-storage.sh format"]);
 
     cluster.stop(3);
     let data = cluster.home(3).join("data");
     let journal = data.join("__cluster_metadata-0/raft.journal");
     fs::create_dir(data.join("lost+found")).unwrap();
-    let wanted = [
-        "lost+found is not the folder of a partition",
-        "metadata.version=4.4-IV2",
-    ];
+    let wanted = ["lost+found is not the folder of a partition", "metadata.version=4.4-IV2"];
     until(&format!("{revert} --release-version 3.9"), 1, &wanted);
     assert!(journal.exists());
 
@@ -154,10 +130,7 @@ fn file(cluster: &Nodes, id: i32, more: &str) -> String {
     let (home, [clients, controllers]) = (cluster.home(id).display(), cluster.addresses(id));
     let (roles, listeners) = match id {
         BROKER => ("broker", format!("PLAINTEXT://{clients}")),
-        _ => (
-            "broker,controller",
-            format!("PLAINTEXT://{clients},CONTROLLER://{controllers}"),
-        ),
+        _ => ("broker,controller", format!("PLAINTEXT://{clients},CONTROLLER://{controllers}")),
     };
     let quorum = cluster.quorum(id != BROKER);
     let text = format!(

@@ -20,10 +20,7 @@ fn a_broker_warns_if_it_advertises_another_broker_or_its_controller() {
     let advertise = |address| format!("advertised.listeners=PLAINTEXT://{address}");
     nodes.start(1);
     let copied = advertise(nodes.addresses(1)[0]);
-    nodes.start_but(
-        2,
-        &[&copied, &format!("sordini.console.listener={console}")],
-    );
+    nodes.start_but(2, &[&copied, &format!("sordini.console.listener={console}")]);
     nodes.start_but(3, &[&advertise(nodes.addresses(3)[1])]);
     nodes.until_told(&[1], "which broker 2 advertises too");
     nodes.until_told(&[2], "which broker 1 advertises too");
@@ -58,18 +55,12 @@ fn the_console_does_not_list_brokers_as_clients() {
     client.create_topic_replicated("orders", &[1, 2], &[]);
     client.produce("orders", 0, crate::common::batch(&["a"]));
     let clients = first.console().get("/clients").text();
-    assert!(
-        clients.contains("User:ANONYMOUS") && !clients.contains("broker-2"),
-        "{clients}"
-    );
+    assert!(clients.contains("User:ANONYMOUS") && !clients.contains("broker-2"), "{clients}");
 }
 
 fn list_topics(address: SocketAddr) -> String {
     let mut tool = Command::new(env!("CARGO_BIN_EXE_sordini"));
-    let output = tool
-        .args(["topics", "--list", "-b", &address.to_string()])
-        .output()
-        .unwrap();
+    let output = tool.args(["topics", "--list", "-b", &address.to_string()]).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 

@@ -31,9 +31,7 @@ fn produce(client: &mut Client, value: &str) {
 }
 
 fn request(offset: i64, rack: &str) -> FetchRequest {
-    fetch_request("t", 0, offset)
-        .with_max_wait_ms(LONG_MS)
-        .with_rack_id(rack.to_owned().into())
+    fetch_request("t", 0, offset).with_max_wait_ms(LONG_MS).with_rack_id(rack.to_owned().into())
 }
 
 fn only(mut response: FetchResponse) -> PartitionData {
@@ -94,9 +92,8 @@ fn a_follower_serves_consumers_up_to_what_it_knows_to_be_committed() {
     next = request(3, "b");
     consumer.send(VERSION, &next);
     let only_leader = ReassignablePartition::default().with_replicas(Some(vec![BrokerId(1)]));
-    let topic = ReassignableTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![only_leader]);
+    let topic =
+        ReassignableTopic::default().with_name(topic_name("t")).with_partitions(vec![only_leader]);
     let reassign = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
     let answer = producer.call(1, &reassign);
     assert_eq!(answer.responses[0].partitions[0].error_code, 0);

@@ -52,12 +52,7 @@ fn all(response: &ProduceResponse) -> Vec<(String, i32, i16, i64)> {
         .flat_map(|topic| {
             topic.partition_responses.iter().map(|partition| {
                 let name = topic.name.to_string();
-                (
-                    name,
-                    partition.index,
-                    partition.error_code,
-                    partition.base_offset,
-                )
+                (name, partition.index, partition.error_code, partition.base_offset)
             })
         })
         .collect()
@@ -76,14 +71,10 @@ fn stored(client: &mut Client, topic: &str, index: i32) -> Vec<String> {
 }
 
 fn produce_all(topics: &[(&str, &[(i32, &str)])]) -> ProduceRequest {
-    let mut request = ProduceRequest::default()
-        .with_acks(-1)
-        .with_timeout_ms(10_000);
+    let mut request = ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000);
     for (topic, partitions) in topics {
         let data = partitions.iter().map(|(index, value)| {
-            PartitionProduceData::default()
-                .with_index(*index)
-                .with_records(Some(batch(&[value])))
+            PartitionProduceData::default().with_index(*index).with_records(Some(batch(&[value])))
         });
         let mut topic = produce_request(topic, 0, Bytes::new()).topic_data.remove(0);
         topic.partition_data = data.collect();
@@ -104,12 +95,7 @@ fn of_a_partition_named_twice_the_last_batch_is_appended() {
         ("t", &[(0, "c again"), (7, "a again")]),
     ]);
     let response = client.call(9, &request);
-    let expected = [
-        ("t", 7, 3, -1),
-        ("t", 1, 0, 0),
-        ("t", 0, 0, 0),
-        ("u", 0, 0, 0),
-    ];
+    let expected = [("t", 7, 3, -1), ("t", 1, 0, 0), ("t", 0, 0, 0), ("u", 0, 0, 0)];
     let expected = expected.map(|(topic, index, code, offset)| (topic.into(), index, code, offset));
     assert_eq!(all(&response), expected);
     assert_eq!(stored(&mut client, "t", 0), ["c again"]);
@@ -123,14 +109,8 @@ fn acks_that_do_not_exist_are_told_to_partitions_that_do() {
     client.create_topic("t", 1);
     let request = produce_all(&[("t", &[(0, "a"), (9, "b")])]).with_acks(5);
     let response = client.call(9, &request);
-    let (invalid, unknown) = (
-        ErrorCode::InvalidRequiredAcks,
-        ErrorCode::UnknownTopicOrPartition,
-    );
-    let expected = [
-        ("t".into(), 0, invalid.code(), -1),
-        ("t".into(), 9, unknown.code(), -1),
-    ];
+    let (invalid, unknown) = (ErrorCode::InvalidRequiredAcks, ErrorCode::UnknownTopicOrPartition);
+    let expected = [("t".into(), 0, invalid.code(), -1), ("t".into(), 9, unknown.code(), -1)];
     assert_eq!(all(&response), expected);
     assert_eq!(stored(&mut client, "t", 0), [""; 0]);
 }
@@ -140,9 +120,8 @@ fn coordinated(client: &mut Client, id: &'static str) {
     let deadline = Instant::now() + Duration::from_secs(60);
     let request = DescribeTransactionsRequest::default()
         .with_transactional_ids(vec![TransactionalId(id.into())]);
-    let find = FindCoordinatorRequest::default()
-        .with_key_type(1)
-        .with_coordinator_keys(vec![id.into()]);
+    let find =
+        FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![id.into()]);
     let there = ErrorCode::TransactionalIdNotFound.code();
     while client.call(4, &find).coordinators[0].error_code != 0
         || client.call(0, &request).transaction_states[0].error_code != there
@@ -160,37 +139,26 @@ fn a_transaction_of_nobody_known_is_not_begun() {
     // Without a transactional id the whole request is refused, whatever else is in it.
     let mut request = produce_all(&[("t", &[(0, "a"), (1, "b"), (7, "c")])]);
     request.topic_data[0].partition_data[1].records = Some(transactional(&["x"]));
-    let codes: Vec<_> = all(&client.call(9, &request))
-        .iter()
-        .map(|row| row.2)
-        .collect();
+    let codes: Vec<_> = all(&client.call(9, &request)).iter().map(|row| row.2).collect();
     let code = ErrorCode::TransactionalIdAuthorizationFailed.code();
     assert_eq!(codes, [code; 3]);
 
     // With one, what the coordinator says: it has not given out this producer id.
     request.transactional_id = Some(TransactionalId("me".into()));
     for version in [9, 11, 12] {
-        let codes: Vec<_> = all(&client.call(version, &request))
-            .iter()
-            .map(|row| row.2)
-            .collect();
+        let codes: Vec<_> = all(&client.call(version, &request)).iter().map(|row| row.2).collect();
         let code = ErrorCode::InvalidProducerIdMapping.code();
         assert_eq!(codes, [0, code, 3], "v{version}");
     }
     assert_eq!(stored(&mut client, "t", 1), [""; 0]);
     let request = fetch_request("t", 0, 0).with_isolation_level(1);
     let partition = fetched(client.call(12, &request));
-    assert_eq!(
-        partition.last_stable_offset, 3,
-        "nothing holds back its readers"
-    );
+    assert_eq!(partition.last_stable_offset, 3, "nothing holds back its readers");
 
     // What claims a transaction but has no producer begins none, and is a batch as any other.
     let request = produce_request("t", 1, built(Builder::new().transactional(), &["y"]));
-    let response = client.call(
-        9,
-        &request.with_transactional_id(Some(TransactionalId("me".into()))),
-    );
+    let response =
+        client.call(9, &request.with_transactional_id(Some(TransactionalId("me".into()))));
     assert_eq!(first(response).error_code, 0);
 }
 
@@ -233,24 +201,14 @@ fn a_refused_batch_is_explained_where_a_real_broker_does() {
         ("cut", one.slice(..one.len() - 1), None, -1),
         ("a wrong CRC", with_byte(one.len() - 2, 0x77), None, -1),
         ("magic 1", with_byte(16, 1), None, -1),
-        (
-            "magic 3",
-            with_byte(16, 3),
-            Some("Invalid magic found in record: 3"),
-            -1,
-        ),
+        ("magic 3", with_byte(16, 3), Some("Invalid magic found in record: 3"), -1),
         (
             "no size",
             zeros.into(),
             Some("Record size 0 is less than the minimum record overhead (14)"),
             -1,
         ),
-        (
-            "a control batch",
-            built(Builder::new().control(), &["x"]),
-            None,
-            0,
-        ),
+        ("a control batch", built(Builder::new().control(), &["x"]), None, 0),
         ("base offset 5", with_byte(7, 5), None, 0),
     ];
     for (what, records, message, log_start_offset) in cases {
@@ -280,11 +238,7 @@ fn a_retry_is_told_the_time_of_what_it_repeats() {
     let broker = TestBroker::start();
     let mut client = broker.client();
     client.create_topic("t", 1);
-    client.create_topic_with(
-        "appended",
-        1,
-        &[("message.timestamp.type", "LogAppendTime")],
-    );
+    client.create_topic_with("appended", 1, &[("message.timestamp.type", "LogAppendTime")]);
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     let now = i64::try_from(now.expect("after 1970").as_millis()).expect("a date");
     let mut builder = Builder::new().producer(4000, 0, 0);
@@ -318,11 +272,7 @@ fn a_reader_whose_log_parted_is_told_where() {
         let diverging = partition.diverging_epoch;
         let records = partition.records.unwrap_or_default();
         let code = partition.error_code;
-        (
-            code,
-            records.is_empty(),
-            (diverging.epoch, diverging.end_offset),
-        )
+        (code, records.is_empty(), (diverging.epoch, diverging.end_offset))
     };
     let (none, out_of_range) = ((-1, -1), ErrorCode::OffsetOutOfRange.code());
     assert_eq!(ask(0, 1, 0), (0, false, none));
@@ -391,9 +341,7 @@ fn topic_id(client: &mut Client, name: &str) -> Uuid {
 
 fn delete(client: &mut Client, name: &str) {
     let topic = DeleteTopicState::default().with_name(Some(topic_name(name)));
-    let request = DeleteTopicsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(10_000);
+    let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
     assert_eq!(client.call(6, &request).responses[0].error_code, 0);
 }
 
@@ -416,26 +364,17 @@ fn a_session_outlives_a_topic() {
     let mut epoch = 0;
     let mut next = |client: &mut Client| {
         epoch += 1;
-        let request = FetchRequest::default()
-            .with_session_id(session)
-            .with_session_epoch(epoch);
+        let request = FetchRequest::default().with_session_id(session).with_session_epoch(epoch);
         let response: FetchResponse = client.call(17, &request);
         assert_eq!((response.error_code, response.session_id), (0, session));
-        response
-            .responses
-            .into_iter()
-            .next()
-            .map(|mut topic| topic.partitions.remove(0).error_code)
+        response.responses.into_iter().next().map(|mut topic| topic.partitions.remove(0).error_code)
     };
     assert_eq!(next(&mut client), None);
     delete(&mut admin, "t");
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!([next(&mut client), next(&mut client)], [Some(unknown); 2]);
     admin.create_topic("t", 1);
-    assert_eq!(
-        next(&mut client),
-        Some(ErrorCode::InconsistentTopicId.code())
-    );
+    assert_eq!(next(&mut client), Some(ErrorCode::InconsistentTopicId.code()));
     // Whoever comes without a session, or with a new one, comes with an id that nobody knows.
     for epoch in [-1, 0] {
         let request = by_id(fetch_request("t", 0, 0).with_session_epoch(epoch));
@@ -461,11 +400,7 @@ fn a_topic_without_name_and_id_fails_the_whole_request() {
             let name = topic.name.as_ref().map(|name| name.to_string());
             (topic.error_code, name)
         });
-        (
-            response.brokers.len(),
-            response.error_code,
-            topics.collect::<Vec<_>>(),
-        )
+        (response.brokers.len(), response.error_code, topics.collect::<Vec<_>>())
     };
     let named = |code: i16, name: &str| (code, Some(name.to_owned()));
     let nameless = || vec![topic(Some("t"), 0), topic(None, 0)];
@@ -473,10 +408,7 @@ fn a_topic_without_name_and_id_fails_the_whole_request() {
     for version in [10, 11] {
         let refused = (0, 0, vec![named(invalid, "t"), named(invalid, "")]);
         assert_eq!(ask(version, nameless()), refused, "v{version}");
-        assert_eq!(
-            ask(version, vec![topic(Some("t"), 0), topic(None, 9)]),
-            refused
-        );
+        assert_eq!(ask(version, vec![topic(Some("t"), 0), topic(None, 9)]), refused);
         let refused = (0, 0, vec![named(invalid, "t")]);
         assert_eq!(ask(version, vec![topic(Some("t"), 9)]), refused);
     }
@@ -485,25 +417,18 @@ fn a_topic_without_name_and_id_fails_the_whole_request() {
         assert_eq!(ask(version, nameless()), refused, "v{version}");
         // One id, and only ids count.
         let unknown = (1, 0, vec![(ErrorCode::UnknownTopicId.code(), None)]);
-        assert_eq!(
-            ask(version, vec![topic(Some("t"), 0), topic(None, 9)]),
-            unknown
-        );
+        assert_eq!(ask(version, vec![topic(Some("t"), 0), topic(None, 9)]), unknown);
         assert_eq!(ask(version, vec![topic(Some("t"), 9)]), unknown);
     }
     let invalid_name = ErrorCode::InvalidTopicException.code();
-    assert_eq!(
-        ask(12, vec![topic(Some(""), 0)]),
-        (1, 0, vec![named(invalid_name, "")])
-    );
+    assert_eq!(ask(12, vec![topic(Some(""), 0)]), (1, 0, vec![named(invalid_name, "")]));
 }
 
 /// Code, timestamp and offset.
 fn offset_of(client: &mut Client, version: i16, topic: &str, timestamp: i64) -> (i16, i64, i64) {
     let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
-    let topic = ListOffsetsTopic::default()
-        .with_name(topic_name(topic))
-        .with_partitions(vec![partition]);
+    let topic =
+        ListOffsetsTopic::default().with_name(topic_name(topic)).with_partitions(vec![partition]);
     let request = ListOffsetsRequest::default().with_topics(vec![topic]);
     let response = client.call(version, &request);
     let found = &response.topics[0].partitions[0];
@@ -555,10 +480,7 @@ fn the_newest_list_offsets_knows_what_is_not_uploaded_yet() {
         let at = 4 + 1 + 4 + 1 + 2 + 1 + 4;
         let code = i16::from_be_bytes([answer[at], answer[at + 1]]);
         let offset = answer.slice(at + 10..at + 18);
-        (
-            code,
-            i64::from_be_bytes(offset[..].try_into().expect("eight bytes")),
-        )
+        (code, i64::from_be_bytes(offset[..].try_into().expect("eight bytes")))
     };
     assert_eq!(ask(11, -1), (0, 1));
     assert_eq!(ask(10, -1), (0, 1));
@@ -584,10 +506,8 @@ fn the_newest_api_versions_says_who_is_meant() {
         let answer = client.receive_frame().expect("an answer");
         i16::from_be_bytes([answer[4], answer[5]])
     };
-    let (invalid, elsewhere) = (
-        ErrorCode::InvalidRequest.code(),
-        ErrorCode::RebootstrapRequired.code(),
-    );
+    let (invalid, elsewhere) =
+        (ErrorCode::InvalidRequest.code(), ErrorCode::RebootstrapRequired.code());
     assert_eq!(ask(None, -1), 0);
     assert_eq!(ask(Some(&ours), 1), 0);
     assert_eq!(ask(Some(&ours), 9), elsewhere);

@@ -27,18 +27,8 @@ fn produced(response: &ProduceResponse) -> (i16, i64) {
 }
 
 fn fetched(response: FetchResponse) -> (i16, i64, Bytes) {
-    let partition = response
-        .responses
-        .into_iter()
-        .next()
-        .expect("a topic")
-        .partitions
-        .remove(0);
-    (
-        partition.error_code,
-        partition.high_watermark,
-        partition.records.unwrap_or_default(),
-    )
+    let partition = response.responses.into_iter().next().expect("a topic").partitions.remove(0);
+    (partition.error_code, partition.high_watermark, partition.records.unwrap_or_default())
 }
 
 #[test]
@@ -72,11 +62,7 @@ fn what_was_produced_is_fetched_byte_for_byte() {
     assert_eq!((error, high_watermark), (0, 3));
     assert_eq!(
         values(records.clone()),
-        [
-            (0, "a".to_owned()),
-            (1, "b".to_owned()),
-            (2, "c".to_owned())
-        ]
+        [(0, "a".to_owned()), (1, "b".to_owned()), (2, "c".to_owned())]
     );
     // Only the base offset and the leader epoch are the broker's.
     assert_eq!(records[16..sent.len()], sent[16..]);
@@ -98,11 +84,7 @@ fn every_version_of_produce_and_fetch_is_answered() {
         if version >= 13 {
             request.topic_data[0].topic_id = topic_id;
         }
-        assert_eq!(
-            produced(&client.call(version, &request)),
-            (0, offset),
-            "v{version}"
-        );
+        assert_eq!(produced(&client.call(version, &request)), (0, offset), "v{version}");
         offset += 1;
     }
     for version in 4..=18 {
@@ -174,18 +156,12 @@ fn an_error_does_not_wait() {
     client.create_topic("t", 1);
     let asked_at = Instant::now();
     let (error, high_watermark, _) = fetched(client.fetch("t", 0, 1));
-    assert_eq!(
-        (error, high_watermark),
-        (ErrorCode::OffsetOutOfRange.code(), -1)
-    );
+    assert_eq!((error, high_watermark), (ErrorCode::OffsetOutOfRange.code(), -1));
     let (error, ..) = fetched(client.fetch("t", 7, 0));
     assert_eq!(error, ErrorCode::UnknownTopicOrPartition.code());
     let (error, ..) = fetched(client.fetch("nope", 0, 0));
     assert_eq!(error, ErrorCode::UnknownTopicOrPartition.code());
-    assert!(
-        asked_at.elapsed() < Duration::from_secs(5),
-        "the requests asked to wait for 10 s"
-    );
+    assert!(asked_at.elapsed() < Duration::from_secs(5), "the requests asked to wait for 10 s");
 }
 
 #[test]
@@ -215,9 +191,7 @@ fn a_fetch_waits_for_as_much_as_it_asks_for() {
     let records = batch(&[&"x".repeat(300)]);
     client.produce("t", 0, records.clone());
     let wanted = i32::try_from(records.len() + 1).expect("small");
-    let request = fetch_request("t", 0, 0)
-        .with_min_bytes(wanted)
-        .with_max_wait_ms(60_000);
+    let request = fetch_request("t", 0, 0).with_min_bytes(wanted).with_max_wait_ms(60_000);
     let mut waiting = broker.client();
     waiting.send(12, &request);
     client.produce("t", 0, records.clone());
@@ -248,17 +222,9 @@ fn an_answer_that_cannot_grow_does_not_wait() {
         (error, records_of_all.len() / records.len())
     };
     assert_eq!(whole(0, 2 * size, i32::MAX), (0, 2), "the answer's limit");
-    assert_eq!(
-        whole(0, i32::MAX, 2 * size),
-        (0, 2),
-        "the partition's limit"
-    );
+    assert_eq!(whole(0, i32::MAX, 2 * size), (0, 2), "the partition's limit");
     assert_eq!(whole(0, i32::MAX, i32::MAX), (0, 3), "the end of a segment");
-    assert_eq!(
-        whole(3, 2 * size, i32::MAX),
-        (0, 2),
-        "the limit, and no more than that"
-    );
+    assert_eq!(whole(3, 2 * size, i32::MAX), (0, 2), "the limit, and no more than that");
 }
 
 /// Of KAFKA_STORAGE_ERROR clients say nothing, and ask again for ever; damaged bytes end librdkafka's process.
@@ -280,10 +246,8 @@ fn a_damaged_batch_is_told_as_such_and_not_sent() {
     // The first batch of the oldest segment, and the last of the one that is written to.
     for (segment, batch) in [(0, 0), (4, 1)] {
         let path = format!("data/t-0/{segment:020}.log");
-        let file = File::options()
-            .write(true)
-            .open(broker.dir.path().join(path))
-            .expect("a segment");
+        let file =
+            File::options().write(true).open(broker.dir.path().join(path)).expect("a segment");
         let position = batch * u64::try_from(records.len()).expect("small");
         file.write_all_at(&[0; 30], position).expect("room");
     }
@@ -291,10 +255,7 @@ fn a_damaged_batch_is_told_as_such_and_not_sent() {
     assert_eq!(offsets(1), (0, 6, vec![1]));
     assert_eq!(offsets(4), (0, 6, vec![4]));
     assert_eq!(offsets(5), corrupt);
-    assert_eq!(
-        produced(&broker.client().produce("t", 0, records.clone())),
-        (0, 6)
-    );
+    assert_eq!(produced(&broker.client().produce("t", 0, records.clone())), (0, 6));
     assert_eq!(offsets(6), (0, 7, vec![6]));
 }
 
@@ -308,19 +269,12 @@ fn a_consumer_at_the_end_goes_on_after_starts_without_writes() {
     for topic in ["written", "emptied"] {
         client.produce(topic, 0, batch(&["a", "b"]));
     }
-    let partition = DeleteRecordsPartition::default()
-        .with_partition_index(0)
-        .with_offset(-1);
+    let partition = DeleteRecordsPartition::default().with_partition_index(0).with_offset(-1);
     let topic = DeleteRecordsTopic::default()
         .with_name(topic_name("emptied"))
         .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(10_000);
-    assert_eq!(
-        client.call(2, &request).topics[0].partitions[0].low_watermark,
-        2
-    );
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+    assert_eq!(client.call(2, &request).topics[0].partitions[0].low_watermark, 2);
     let mut known = Vec::new();
     for is_killed in [true, false, true, true] {
         let mut client = broker.client();
@@ -334,18 +288,9 @@ fn a_consumer_at_the_end_goes_on_after_starts_without_writes() {
                     .with_topic(topic_name(topic))
                     .with_partitions(vec![partition]);
                 let request = OffsetForLeaderEpochRequest::default().with_topics(vec![topic]);
-                let answer = client
-                    .call(4, &request)
-                    .topics
-                    .remove(0)
-                    .partitions
-                    .remove(0);
+                let answer = client.call(4, &request).topics.remove(0).partitions.remove(0);
                 assert!(answer.leader_epoch <= *epoch && 0 <= answer.leader_epoch);
-                assert_eq!(
-                    (answer.error_code, answer.end_offset),
-                    (0, 2),
-                    "{epoch} of {known:?}"
-                );
+                assert_eq!((answer.error_code, answer.end_offset), (0, 2), "{epoch} of {known:?}");
             }
         }
         broker.stop();
@@ -376,9 +321,8 @@ fn an_answer_is_no_larger_than_asked_for() {
     for (max_bytes, expected) in [(4 * size, [3, 1, 0]), (1, [1, 0, 0]), (i32::MAX, [3, 3, 3])] {
         let mut request = fetch_request("t", 0, 0).with_max_bytes(max_bytes);
         let first = request.topics[0].partitions[0].clone();
-        request.topics[0].partitions = (0..3)
-            .map(|index| first.clone().with_partition(index))
-            .collect();
+        request.topics[0].partitions =
+            (0..3).map(|index| first.clone().with_partition(index)).collect();
         let response = client.call(12, &request);
         let counts: Vec<usize> = response.responses[0]
             .partitions
@@ -402,27 +346,12 @@ fn traffic_is_counted_where_it_passes() {
     // An answer is counted when it has been sent, which is when the client may have read it already.
     client.fetch("t", 0, 0);
     for (metric, value) in [
-        (
-            "kafka_server_brokertopicmetrics_messagesin_total{topic=\"t\"}",
-            3.0,
-        ),
-        (
-            "kafka_server_brokertopicmetrics_bytesin_total{topic=\"t\"}",
-            size,
-        ),
+        ("kafka_server_brokertopicmetrics_messagesin_total{topic=\"t\"}", 3.0),
+        ("kafka_server_brokertopicmetrics_bytesin_total{topic=\"t\"}", size),
         ("kafka_log_log_size{topic=\"t\",partition=\"0\"}", size),
-        (
-            "kafka_log_log_logstartoffset{topic=\"t\",partition=\"0\"}",
-            0.0,
-        ),
-        (
-            "kafka_log_log_logendoffset{topic=\"t\",partition=\"0\"}",
-            3.0,
-        ),
-        (
-            "kafka_network_requestmetrics_requests_total{request=\"Produce\"",
-            1.0,
-        ),
+        ("kafka_log_log_logstartoffset{topic=\"t\",partition=\"0\"}", 0.0),
+        ("kafka_log_log_logendoffset{topic=\"t\",partition=\"0\"}", 3.0),
+        ("kafka_network_requestmetrics_requests_total{request=\"Produce\"", 1.0),
     ] {
         assert_eq!(broker.metric(metric), value, "{metric}");
     }
@@ -437,16 +366,9 @@ fn acks_0_is_not_answered_and_acks_2_is_refused() {
     client.create_topic("t", 1);
     client.send(9, &produce_request("t", 0, batch(&["silent"])).with_acks(0));
     let response = client.call(9, &produce_request("t", 0, batch(&["loud"])).with_acks(1));
-    assert_eq!(
-        produced(&response),
-        (0, 1),
-        "the answer is the second request's"
-    );
+    assert_eq!(produced(&response), (0, 1), "the answer is the second request's");
     let response = client.call(9, &produce_request("t", 0, batch(&["x"])).with_acks(2));
-    assert_eq!(
-        produced(&response),
-        (ErrorCode::InvalidRequiredAcks.code(), -1)
-    );
+    assert_eq!(produced(&response), (ErrorCode::InvalidRequiredAcks.code(), -1));
 }
 
 #[test]
@@ -491,74 +413,31 @@ fn bad_batches_get_the_error_a_real_broker_gives_and_nothing_is_appended() {
     let bomb = {
         let mut builder = Builder::new().compression(Compression::Gzip, None);
         builder.push(0, None, Some(&vec![0; 8 << 20]), &[]);
-        builder
-            .build()
-            .expect("a record makes a batch")
-            .bytes()
-            .clone()
+        builder.build().expect("a record makes a batch").bytes().clone()
     };
     client.create_topic_with("small", 1, &[("max.decompressed.message.bytes", "1000000")]);
     let cases = [
         ("damaged", damaged, ErrorCode::CorruptMessage),
         ("empty", Bytes::new(), ErrorCode::InvalidRecord),
-        (
-            "cut off",
-            good.slice(..good.len() - 1),
-            ErrorCode::InvalidRecord,
-        ),
-        (
-            "two batches",
-            [&good[..], &good[..]].concat().into(),
-            ErrorCode::InvalidRecord,
-        ),
+        ("cut off", good.slice(..good.len() - 1), ErrorCode::InvalidRecord),
+        ("two batches", [&good[..], &good[..]].concat().into(), ErrorCode::InvalidRecord),
         ("zeros", vec![0; 61].into(), ErrorCode::CorruptMessage),
         ("magic 1", doctored(16, 1), ErrorCode::InvalidRecord),
         ("magic 3", doctored(16, 3), ErrorCode::CorruptMessage),
-        (
-            "control batch",
-            doctored(22, 0x20),
-            ErrorCode::InvalidRecord,
-        ),
-        (
-            "count 2, one record",
-            doctored(60, 2),
-            ErrorCode::InvalidRecord,
-        ),
-        (
-            "last offset delta 5",
-            doctored(26, 5),
-            ErrorCode::InvalidRecord,
-        ),
-        (
-            "gzip that is not",
-            doctored(22, 1),
-            ErrorCode::InvalidRecord,
-        ),
+        ("control batch", doctored(22, 0x20), ErrorCode::InvalidRecord),
+        ("count 2, one record", doctored(60, 2), ErrorCode::InvalidRecord),
+        ("last offset delta 5", doctored(26, 5), ErrorCode::InvalidRecord),
+        ("gzip that is not", doctored(22, 1), ErrorCode::InvalidRecord),
     ];
     for (what, bytes, code) in cases {
-        assert_eq!(
-            produced(&client.produce("t", 0, bytes)),
-            (code.code(), -1),
-            "{what}"
-        );
+        assert_eq!(produced(&client.produce("t", 0, bytes)), (code.code(), -1), "{what}");
     }
     let refused = produced(&client.produce("small", 0, bomb));
-    assert_eq!(
-        refused,
-        (ErrorCode::InvalidRecord.code(), -1),
-        "a decompression bomb"
-    );
+    assert_eq!(refused, (ErrorCode::InvalidRecord.code(), -1), "a decompression bomb");
     let large = batch(&[&"x".repeat(1_048_588)]);
-    assert_eq!(
-        produced(&client.produce("t", 0, large)),
-        (ErrorCode::MessageTooLarge.code(), -1)
-    );
+    assert_eq!(produced(&client.produce("t", 0, large)), (ErrorCode::MessageTooLarge.code(), -1));
     let request = fetch_request("t", 0, 0).with_max_wait_ms(0);
-    assert_eq!(
-        fetched(client.call(12, &request)).1,
-        0,
-        "nothing was appended"
-    );
+    assert_eq!(fetched(client.call(12, &request)).1, 0, "nothing was appended");
 }
 
 /// The limit was taken for one on the whole batch.
@@ -592,45 +471,20 @@ fn an_idempotent_producers_retry_is_acknowledged_and_kept_once() {
     let numbered = |sequence: i32| {
         let mut builder = Builder::new().producer(4000, 0, sequence);
         builder.push(now, None, Some(sequence.to_string().as_bytes()), &[]);
-        builder
-            .build()
-            .expect("a record makes a batch")
-            .bytes()
-            .clone()
+        builder.build().expect("a record makes a batch").bytes().clone()
     };
     for sequence in 0..7 {
-        assert_eq!(
-            produced(&client.produce("t", 0, numbered(sequence))),
-            (0, sequence.into())
-        );
+        assert_eq!(produced(&client.produce("t", 0, numbered(sequence))), (0, sequence.into()));
     }
-    assert_eq!(
-        produced(&client.produce("t", 0, numbered(6))),
-        (0, 6),
-        "a retry"
-    );
-    assert_eq!(
-        produced(&client.produce("t", 0, numbered(2))),
-        (0, 2),
-        "the fifth last"
-    );
+    assert_eq!(produced(&client.produce("t", 0, numbered(6))), (0, 6), "a retry");
+    assert_eq!(produced(&client.produce("t", 0, numbered(2))), (0, 2), "the fifth last");
     let out_of_order = ErrorCode::OutOfOrderSequenceNumber.code();
-    assert_eq!(
-        produced(&client.produce("t", 0, numbered(1))),
-        (out_of_order, -1)
-    );
-    assert_eq!(
-        produced(&client.produce("t", 0, numbered(9))),
-        (out_of_order, -1)
-    );
+    assert_eq!(produced(&client.produce("t", 0, numbered(1))), (out_of_order, -1));
+    assert_eq!(produced(&client.produce("t", 0, numbered(9))), (out_of_order, -1));
 
     let broker = broker.restart(&[]);
     let mut client = broker.client();
-    assert_eq!(
-        produced(&client.produce("t", 0, numbered(6))),
-        (0, 6),
-        "a retry after a restart"
-    );
+    assert_eq!(produced(&client.produce("t", 0, numbered(6))), (0, 6), "a retry after a restart");
     assert_eq!(produced(&client.produce("t", 0, numbered(7))), (0, 7));
     let (_, _, records) = fetched(client.fetch("t", 0, 0));
     assert_eq!(Batch::split(records).expect("whole batches").len(), 8);

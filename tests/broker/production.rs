@@ -55,9 +55,7 @@ fn every_feature_works_with_tls_scram_acls_quotas_and_limits() {
         let log = site.nodes.log(id);
         assert!(!log.contains("User:broker is Denied"), "{log}");
         let scrape = Http::new(*metrics).get("/metrics").body;
-        let mut throttled = scrape
-            .lines()
-            .filter(|it| it.starts_with("sordini_quota_throttle"));
+        let mut throttled = scrape.lines().filter(|it| it.starts_with("sordini_quota_throttle"));
         assert_eq!(throttled.find(|it| it.contains("user=\"broker\"")), None);
     }
 }
@@ -65,25 +63,19 @@ fn every_feature_works_with_tls_scram_acls_quotas_and_limits() {
 impl Site {
     fn start() -> Self {
         let nodes = Nodes::new();
-        let addresses = Vec::from_iter(
-            nodes
-                .ids()
-                .map(|id| [id; 3].map(|id| nodes.free_address(id))),
-        );
+        let addresses =
+            Vec::from_iter(nodes.ids().map(|id| [id; 3].map(|id| nodes.free_address(id))));
         let mut site = Self { nodes, addresses };
         fs::create_dir(site.nodes.home(1).join("bucket")).unwrap();
         (1..=3).for_each(|id| site.start_node(id));
-        site.nodes
-            .until("all serve", 1, |client| brokers(client) == [1, 2, 3]);
+        site.nodes.until("all serve", 1, |client| brokers(client) == [1, 2, 3]);
 
         // The listener without authentication is open until the ACLs exist.
         let open = site.nodes.addresses(1)[0];
         for user in ["broker", "admin"] {
             let account = "SCRAM-SHA-512=[password=secret]";
-            try_run(&format!(
-                "configs -b {open} --alter --user {user} --add-config {account}"
-            ))
-            .unwrap();
+            try_run(&format!("configs -b {open} --alter --user {user} --add-config {account}"))
+                .unwrap();
         }
         let client = &mut site.nodes.client(1);
         for key in ["producer_byte_rate", "consumer_byte_rate"] {
@@ -111,10 +103,7 @@ impl Site {
             format!("listeners=PLAINTEXT://{clients},SECURE://{secure},CONTROLLER://{controllers}"),
             format!("ssl.keystore.location={}", store("server-all.pem")),
             format!("ssl.truststore.location={}", store("ca.pem")),
-            format!(
-                "listener.name.secure.scram-sha-512.sasl.jaas.config={}",
-                jaas("broker")
-            ),
+            format!("listener.name.secure.scram-sha-512.sasl.jaas.config={}", jaas("broker")),
             format!("sordini.registry.listener={registry}"),
             format!("sordini.metrics.listener={metrics}"),
         ];
@@ -172,11 +161,7 @@ impl Site {
 
     fn write_a_dead_letter(&self) {
         self.create("t", &[1], &[]);
-        self.create(
-            "dlq.t",
-            &[2],
-            &[("errors.deadletterqueue.group.enable", "true")],
-        );
+        self.create("dlq.t", &[2], &[("errors.deadletterqueue.group.enable", "true")]);
         let configs = [
             ("errors.deadletterqueue.topic.name", "dlq.t"),
             ("errors.deadletterqueue.copy.record.enable", "true"),
@@ -190,11 +175,7 @@ impl Site {
         let offset = until_ok(|| {
             client.produce("t", 0, batch(&[&"x".repeat(900_000)]));
             let fetched = member.fetch(1000, &[]);
-            fetched
-                .acquired_records
-                .first()
-                .map(|it| it.first_offset)
-                .ok_or("no record")
+            fetched.acquired_records.first().map(|it| it.first_offset).ok_or("no record")
         });
         member.fetch(0, &[(offset, offset, REJECT)]);
         until_equal(|| list_offset(&mut self.nodes.client(2), "dlq.t", -1), 1);
@@ -203,16 +184,10 @@ impl Site {
     /// Two of the three brokers forward the request, and read the schema from the leader.
     fn register_schemas(&self) {
         for (number, [_, registry, _]) in self.addresses.iter().enumerate() {
-            let schema = format!(
-                r#"{{"type": "fixed", "name": "f", "size": {}}}"#,
-                number + 1
-            );
+            let schema = format!(r#"{{"type": "fixed", "name": "f", "size": {}}}"#, number + 1);
             let id = Http::new(*registry).register(&format!("s{number}"), "AVRO", &schema);
             let next = self.addresses[(number + 1) % 3][1];
-            assert_eq!(
-                Http::new(next).get(&format!("/schemas/ids/{id}")).status,
-                200
-            );
+            assert_eq!(Http::new(next).get(&format!("/schemas/ids/{id}")).status, 200);
         }
     }
 
@@ -220,11 +195,7 @@ impl Site {
         self.create("moved", &[1], &[]);
         self.fill("moved");
         self.nodes.client(1).reassign("moved", 1, &[2]);
-        let names = || {
-            fs::read_dir(self.nodes.home(1).join(METADATA))
-                .unwrap()
-                .flatten()
-        };
+        let names = || fs::read_dir(self.nodes.home(1).join(METADATA)).unwrap().flatten();
         // A log that is deleted keeps this suffix for a minute.
         until(|| {
             let mut names = names().map(|it| it.file_name().into_string().unwrap());
@@ -258,10 +229,7 @@ impl Site {
         let request = DeleteTopicsRequest::default()
             .with_topic_names(vec![topic_name("deleted")])
             .with_timeout_ms(30_000);
-        assert_eq!(
-            self.nodes.client(1).call(5, &request).responses[0].error_code,
-            0
-        );
+        assert_eq!(self.nodes.client(1).call(5, &request).responses[0].error_code, 0);
         until_equal(|| list_offset(&mut self.nodes.client(2), "deleted", -1), -1);
         producer.end();
         until_ok(|| self.try_tool("topics --undelete --topic deleted"));
@@ -298,9 +266,7 @@ impl Site {
 
     fn fill(&self, topic: &str) {
         let size = format!("--num-records {RECORD_COUNT} --record-size {RECORD_SIZE}");
-        self.tool(&format!(
-            "producer-perf-test --topic {topic} {size} --throughput -1"
-        ));
+        self.tool(&format!("producer-perf-test --topic {topic} {size} --throughput -1"));
     }
 
     #[track_caller]
@@ -319,9 +285,7 @@ impl Site {
         ];
         fs::write(&path, settings.join("\n")).unwrap();
         let (server, path) = (self.addresses[0][0], path.display());
-        try_run(&format!(
-            "{command} --bootstrap-server {server} --command-config {path}"
-        ))
+        try_run(&format!("{command} --bootstrap-server {server} --command-config {path}"))
     }
 }
 
@@ -338,22 +302,15 @@ fn try_run(command: &str) -> Result<String, String> {
     if output.status.success() {
         Ok(text(&output.stdout))
     } else {
-        Err(format!(
-            "{command}: {}{}",
-            text(&output.stdout),
-            text(&output.stderr)
-        ))
+        Err(format!("{command}: {}{}", text(&output.stdout), text(&output.stderr)))
     }
 }
 
 fn list_offset(client: &mut Client, topic: &str, timestamp: i64) -> i64 {
     let topic = ListOffsetsTopic::default()
         .with_name(topic_name(topic))
-        .with_partitions(vec![
-            ListOffsetsPartition::default().with_timestamp(timestamp),
-        ]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_topics(vec![topic]);
+        .with_partitions(vec![ListOffsetsPartition::default().with_timestamp(timestamp)]);
+    let request =
+        ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
     client.call(8, &request).topics[0].partitions[0].offset
 }

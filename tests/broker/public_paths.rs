@@ -2,12 +2,7 @@
 //!
 //! An item that moves or gets another name keeps its old path by a re-export or an alias, so no name leaves these lists.
 
-#![allow(
-    deprecated,
-    unused_imports,
-    unused_qualifications,
-    reason = "to name a path is the test"
-)]
+#![allow(deprecated, unused_imports, unused_qualifications, reason = "to name a path is the test")]
 
 use std::{process::ExitCode, time::Duration};
 

@@ -28,9 +28,7 @@ fn another_controller_takes_over_when_the_active_one_is_killed() {
     let mut cluster = Nodes::new();
     cluster.start_all();
     cluster.create("first", 1);
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
 
     let active = cluster.active();
     let other = cluster.ids().find(|id| *id != active).expect("three nodes");
@@ -38,17 +36,12 @@ fn another_controller_takes_over_when_the_active_one_is_killed() {
     cluster.kill(active);
     let killed = Instant::now();
     client.create_topic("second", 1);
-    eprintln!(
-        "a topic was created {:?} after the active controller was killed",
-        killed.elapsed()
-    );
+    eprintln!("a topic was created {:?} after the active controller was killed", killed.elapsed());
 
     let next = cluster.active();
     assert_ne!(next, active);
     let left: Vec<i32> = cluster.ids().filter(|id| *id != active).collect();
-    cluster.until("the killed broker is known to be gone", other, |client| {
-        brokers(client) == left
-    });
+    cluster.until("the killed broker is known to be gone", other, |client| brokers(client) == left);
 
     cluster.start(active);
     cluster.until("it is back", active, |client| brokers(client) == [1, 2, 3]);
@@ -69,9 +62,7 @@ fn tools_find_the_active_controller_by_any_other() {
     cluster.create("first", 1);
     let active = cluster.active();
     let other = cluster.ids().find(|id| *id != active).expect("three nodes");
-    cluster.until("three brokers serve", other, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", other, |client| brokers(client) == [1, 2, 3]);
     let [broker, controller] = cluster.addresses(other);
     let check = |command: &str, code: i32, wanted: &str| {
         let command = command.replace('@', &format!("--bootstrap-controller {controller}"));
@@ -85,29 +76,13 @@ fn tools_find_the_active_controller_by_any_other() {
     let leader = format!("LeaderId: {active}");
     check("metadata-quorum @ describe --status", 0, &leader);
     check("cluster cluster-id @", 0, "Cluster ID: ");
-    let row = format!(
-        "{other} {} {} null controller",
-        controller.ip(),
-        controller.port()
-    );
+    let row = format!("{other} {} {} null controller", controller.ip(), controller.port());
     check("cluster list-endpoints @", 0, &row);
     check("features @ describe", 0, "Feature: metadata.version");
-    check(
-        "features @ upgrade --feature group.version=1",
-        0,
-        "was upgraded",
-    );
-    check(
-        "configs @ --alter --topic first --add-config retention.ms=7",
-        0,
-        "Completed",
-    );
+    check("features @ upgrade --feature group.version=1", 0, "was upgraded");
+    check("configs @ --alter --topic first --add-config retention.ms=7", 0, "Completed");
     check("configs @ --describe --topic first", 0, "retention.ms=7");
-    check(
-        &format!("configs @ --describe --all --broker {other}"),
-        0,
-        &format!("node.id={other}"),
-    );
+    check(&format!("configs @ --describe --all --broker {other}"), 0, &format!("node.id={other}"));
     check(
         &format!("configs @ --alter --broker {other} --add-config log.retention.ms=70000"),
         0,
@@ -118,29 +93,13 @@ fn tools_find_the_active_controller_by_any_other() {
         0,
         "Completed",
     );
-    check(
-        "acls @ --add --allow-principal User:a --topic first",
-        0,
-        "Adding",
-    );
+    check("acls @ --add --allow-principal User:a --topic first", 0, "Adding");
     check("acls @ --list", 0, "User:a");
     check("reassign-partitions @ --list", 0, "No partition");
 
-    check(
-        "configs @ --describe --entity-type topics",
-        1,
-        "does not serve Metadata",
-    );
-    check(
-        &format!("acls @ --list -b {broker}"),
-        1,
-        "can't be used with",
-    );
-    check(
-        &format!("cluster cluster-id -C {broker}"),
-        1,
-        "an endpoint of type BROKER",
-    );
+    check("configs @ --describe --entity-type topics", 1, "does not serve Metadata");
+    check(&format!("acls @ --list -b {broker}"), 1, "can't be used with");
+    check(&format!("cluster cluster-id -C {broker}"), 1, "an endpoint of type BROKER");
 }
 
 /// The next controller has had no reason to hear of that broker yet, and nobody waits for the end of its session.
@@ -148,9 +107,7 @@ fn tools_find_the_active_controller_by_any_other() {
 fn a_broker_that_dies_soon_after_the_active_controller_is_missed_at_once() {
     let mut cluster = Nodes::new();
     cluster.start_all();
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let first = cluster.active();
     cluster.kill(first);
     cluster.start(first);
@@ -172,9 +129,7 @@ fn a_cluster_whose_nodes_were_all_killed_goes_on() {
         cluster.kill(id);
     }
     cluster.start_all();
-    cluster.until("three brokers serve", 3, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 3, |client| brokers(client) == [1, 2, 3]);
     assert!(has_topic(&mut cluster.client(1), "first"));
     cluster.create("second", 3);
 }
@@ -183,9 +138,7 @@ fn a_cluster_whose_nodes_were_all_killed_goes_on() {
 fn one_node_of_three_loses_nothing_and_goes_on_with_the_next() {
     let mut cluster = Nodes::new();
     cluster.start_all();
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let configs = [("min.insync.replicas", "2")];
     let mut client = cluster.client(3);
     for topic in ["t", "refused"] {
@@ -223,9 +176,7 @@ fn a_node_that_has_lost_its_metadata_keeps_the_records_in_its_other_directory() 
     let mut cluster = Nodes::new();
     cluster.has_two_directories = true;
     cluster.start_all();
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let id = 3;
     let mut client = cluster.client(1);
     let long = vec!["0:1"; 8_000].join(",");
@@ -236,9 +187,7 @@ fn a_node_that_has_lost_its_metadata_keeps_the_records_in_its_other_directory() 
     // Of two partitions that only this node has, one is in each directory.
     client.create_topic_on("t", &[id, id]);
     let is_left = |index: &i32| cluster.is_in_second(id, &format!("t-{index}"));
-    cluster.until("the node has the partitions", id, |_| {
-        (0..2).any(|index| is_left(&index))
-    });
+    cluster.until("the node has the partitions", id, |_| (0..2).any(|index| is_left(&index)));
     let left = (0..2).find(is_left).expect("it is there");
     cluster.until("the node leads", id, |client| {
         let produced = client.produce("t", left, batch(&["one"]));
@@ -266,15 +215,10 @@ fn every_voter_is_described_with_what_it_has() {
             let quorum = quorum(client);
             assert_eq!(quorum.leader_id.0, active);
             let voters = quorum.current_voters.iter();
-            let voters: Vec<_> = voters
-                .map(|it| (it.replica_id.0, it.log_end_offset))
-                .collect();
+            let voters: Vec<_> = voters.map(|it| (it.replica_id.0, it.log_end_offset)).collect();
             let end = quorum.high_watermark;
             voters == [(1, end), (2, end), (3, end)]
-                && quorum
-                    .current_voters
-                    .iter()
-                    .all(|it| 0 < it.last_caught_up_timestamp)
+                && quorum.current_voters.iter().all(|it| 0 < it.last_caught_up_timestamp)
         });
     }
 }
@@ -298,9 +242,7 @@ fn a_node_that_was_alone_becomes_one_of_three() {
     cluster.start(3);
     cluster.kill(1);
     cluster.start(1);
-    cluster.until("three brokers serve", 3, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 3, |client| brokers(client) == [1, 2, 3]);
     let mut client = cluster.client(1);
     assert_eq!(cluster_id(&mut client), id);
     let fetched = client.fetch("orders", 0, 0);
@@ -435,10 +377,7 @@ fn a_broker_is_not_blamed_for_the_time_without_a_majority() {
 /// A firewall lets the broker reach the controllers, and not the other way round.
 #[test]
 fn a_live_broker_that_refuses_the_controllers_outlasts_their_election() {
-    let short = [
-        "broker.session.timeout.ms=3000",
-        "broker.heartbeat.interval.ms=700",
-    ];
+    let short = ["broker.session.timeout.ms=3000", "broker.heartbeat.interval.ms=700"];
     let mut cluster = Nodes::new();
     cluster.has_broker_alone = true;
     cluster.ids().for_each(|id| cluster.start_but(id, &short));
@@ -489,9 +428,7 @@ fn a_producer_whose_coordinator_is_cut_off_is_sent_away() {
         ];
         cluster.start_but(id, &settings);
     }
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let name = TransactionalId("x".into());
     let mut coordinator = None;
     cluster.until("there is a coordinator", 1, |client| {
@@ -517,9 +454,8 @@ fn a_producer_whose_coordinator_is_cut_off_is_sent_away() {
         producer.is_some()
     });
     let (producer_id, epoch) = producer.expect("its id");
-    let topic = AddPartitionsToTxnTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![0]);
+    let topic =
+        AddPartitionsToTxnTopic::default().with_name(topic_name("t")).with_partitions(vec![0]);
     let add = AddPartitionsToTxnRequest::default()
         .with_v3_and_below_transactional_id(name.clone())
         .with_v3_and_below_producer_id(producer_id)

@@ -19,12 +19,8 @@ const LOG: &str = "__cluster_metadata-0";
 fn three_voters_go_on_from_a_backup_and_keep_all_records() {
     let mut cluster = Nodes::new();
     cluster.start_all();
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
-    cluster
-        .client(1)
-        .create_topic_replicated("three", &[1, 2, 3], &[]);
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
+    cluster.client(1).create_topic_replicated("three", &[1, 2, 3], &[]);
     cluster.client(1).create_topic_on("one", &[2]);
     let mut producers = ["three", "one"].map(|it| Producer::new(&cluster.bootstrap(), it));
     producers.iter_mut().for_each(Producer::write);
@@ -33,11 +29,7 @@ fn three_voters_go_on_from_a_backup_and_keep_all_records() {
     Producer::new(&cluster.bootstrap(), "later").write();
     producers.iter_mut().for_each(Producer::write);
     let from = ["--from", backup.to_str().unwrap()];
-    assert!(
-        recover(&cluster, 1, &from)
-            .unwrap_err()
-            .contains("Stop node 1 first")
-    );
+    assert!(recover(&cluster, 1, &from).unwrap_err().contains("Stop node 1 first"));
     cluster.ids().for_each(|id| cluster.kill(id));
 
     // A node with a newer source refuses the backup's token.
@@ -61,9 +53,7 @@ fn three_voters_go_on_from_a_backup_and_keep_all_records() {
         recover(&cluster, id, &confirmed).unwrap();
     }
     cluster.start_all();
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     cluster.until("all replicas are in sync", 1, are_in_sync);
     producers.iter_mut().for_each(Producer::write);
     for topic in ["three", "one"] {
@@ -98,11 +88,7 @@ fn the_operator_chooses_between_two_histories_and_no_recovery_repeats_the_epochs
     let chosen = ["--from", real, "--source", real];
     let said = recover(&cluster, &chosen).unwrap();
     assert!(said.contains("deleted or are lost: other"), "{said}");
-    recover(
-        &cluster,
-        &[&chosen[..], &["--confirm", &token_in(&said)]].concat(),
-    )
-    .unwrap();
+    recover(&cluster, &[&chosen[..], &["--confirm", &token_in(&said)]].concat()).unwrap();
 
     let why = recover(&cluster, &chosen).unwrap_err();
     assert!(why.contains("Give a higher --round"), "{why}");
@@ -118,9 +104,7 @@ fn a_running_broker_keeps_the_logs_that_a_recovered_voter_does_not_know() {
     cluster.start_all();
     cluster.start(BROKER);
     let bootstrap = [(BROKER, cluster.addresses(BROKER)[0])].into();
-    cluster.until("the broker serves", BROKER, |client| {
-        brokers(client) == [BROKER]
-    });
+    cluster.until("the broker serves", BROKER, |client| brokers(client) == [BROKER]);
     cluster.until("the voters have caught up", BROKER, have_voters_caught_up);
     cluster.client(BROKER).create_topic_on("early", &[BROKER]);
     let mut producer = Producer::new(&bootstrap, "early");
@@ -148,9 +132,7 @@ fn a_running_broker_keeps_the_logs_that_a_recovered_voter_does_not_know() {
     assert!(files(&kept) == before);
 
     cluster.start_but(1, &[&alone]);
-    cluster.until("the unknown log is kept", BROKER, |_| {
-        has_stray(&cluster, BROKER, "later-0")
-    });
+    cluster.until("the unknown log is kept", BROKER, |_| has_stray(&cluster, BROKER, "later-0"));
     producer.write();
     cluster.client(BROKER).create_topic_on("new", &[BROKER]);
     let mut reader = Reader::new(&bootstrap, "early");
@@ -180,11 +162,7 @@ fn recover_with(
     command.args(["metadata", "recover", "--config"]).arg(file);
     let ended = command.args(arguments).output().unwrap();
     let said = String::from_utf8([ended.stdout, ended.stderr].concat()).unwrap();
-    if ended.status.success() {
-        Ok(said)
-    } else {
-        Err(said)
-    }
+    if ended.status.success() { Ok(said) } else { Err(said) }
 }
 
 fn token_in(said: &str) -> String {
@@ -209,19 +187,13 @@ fn back_up(cluster: &Nodes, id: i32) -> PathBuf {
 
 fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
     let entries = fs::read_dir(dir).unwrap().flatten();
-    let read = entries.filter_map(|it| {
-        Some((
-            it.file_name().into_string().ok()?,
-            fs::read(it.path()).ok()?,
-        ))
-    });
+    let read = entries
+        .filter_map(|it| Some((it.file_name().into_string().ok()?, fs::read(it.path()).ok()?)));
     read.collect()
 }
 
 fn strays(cluster: &Nodes, id: i32, log: &str) -> Vec<PathBuf> {
-    let entries = fs::read_dir(cluster.home(id).join("data"))
-        .unwrap()
-        .flatten();
+    let entries = fs::read_dir(cluster.home(id).join("data")).unwrap().flatten();
     let is_stray = |name: &str| name.starts_with(log) && name.ends_with("-stray");
     let strays = entries.filter(|it| is_stray(&it.file_name().to_string_lossy()));
     strays.map(|it| it.path()).collect()

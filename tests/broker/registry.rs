@@ -125,9 +125,7 @@ fn no_client_can_change_the_topic_while_the_registry_is_on() {
         .with_name(topic_name(TOPIC))
         .with_assignments(None)
         .with_count(2);
-    let more = CreatePartitionsRequest::default()
-        .with_topics(vec![more])
-        .with_timeout_ms(10_000);
+    let more = CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(10_000);
     let invalid_request = ErrorCode::InvalidRequest.code();
     assert_eq!(client.call(3, &more).results[0].error_code, invalid_request);
     let delete = DeleteTopicsRequest::default()
@@ -142,9 +140,8 @@ fn no_client_can_change_the_topic_while_the_registry_is_on() {
         ("unclean.leader.election.enable", "true", invalid_config),
         ("max.message.bytes", "2000", 0),
     ] {
-        let config = AlterableConfig::default()
-            .with_name(key.into())
-            .with_value(Some(value.into()));
+        let config =
+            AlterableConfig::default().with_name(key.into()).with_value(Some(value.into()));
         let resource = AlterConfigsResource::default()
             .with_resource_type(2)
             .with_resource_name(TOPIC.into())
@@ -204,8 +201,5 @@ fn a_taken_port_prevents_the_start() {
     let address = first.registry().address.to_string();
     let second = TestBroker::try_start(&[(REGISTRY.0, &address)]);
     let why = second.err().expect("it does not start").to_string();
-    assert!(
-        why.contains(&format!("{address} ({})", REGISTRY.0)),
-        "{why}"
-    );
+    assert!(why.contains(&format!("{address} ({})", REGISTRY.0)), "{why}");
 }

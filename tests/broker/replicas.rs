@@ -37,10 +37,7 @@ fn the_follower_has_the_same_log_and_leads_when_its_leader_stops() {
     second.stop();
     until(&mut client, (1, &[1]));
     assert_eq!(produce(&first, "refused"), 19, "NOT_ENOUGH_REPLICAS");
-    let written = client.call(
-        9,
-        &common::produce_request("t", 0, batch(&["d"])).with_acks(1),
-    );
+    let written = client.call(9, &common::produce_request("t", 0, batch(&["d"])).with_acks(1));
     assert_eq!(written.responses[0].partition_responses[0].error_code, 0);
     assert!(!visible(&mut client).contains(&"d".to_owned()));
 
@@ -81,8 +78,7 @@ fn a_follower_takes_old_records_out_of_the_page_cache() {
         file.sync().unwrap();
         file
     });
-    led.release(led.size().unwrap().try_into().unwrap())
-        .unwrap();
+    led.release(led.size().unwrap().try_into().unwrap()).unwrap();
     if led.resident(0, PROBED) {
         return common::skip("the temporary directory is in memory: set TMPDIR");
     }
@@ -98,9 +94,7 @@ fn a_replica_that_lacks_records_leads_if_the_topic_allows_it() {
     let first = TestBroker::start_with_controller(&[]);
     let (mut second, mut third) = (first.join(&[]), first.join(&[("node.id", "3")]));
     let unclean = [("unclean.leader.election.enable", "true")];
-    first
-        .client()
-        .create_topic_replicated("t", &[2, 3], &unclean);
+    first.client().create_topic_replicated("t", &[2, 3], &unclean);
     until(&mut second.client(), (2, &[2, 3]));
     assert_eq!(produce(&second, "a"), 0);
     third.stop();
@@ -134,9 +128,7 @@ fn metrics_show_how_far_a_follower_is_behind_and_which_node_is_the_controller() 
     let rate = AlterableConfig::default()
         .with_name("follower.replication.throttled.rate".into())
         .with_value(Some("1".into()));
-    let resource = AlterConfigsResource::default()
-        .with_resource_type(4)
-        .with_configs(vec![rate]);
+    let resource = AlterConfigsResource::default().with_resource_type(4).with_configs(vec![rate]);
     let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
     assert_eq!(client.call(1, &request).responses[0].error_code, 0);
 
@@ -192,9 +184,7 @@ fn each_partition_gets_a_replica_in_each_rack() {
     assert_eq!(client.call(7, &request).topics[0].error_code, 0);
     let metadata = client.call(12, &MetadataRequest::default().with_topics(None));
     let partitions = &metadata.topics[0].partitions;
-    let in_both = partitions
-        .iter()
-        .filter(|it| it.replica_nodes.contains(&1.into()));
+    let in_both = partitions.iter().filter(|it| it.replica_nodes.contains(&1.into()));
     assert_eq!(in_both.count(), 12, "{partitions:?}");
 }
 
@@ -210,9 +200,7 @@ fn a_transaction_ends_in_a_partition_that_had_no_leader_when_it_was_committed() 
     let mut second = first.join(&[]);
     client.create_topic_on("t", &[2]);
     until(&mut second.client(), (2, &[2]));
-    let bootstrap = [(1, first.address), (2, second.address)]
-        .into_iter()
-        .collect();
+    let bootstrap = [(1, first.address), (2, second.address)].into_iter().collect();
     let mut producer = Transactions::begin(&bootstrap, "x", "t");
     producer.run_one();
     producer.write();
@@ -220,9 +208,7 @@ fn a_transaction_ends_in_a_partition_that_had_no_leader_when_it_was_committed() 
     producer.end();
 
     let second = first.rejoin(second, 2);
-    let bootstrap = [(1, first.address), (2, second.address)]
-        .into_iter()
-        .collect();
+    let bootstrap = [(1, first.address), (2, second.address)].into_iter().collect();
     let mut reader = Reader::new(&bootstrap, "t");
     reader.read_all(1);
     assert_eq!(reader.read, ["1"]);
@@ -275,19 +261,13 @@ fn until(client: &mut Client, expected: (i32, &[i32])) {
 /// The leader holds a Fetch back for longer than the producer waits.
 #[test]
 fn partitions_that_come_one_after_the_other_are_all_fetched_at_once() {
-    let slow = [
-        ("replica.fetch.wait.max.ms", "600000"),
-        ("replica.lag.time.max.ms", "3600000"),
-    ];
+    let slow = [("replica.fetch.wait.max.ms", "600000"), ("replica.lag.time.max.ms", "3600000")];
     let first = TestBroker::start_with_controller(&slow);
     let _second = first.join(&slow);
     let mut client = first.client();
     for topic in ["a", "b", "c", "d"] {
         client.create_topic_replicated(topic, &[1, 2], &[]);
         let produced = client.produce(topic, 0, batch(&["one"]));
-        assert_eq!(
-            produced.responses[0].partition_responses[0].error_code, 0,
-            "{topic}"
-        );
+        assert_eq!(produced.responses[0].partition_responses[0].error_code, 0, "{topic}");
     }
 }

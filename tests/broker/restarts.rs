@@ -43,9 +43,7 @@ const STEPS_BETWEEN_RESTARTS: u64 = 30;
 fn clients_do_not_notice_that_the_nodes_are_restarted_in_turn() {
     let mut nodes = Nodes::new();
     nodes.start_all();
-    nodes.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    nodes.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let configs = [("min.insync.replicas", "2")];
     let mut client = nodes.client(1);
     client.create_topic_replicated(TOPIC, &[1, 2, 3], &configs);
@@ -108,9 +106,7 @@ fn a_broker_that_stops_does_not_warn_of_missed_heartbeats() {
     for id in nodes.ids() {
         nodes.start_but(id, &["broker.heartbeat.interval.ms=1"]);
     }
-    nodes.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    nodes.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let mut client = nodes.client(1);
     client.create_topic_replicated(TOPIC, &[1, 2, 3], &[]);
     drop(client);
@@ -181,9 +177,8 @@ impl Load {
                 self.lock.lock().expect("no panic"),
                 deadline.saturating_duration_since(Instant::now()),
             );
-            let waited = self
-                .progress
-                .wait_timeout_while(lock, timeout, |()| count.load(Relaxed) < wanted);
+            let waited =
+                self.progress.wait_timeout_while(lock, timeout, |()| count.load(Relaxed) < wanted);
             let timed_out = waited.expect("no panic").1.timed_out();
             assert!(!timed_out, "a client does not go on");
         }
@@ -211,9 +206,7 @@ impl Member {
         // The member gets its id first. Otherwise each repeated request would add a member that never syncs.
         let id_is_required = ErrorCode::MemberIdRequired.code();
         let named = coordinator.call(4, &request, |answer| {
-            Some(answer.error_code)
-                .filter(|code| *code != id_is_required)
-                .unwrap_or(0)
+            Some(answer.error_code).filter(|code| *code != id_is_required).unwrap_or(0)
         });
         let request = request.with_member_id(named.member_id);
         let joined = coordinator.call(4, &request, |answer| answer.error_code);
@@ -225,12 +218,7 @@ impl Member {
             .with_member_id(id.clone())
             .with_assignments(vec![assignment]);
         coordinator.call(3, &request, |answer| answer.error_code);
-        Self {
-            coordinator,
-            id,
-            generation,
-            reader: Reader::new(bootstrap, TOPIC),
-        }
+        Self { coordinator, id, generation, reader: Reader::new(bootstrap, TOPIC) }
     }
 
     fn read_and_commit(&mut self) -> bool {
@@ -239,8 +227,7 @@ impl Member {
             .with_group_id(GroupId(GROUP.into()))
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone());
-        self.coordinator
-            .call(3, &request, |answer| answer.error_code);
+        self.coordinator.call(3, &request, |answer| answer.error_code);
         if !has_read {
             return false;
         }
@@ -254,9 +241,7 @@ impl Member {
             .with_generation_id_or_member_epoch(self.generation)
             .with_member_id(self.id.clone())
             .with_topics(vec![topic]);
-        self.coordinator.call(7, &request, |answer| {
-            answer.topics[0].partitions[0].error_code
-        });
+        self.coordinator.call(7, &request, |answer| answer.topics[0].partitions[0].error_code);
         true
     }
 
@@ -268,9 +253,7 @@ impl Member {
             .with_group_id(GroupId(GROUP.into()))
             .with_topics(Some(vec![topic]));
         let request = OffsetFetchRequest::default().with_groups(vec![group]);
-        let answer = self
-            .coordinator
-            .call(8, &request, |answer| answer.groups[0].error_code);
+        let answer = self.coordinator.call(8, &request, |answer| answer.groups[0].error_code);
         answer.groups[0].topics[0].partitions[0].committed_offset
     }
 }

@@ -32,10 +32,7 @@ use security::acl::{CLUSTER_NAME, Operation, PatternType, Permission, ResourceTy
 use crate::common::{Client, TestBroker, batch, fetch_request, topic_name};
 
 const AUTHORIZER: [(&str, &str); 2] = [
-    (
-        "authorizer.class.name",
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    ),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("allow.everyone.if.no.acl.found", "true"),
 ];
 
@@ -50,28 +47,12 @@ pub(crate) fn rights() -> Vec<(ResourceType, Operation)> {
         operations.collect::<Vec<_>>()
     };
     let configs = [O::DESCRIBE_CONFIGS, O::ALTER_CONFIGS];
-    let topic = [
-        O::READ,
-        O::WRITE,
-        O::CREATE,
-        O::DELETE,
-        O::ALTER,
-        O::DESCRIBE,
-    ];
-    let cluster = [
-        O::CREATE,
-        O::DELETE,
-        O::ALTER,
-        O::DESCRIBE,
-        O::CLUSTER_ACTION,
-        O::IDEMPOTENT_WRITE,
-    ];
+    let topic = [O::READ, O::WRITE, O::CREATE, O::DELETE, O::ALTER, O::DESCRIBE];
+    let cluster =
+        [O::CREATE, O::DELETE, O::ALTER, O::DESCRIBE, O::CLUSTER_ACTION, O::IDEMPOTENT_WRITE];
     [
         of(ResourceType::TOPIC, &[&topic[..], &configs].concat()),
-        of(
-            ResourceType::GROUP,
-            &[&[O::READ, O::DELETE, O::DESCRIBE][..], &configs].concat(),
-        ),
+        of(ResourceType::GROUP, &[&[O::READ, O::DELETE, O::DESCRIBE][..], &configs].concat()),
         of(ResourceType::CLUSTER, &[&cluster[..], &configs].concat()),
         of(ResourceType::TRANSACTIONAL_ID, &[O::WRITE, O::DESCRIBE]),
     ]
@@ -107,11 +88,7 @@ struct Site {
 
 impl Site {
     fn new(address: SocketAddr, controller: SocketAddr) -> Site {
-        let mut site = Site {
-            administrator: Client::connect(address),
-            address,
-            controller,
-        };
+        let mut site = Site { administrator: Client::connect(address), address, controller };
         let everything = [
             (ResourceType::TOPIC, "*"),
             (ResourceType::GROUP, "*"),
@@ -128,10 +105,7 @@ impl Site {
         let count = self.count() + entries.len();
         let created = CreateAclsRequest::default().with_creations(entries);
         let created = self.administrator.call(3, &created);
-        assert!(
-            created.results.iter().all(|it| it.error_code == 0),
-            "{created:?}"
-        );
+        assert!(created.results.iter().all(|it| it.error_code == 0), "{created:?}");
         self.wait_for(count);
     }
 
@@ -243,15 +217,9 @@ impl Site {
             ("any type", usual.clone().with_resource_type(1)),
             ("an unknown type", usual.clone().with_resource_type(99)),
             ("any pattern", usual.clone().with_resource_pattern_type(1)),
-            (
-                "an unknown pattern",
-                usual.clone().with_resource_pattern_type(99),
-            ),
+            ("an unknown pattern", usual.clone().with_resource_pattern_type(99)),
             ("any operation", usual.clone().with_operation(1)),
-            (
-                "an operation that topics do not have",
-                usual.clone().with_operation(9),
-            ),
+            ("an operation that topics do not have", usual.clone().with_operation(9)),
             ("any permission", usual.clone().with_permission_type(1)),
             ("a principal without a type", principal("alice")),
             ("a principal without a name", principal("User:")),
@@ -290,22 +258,10 @@ impl Site {
             .with_operation(1)
             .with_permission_type(1);
         let filters = [
-            (
-                "an unknown type",
-                everything.clone().with_resource_type_filter(99),
-            ),
-            (
-                "an unknown pattern",
-                everything.clone().with_pattern_type_filter(0),
-            ),
-            (
-                "an unknown operation",
-                everything.clone().with_operation(99),
-            ),
-            (
-                "a principal without a type",
-                everything.with_principal_filter(Some("a".into())),
-            ),
+            ("an unknown type", everything.clone().with_resource_type_filter(99)),
+            ("an unknown pattern", everything.clone().with_pattern_type_filter(0)),
+            ("an unknown operation", everything.clone().with_operation(99)),
+            ("a principal without a type", everything.with_principal_filter(Some("a".into()))),
         ];
         for (title, filter) in filters {
             let mut client = Client::connect(self.address);
@@ -331,29 +287,19 @@ impl Site {
         let of_controllers = requests::of_controllers().into_iter();
         let of_states = requests::between_brokers(topic_id).into_iter();
         let of_brokers = of_brokers.chain(of_states.map(|row| (false, row)));
-        let rows: Vec<(bool, Row)> = of_brokers
-            .chain(of_controllers.map(|row| (true, row)))
-            .collect();
+        let rows: Vec<(bool, Row)> =
+            of_brokers.chain(of_controllers.map(|row| (true, row))).collect();
         let without = self.ask(&rows);
         let mut lines: Vec<String> = rows
             .iter()
             .zip(&without)
             .map(|((is_for_controller, row), answer)| {
-                let at = if *is_for_controller {
-                    " at a controller"
-                } else {
-                    ""
-                };
+                let at = if *is_for_controller { " at a controller" } else { "" };
                 format!("{}{at}: {answer}", row.title)
             })
             .collect();
         for (kind, operation) in rights() {
-            self.create(vec![entry(
-                kind,
-                name_of(kind),
-                &CLIENT.to_string(),
-                operation,
-            )]);
+            self.create(vec![entry(kind, name_of(kind), &CLIENT.to_string(), operation)]);
             for ((line, before), answer) in lines.iter_mut().zip(&without).zip(self.ask(&rows)) {
                 if answer != *before {
                     *line += &format!("\n    {operation} {kind}: {answer}");
@@ -388,11 +334,7 @@ fn essence(answer: &str) -> String {
     let operations: BTreeSet<&str> = operations.map(|bits| bits.as_str()).collect();
     let parts = [codes.join(" ")].into_iter();
     let parts = parts.chain(names.map(str::to_owned));
-    let parts = parts.chain(
-        operations
-            .into_iter()
-            .map(|bits| format!("operations {bits}")),
-    );
+    let parts = parts.chain(operations.into_iter().map(|bits| format!("operations {bits}")));
     let parts: Vec<String> = parts.filter(|part| !part.is_empty()).collect();
     match parts.is_empty() {
         true => "nothing".to_owned(),
@@ -408,16 +350,12 @@ fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
     const ALTER: (ResourceType, Operation) = (ResourceType::CLUSTER, Operation::ALTER);
     let broker = TestBroker::start_with(&AUTHORIZER);
     let mut site = Site::new(broker.address, broker.address);
-    site.administrator
-        .create_topic_with(TOPIC, 1, &[("file.delete.delay.ms", "3600000")]);
+    site.administrator.create_topic_with(TOPIC, 1, &[("file.delete.delay.ms", "3600000")]);
     crate::undelete::delete(broker.address, TOPIC);
     let mut client = Client::connect_from(IpAddr::V4(CLIENT), broker.address);
     let mut call = |tag, call: &Call| client.call(7, &request(tag, call).with_timeout_ms(30_000));
-    let undelete = Call::Undelete {
-        topic: TOPIC.to_owned(),
-        topic_id: None,
-        decisions: Default::default(),
-    };
+    let undelete =
+        Call::Undelete { topic: TOPIC.to_owned(), topic_id: None, decisions: Default::default() };
     let singles = rights().into_iter().map(|right| vec![right]);
     for granted in singles.chain([vec![ALTER, (ResourceType::TOPIC, Operation::CREATE)]]) {
         let allow = |(kind, operation): &(ResourceType, Operation)| {
@@ -443,11 +381,7 @@ fn an_undelete_needs_create_and_alter_and_the_list_needs_describe() {
         let of_nodes = outcome::<()>(&call(tag::UNDELETE_BETWEEN_NODES, &Call::List), "")
             .expect_err("it is no call of a node");
         let is_admitted = of_nodes.code != ErrorCode::ClusterAuthorizationFailed;
-        assert_eq!(
-            is_admitted,
-            operation == Operation::CLUSTER_ACTION,
-            "{granted:?}"
-        );
+        assert_eq!(is_admitted, operation == Operation::CLUSTER_ACTION, "{granted:?}");
 
         let expected = match granted[..] {
             [_, _] => None,
@@ -502,28 +436,18 @@ fn a_fetch_session_follows_the_rights_of_its_reader() {
     let open = fetch_request(TOPIC, 0, 0).with_max_wait_ms(0);
     let opened = reader.call(12, &open.with_session_epoch(0));
     assert_ne!(opened.session_id, 0);
-    let next = FetchRequest::default()
-        .with_session_id(opened.session_id)
-        .with_max_bytes(1 << 20);
+    let next = FetchRequest::default().with_session_id(opened.session_id).with_max_bytes(1 << 20);
     let mut epoch = 0;
     let mut fetch = |reader: &mut Client| {
         epoch += 1;
         let answer = reader.call(12, &next.clone().with_session_epoch(epoch));
-        let partition = answer
-            .responses
-            .first()
-            .map(|topic| topic.partitions[0].clone());
+        let partition = answer.responses.first().map(|topic| topic.partitions[0].clone());
         partition.map(|it| (it.error_code, it.records.is_some_and(|it| !it.is_empty())))
     };
     assert_eq!(opened.responses[0].partitions[0].error_code, 29);
     assert_eq!(fetch(&mut reader), Some((29, false)), "it is told again");
     let host = CLIENT.to_string();
-    site.create(vec![entry(
-        ResourceType::TOPIC,
-        TOPIC,
-        &host,
-        Operation::READ,
-    )]);
+    site.create(vec![entry(ResourceType::TOPIC, TOPIC, &host, Operation::READ)]);
     assert_eq!(fetch(&mut reader), Some((0, true)));
     site.revoke();
     assert_eq!(fetch(&mut reader), Some((29, false)));
@@ -558,12 +482,7 @@ fn a_request_that_is_passed_on_keeps_its_sender() {
     let new = Client::new_topic(TOPIC, 1, &[]);
     assert_eq!(client.call(7, &new).topics[0].error_code, 29);
     let host = CLIENT.to_string();
-    site.create(vec![entry(
-        ResourceType::TOPIC,
-        TOPIC,
-        &host,
-        Operation::CREATE,
-    )]);
+    site.create(vec![entry(ResourceType::TOPIC, TOPIC, &host, Operation::CREATE)]);
     assert_eq!(client.call(7, &new).topics[0].error_code, 0);
 }
 
@@ -573,10 +492,7 @@ fn without_an_authorizer_there_are_no_access_control_lists() {
     let mut client = broker.client();
     let described = client.call(3, &DescribeAclsRequest::default().with_operation(1));
     let why = described.error_message.as_deref();
-    assert_eq!(
-        (described.error_code, why),
-        (54, Some("No Authorizer is configured."))
-    );
+    assert_eq!((described.error_code, why), (54, Some("No Authorizer is configured.")));
     let creation = entry(ResourceType::TOPIC, TOPIC, "*", Operation::READ);
     let create = CreateAclsRequest::default().with_creations(vec![creation]);
     assert_eq!(client.call(3, &create).results[0].error_code, 54);
@@ -594,13 +510,8 @@ fn no_api_is_missing_in_the_table() {
         .map(|row| row.key as i16)
         .collect();
     let missing = SERVED.iter().map(|(key, _)| *key);
-    let missing: Vec<ApiKey> = missing
-        .filter(|key| !asked.contains(&(*key as i16)))
-        .collect();
-    assert!(
-        missing.is_empty(),
-        "tests/broker/rights/requests.rs lacks {missing:?}"
-    );
+    let missing: Vec<ApiKey> = missing.filter(|key| !asked.contains(&(*key as i16))).collect();
+    assert!(missing.is_empty(), "tests/broker/rights/requests.rs lacks {missing:?}");
 }
 
 /// Writes the answers of the Apache Kafka whose broker and controller `KAFKA` names, with a space between them. It needs the
@@ -609,9 +520,7 @@ fn no_api_is_missing_in_the_table() {
 #[ignore = "needs an Apache Kafka"]
 fn write_down_what_apache_kafka_answers() {
     let addresses = env::var("KAFKA").expect("two addresses");
-    let mut addresses = addresses
-        .split(' ')
-        .map(|it| it.parse().expect("host:port"));
+    let mut addresses = addresses.split(' ').map(|it| it.parse().expect("host:port"));
     let mut next = || addresses.next().expect("two addresses");
     let table = Site::new(next(), next()).table();
     fs::write("tests/broker/rights/answers.txt", table).expect("it is written");

@@ -64,11 +64,7 @@ fn a_client_that_asks_the_wrong_broker_is_told_where_the_leader_is() {
     let second = first.join(&[]);
     create(&mut second.client(), 2);
     let mut client = first.client();
-    until(|| {
-        !metadata(&mut client, "orders").topics[0]
-            .partitions
-            .is_empty()
-    });
+    until(|| !metadata(&mut client, "orders").topics[0].partitions.is_empty());
     let port = second.address.port();
 
     let request = produce_request("orders", 0, batch(&["one"]));
@@ -80,17 +76,11 @@ fn a_client_that_asks_the_wrong_broker_is_told_where_the_leader_is() {
     let [endpoint] = &produced.node_endpoints[..] else {
         panic!("{produced:?}");
     };
-    assert_eq!(
-        (endpoint.node_id, endpoint.port),
-        (BrokerId(2), port.into())
-    );
+    assert_eq!((endpoint.node_id, endpoint.port), (BrokerId(2), port.into()));
 
     // Version 12 is the last that names topics.
     let fetched = client.call(12, &fetch_request("orders", 0, 0));
-    assert_eq!(
-        fetched.responses[0].partitions[0].error_code,
-        NOT_LEADER_OR_FOLLOWER
-    );
+    assert_eq!(fetched.responses[0].partitions[0].error_code, NOT_LEADER_OR_FOLLOWER);
     let id = metadata(&mut client, "orders").topics[0].topic_id;
     let mut request = fetch_request("orders", 0, 0);
     request.topics[0].topic_id = id;
@@ -110,10 +100,7 @@ fn a_client_that_asks_the_wrong_broker_is_told_where_the_leader_is() {
 #[test]
 fn a_leader_without_the_listener_of_the_client_is_not_named() {
     let first = TestBroker::start_with_controller(&[
-        (
-            "listeners",
-            "PLAINTEXT://127.0.0.1:0,NEW://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-        ),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,NEW://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
         (
             "listener.security.protocol.map",
             "PLAINTEXT:PLAINTEXT,NEW:PLAINTEXT,CONTROLLER:PLAINTEXT",
@@ -162,9 +149,8 @@ fn a_broker_alone_has_configs_of_its_own() {
     const KEY: &str = "follower.replication.throttled.rate";
     let first = TestBroker::start_with_controller(&[]);
     let second = first.join(&[]);
-    let config = AlterableConfig::default()
-        .with_name(KEY.into())
-        .with_value(Some("1000000".into()));
+    let config =
+        AlterableConfig::default().with_name(KEY.into()).with_value(Some("1000000".into()));
     let resource = AlterConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name("2".into())
@@ -194,10 +180,8 @@ fn a_broker_that_stops_leaves_the_cluster_and_returns_with_its_records() {
     until(|| brokers(&mut first.client()) == [BrokerId(1)]);
 
     let properties = first.properties_of_second();
-    let properties: Vec<(&str, &str)> = properties
-        .iter()
-        .map(|(key, value)| (*key, &**value))
-        .collect();
+    let properties: Vec<(&str, &str)> =
+        properties.iter().map(|(key, value)| (*key, &**value)).collect();
     let second = second.restart(&properties);
     until(|| {
         let known = metadata(&mut second.client(), "orders");
@@ -244,18 +228,11 @@ fn a_new_broker_gets_a_snapshot_if_the_metadata_log_has_lost_its_start() {
     let starts = first.dir.path().join("data/log-start-offset-checkpoint");
     let mut names = (0..).map(|count| format!("t{count}"));
     until(|| {
-        first
-            .client()
-            .create_topic(&names.next().expect("a name"), 1);
+        first.client().create_topic(&names.next().expect("a name"), 1);
         fs::read_to_string(&starts).is_ok_and(|text| text.contains("__cluster_metadata"))
     });
     let second = first.join(&[]);
-    assert_eq!(
-        metadata(&mut second.client(), "orders").topics[0]
-            .partitions
-            .len(),
-        1
-    );
+    assert_eq!(metadata(&mut second.client(), "orders").topics[0].partitions.len(), 1);
 }
 
 #[test]
@@ -308,11 +285,7 @@ fn internal_topics_wait_for_the_brokers_that_the_first_node_expects() {
         ("share.coordinator.state.topic.num.partitions", "1"),
     ]);
     let mut client = first.client();
-    let topics = [
-        "__consumer_offsets",
-        "__transaction_state",
-        "__share_group_state",
-    ];
+    let topics = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
     // A request for the metadata of a missing internal topic creates it, as FindCoordinator does.
     let mut replicas = |topic| {
         let known = metadata(&mut client, topic);
@@ -410,10 +383,7 @@ fn create(client: &mut Client, broker: i32) {
 fn metadata(client: &mut Client, topic: &str) -> MetadataResponse {
     let topic = kafka_protocol::messages::metadata_request::MetadataRequestTopic::default()
         .with_name(Some(topic_name(topic)));
-    client.call(
-        12,
-        &MetadataRequest::default().with_topics(Some(vec![topic])),
-    )
+    client.call(12, &MetadataRequest::default().with_topics(Some(vec![topic])))
 }
 
 /// The config that is asked for, once the broker has heard of it.

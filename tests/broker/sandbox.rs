@@ -32,9 +32,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_sordini");
 #[test]
 fn a_command_gets_the_cluster_and_its_own_arguments() {
     let script = r#""$0" topics -b "$KAFKA_BOOTSTRAP_SERVERS" --list --exclude-internal; echo "$@" $KAFKA_NODE_ID; exit 7"#;
-    let words = [
-        "--topic", "a:2", "--", "sh", "-c", script, PROGRAM, "-topic", "x",
-    ];
+    let words = ["--topic", "a:2", "--", "sh", "-c", script, PROGRAM, "-topic", "x"];
     assert_eq!(run(&words), (7, "a\n-topic x wrong\n".to_owned()));
 }
 
@@ -43,20 +41,13 @@ fn a_failed_start_says_why() {
     for (line, code, why) in [
         ("--override num.partitions=many", 1, "num.partitions"),
         ("--override log.dirs=/data", 1, "cannot be overridden"),
-        (
-            "--override metadata.log.dir=other",
-            1,
-            "cannot be overridden",
-        ),
+        ("--override metadata.log.dir=other", 1, "cannot be overridden"),
         ("--topic a/b", 1, "a/b"),
         ("--topic a:0", 1, "from 1"),
         ("-- ./missing", 127, "cannot run ./missing"),
     ] {
         let outcome = run(&Vec::from_iter(line.split(' ')));
-        assert!(
-            outcome.0 == code && outcome.1.contains(why),
-            "{line}: {outcome:?}"
-        );
+        assert!(outcome.0 == code && outcome.1.contains(why), "{line}: {outcome:?}");
     }
 }
 
@@ -70,12 +61,7 @@ fn the_cluster_serves_until_the_command_has_handled_a_signal() {
 #[test]
 fn records_survive_each_fault_and_a_second_sandbox_in_their_directory() {
     let dir = tempdir().unwrap();
-    let words = [
-        "--dir",
-        dir.path().to_str().unwrap(),
-        "--nodes=3",
-        "--topic=t",
-    ];
+    let words = ["--dir", dir.path().to_str().unwrap(), "--nodes=3", "--topic=t"];
     let mut sandbox = Sandbox::start(&words);
     for (fault, cure) in [("kill", "start"), ("stop", "start"), ("freeze", "thaw")] {
         let is_in_sync = |it| are_in_sync(&mut Client::connect(it));
@@ -83,16 +69,11 @@ fn records_survive_each_fault_and_a_second_sandbox_in_their_directory() {
         let leader = sandbox.call("leader t 0")["leader"].take();
         assert_eq!(sandbox.call(&format!("{fault} {leader}")), json!({}));
         let next = sandbox.call("leader t 0");
-        assert!(
-            next["leader"].is_number() && next["leader"] != leader,
-            "{next}"
-        );
+        assert!(next["leader"].is_number() && next["leader"] != leader, "{next}");
         assert_eq!(sandbox.call(&format!("{cure} {leader}")), json!({}));
     }
     Producer::new(&sandbox.bootstrap(), "t").write();
-    for line in [
-        "kill 1", "kill 2", "kill 3", "start 3", "start 2", "start 1",
-    ] {
+    for line in ["kill 1", "kill 2", "kill 3", "start 3", "start 2", "start 1"] {
         assert_eq!(sandbox.call(line), json!({}), "{line}");
     }
     drop(sandbox);
@@ -104,15 +85,7 @@ fn records_survive_each_fault_and_a_second_sandbox_in_their_directory() {
 #[test]
 fn a_wrong_line_gets_an_error_and_changes_nothing() {
     let mut sandbox = Sandbox::start(&["--topic=t"]);
-    for line in [
-        "",
-        "kill",
-        "kill 2",
-        "kill one",
-        "start 1",
-        "leader t 1",
-        "leader u 0",
-    ] {
+    for line in ["", "kill", "kill 2", "kill one", "start 1", "leader t 1", "leader u 0"] {
         assert!(sandbox.call(line)["error"].is_string(), "{line}");
     }
     assert_eq!(sandbox.call("leader t 0"), json!({"leader": 1}));
@@ -130,12 +103,7 @@ fn each_sandbox_has_another_cluster_id() {
 
 #[test]
 fn a_frozen_node_ends_with_its_sandbox() {
-    for signal in [
-        None,
-        Some(Signal::SIGINT),
-        Some(Signal::SIGQUIT),
-        Some(Signal::SIGKILL),
-    ] {
+    for signal in [None, Some(Signal::SIGINT), Some(Signal::SIGQUIT), Some(Signal::SIGKILL)] {
         let mut sandbox = Sandbox::start(&[]);
         assert_eq!(sandbox.call("freeze 1"), json!({}));
         match signal {
@@ -143,15 +111,8 @@ fn a_frozen_node_ends_with_its_sandbox() {
             None => drop(sandbox.child.stdin.take()),
         }
         until(|| sandbox.child.try_wait().unwrap().is_some());
-        until(|| {
-            sandbox
-                .addresses()
-                .all(|it| TcpStream::connect(it).is_err())
-        });
-        assert_eq!(
-            is_empty(sandbox.temporary.path()),
-            signal != Some(Signal::SIGKILL)
-        );
+        until(|| sandbox.addresses().all(|it| TcpStream::connect(it).is_err()));
+        assert_eq!(is_empty(sandbox.temporary.path()), signal != Some(Signal::SIGKILL));
     }
 }
 
@@ -160,16 +121,7 @@ fn a_command_kills_a_leader_and_gets_a_registry_url_that_is_one_url() {
     let script = r#"set -e; leader=$("$0" sandbox --control 'leader t 0' | tr -dc 0-9); "$0" sandbox --control "kill $leader"
                     "$0" sandbox --control 'leader t 0' | grep -vc $leader; "$0" sandbox --control "kill $leader" 2>&1 | grep -c down
                     echo $SCHEMA_REGISTRY_URL $SCHEMA_REGISTRY_URLS | tr -dc ' ,'"#;
-    let words = [
-        "--nodes=3",
-        "--topic=t",
-        "--schema-registry",
-        "--",
-        "sh",
-        "-c",
-        script,
-        PROGRAM,
-    ];
+    let words = ["--nodes=3", "--topic=t", "--schema-registry", "--", "sh", "-c", script, PROGRAM];
     assert_eq!(run(&words), (0, "{}\n1\n1\n ,,".to_owned()));
 }
 
@@ -215,12 +167,8 @@ fn a_sandbox_without_input_serves_until_an_interrupt_kills_it() {
     for words in [&[][..], &["--", "sh", "-c", "echo; exec tail -f /dev/null"]] {
         let temporary = tempdir().unwrap();
         let mut command = command(words, temporary.path());
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .process_group(0)
-            .spawn()
-            .unwrap();
+        let mut child =
+            command.stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0).spawn().unwrap();
         let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
         if let Ok(ready) = output.next().unwrap().unwrap().parse::<Value>() {
             let mut control = Command::new(PROGRAM);
@@ -242,10 +190,8 @@ fn a_sandbox_without_input_serves_until_an_interrupt_kills_it() {
 
 #[test]
 fn clients_need_a_password_and_an_acl_and_other_users_see_no_password() {
-    let console = format!(
-        "--override=sordini.console.listener={}",
-        free_address(Ipv4Addr::LOCALHOST)
-    );
+    let console =
+        format!("--override=sordini.console.listener={}", free_address(Ipv4Addr::LOCALHOST));
     let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let dir = tempdir().unwrap();
     let file = dir.path().join("settings");
@@ -264,11 +210,9 @@ fn clients_need_a_password_and_an_acl_and_other_users_see_no_password() {
         file.to_str().unwrap(),
     ]);
     assert_eq!(sandbox.ready["warnings"], json!([]));
-    for (user, password, topics) in [
-        ("admin", "s3cret", Some("t\n")),
-        ("alice", "s3cret", Some("")),
-        ("admin", "wrong", None),
-    ] {
+    for (user, password, topics) in
+        [("admin", "s3cret", Some("t\n")), ("alice", "s3cret", Some("")), ("admin", "wrong", None)]
+    {
         let login = format!("{plain} username=\"{user}\" password=\"{password}\";");
         fs::write(
             &file,
@@ -296,16 +240,9 @@ fn clients_need_a_password_and_an_acl_and_other_users_see_no_password() {
     let nodes = fs::read_to_string(format!("/proc/{0}/task/{0}/children", sandbox.child.id()))
         .unwrap_or_default();
     for pid in nodes.split_whitespace() {
-        assert!(
-            !fs::read_to_string(format!("/proc/{pid}/cmdline"))
-                .unwrap()
-                .contains("s3cret")
-        );
+        assert!(!fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap().contains("s3cret"));
     }
-    let mode = fs::metadata(sandbox.ready["dir"].as_str().unwrap())
-        .unwrap()
-        .permissions()
-        .mode();
+    let mode = fs::metadata(sandbox.ready["dir"].as_str().unwrap()).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
     assert_eq!(sandbox.call("kill 1"), json!({}));
     assert_eq!(sandbox.call("start 1"), json!({}));
@@ -316,19 +253,8 @@ fn an_authorizer_alone_denies_anonymous_clients() {
     let script = r#""$0" topics -b "$KAFKA_BOOTSTRAP_SERVERS" --create --topic a"#;
     let authorizer =
         "--override=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let (code, output) = run(&[
-        "--schema-registry",
-        authorizer,
-        "--",
-        "sh",
-        "-c",
-        script,
-        PROGRAM,
-    ]);
-    assert!(
-        code == 1 && output.contains("Authorization failed"),
-        "{output}"
-    );
+    let (code, output) = run(&["--schema-registry", authorizer, "--", "sh", "-c", script, PROGRAM]);
+    assert!(code == 1 && output.contains("Authorization failed"), "{output}");
 }
 
 struct Sandbox {
@@ -348,12 +274,7 @@ impl Sandbox {
             .unwrap();
         let mut output = BufReader::new(child.stdout.take().unwrap()).lines();
         let ready = output.next().unwrap().unwrap().parse().unwrap();
-        Self {
-            child,
-            output,
-            ready,
-            temporary,
-        }
+        Self { child, output, ready, temporary }
     }
 
     fn call(&mut self, line: &str) -> Value {
@@ -362,11 +283,7 @@ impl Sandbox {
     }
 
     fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.ready["bootstrap_servers"]
-            .as_str()
-            .unwrap()
-            .split(',')
-            .map(|it| it.parse().unwrap())
+        self.ready["bootstrap_servers"].as_str().unwrap().split(',').map(|it| it.parse().unwrap())
     }
 
     fn bootstrap(&self) -> Bootstrap {

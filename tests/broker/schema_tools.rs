@@ -28,10 +28,7 @@ fn avro_is_written_and_read_as_json() {
     round_trip(&Chain {
         extension: "avsc",
         schemas: [
-            (
-                "shop.Land",
-                r#"{"type":"enum","name":"shop.Land","symbols":["DE","FR"]}"#,
-            ),
+            ("shop.Land", r#"{"type":"enum","name":"shop.Land","symbols":["DE","FR"]}"#),
             (
                 "shop.Address",
                 r#"{"type":"record","name":"shop.Address","fields":[{"name":"land","type":"Land"}]}"#,
@@ -51,10 +48,7 @@ fn protobuf_is_written_and_read_as_json() {
     round_trip(&Chain {
         extension: "proto",
         schemas: [
-            (
-                "a/land.proto",
-                "syntax = 'proto3'; enum Land { DE = 0; FR = 1; }",
-            ),
+            ("a/land.proto", "syntax = 'proto3'; enum Land { DE = 0; FR = 1; }"),
             (
                 "a/address.proto",
                 "syntax = 'proto3'; import 'a/land.proto'; message Address { Land land = 1; }",
@@ -75,10 +69,7 @@ fn json_schema_is_written_and_read_as_json() {
         extension: "json",
         schemas: [
             ("land.json", r#"{"enum":["DE","FR"]}"#),
-            (
-                "address.json",
-                r#"{"properties":{"land":{"$ref":"land.json"}}}"#,
-            ),
+            ("address.json", r#"{"properties":{"land":{"$ref":"land.json"}}}"#),
             ("", r#"{"properties":{"to":{"$ref":"address.json"}}}"#),
         ],
         line: r#"{"id":9007199254740993,"to":{"land":"FR"}}"#,
@@ -96,9 +87,7 @@ fn round_trip(chain: &Chain) {
         shell.succeeds(&register, "");
         reference = format!("--reference {name}={subject}:1");
     }
-    let Chain {
-        line, wrong_line, ..
-    } = chain;
+    let Chain { line, wrong_line, .. } = chain;
     let input = format!("\u{feff}{line}\r\n\r\n{wrong_line}\n{line}\n");
     let said = shell.fails("produce --topic t", &input, 1);
     let refusal = "The value on line 3 does not fit schema 3: ";
@@ -156,10 +145,7 @@ fn the_exit_code_of_a_check_tells_a_bad_schema_from_any_other_failure() {
 
     let renamed = ORDER.replace("id", "number");
     let said = shell.fails(&check, &renamed, 1);
-    assert!(
-        said.contains("not compatible") && said.contains("number"),
-        "{said}"
-    );
+    assert!(said.contains("not compatible") && said.contains("number"), "{said}");
     shell.fails(&register, &renamed, 1);
     shell.fails(&register, "{", 1);
     for other in [
@@ -184,10 +170,7 @@ fn the_next_url_is_tried_when_one_cannot_be_reached() {
     let (_socket, closed) = closed_port();
     let working = std::mem::replace(&mut shell.url, format!("http://me:geheim@{closed}"));
     let said = shell.fails("schemas --list", "", 2);
-    assert!(
-        said.contains(&closed.to_string()) && !said.contains("geheim"),
-        "{said}"
-    );
+    assert!(said.contains(&closed.to_string()) && !said.contains("geheim"), "{said}");
     shell.url = format!("{},{working}", shell.url);
     shell.succeeds("schemas --list", "");
 }
@@ -229,12 +212,7 @@ fn a_record_that_cannot_be_decoded_is_named_and_skipped_only_on_request() {
     let mut batch = Builder::new();
     let header = (&b"__value_schema_id"[..], Some(&[0, 0, 0, 0, 1][..]));
     batch.push(0, None, Some(&[2]), &[header]);
-    for value in [
-        &b"text"[..],
-        &[0, 0, 0, 0, 1],
-        &[0, 0, 0, 0, 9],
-        &[0, 0, 0, 0, 1, 4],
-    ] {
+    for value in [&b"text"[..], &[0, 0, 0, 0, 1], &[0, 0, 0, 0, 9], &[0, 0, 0, 0, 1, 4]] {
         batch.push(0, None, Some(value), &[]);
     }
     let mut client = shell.broker.client();
@@ -244,18 +222,12 @@ fn a_record_that_cannot_be_decoded_is_named_and_skipped_only_on_request() {
     let consume = "consume --topic t --from-beginning --max-messages 5";
     let (out, err, code) = shell.run(consume, "");
     assert_eq!((&*out, code), ("{\"id\":1}\ntext\n", 1));
-    assert!(
-        err.contains("the value at offset 2 of t-0: schema 1: "),
-        "{err}"
-    );
+    assert!(err.contains("the value at offset 2 of t-0: schema 1: "), "{err}");
 
     let skipping = format!("{consume} --skip-message-on-error");
     let (out, err, code) = shell.run(&skipping, "");
     assert_eq!((&*out, code), ("{\"id\":1}\ntext\n{\"id\":2}\n", 0));
-    assert!(
-        err.contains("offset 3 of t-0: schema 9: the registry does not have it"),
-        "{err}"
-    );
+    assert!(err.contains("offset 3 of t-0: schema 9: the registry does not have it"), "{err}");
 
     // The records are good, so an outage of the registry must not skip them.
     let (_socket, closed) = closed_port();
@@ -305,10 +277,7 @@ fn the_kafka_account_and_its_stores_also_serve_the_registry() {
         ),
         ("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER"),
         ("listener.name.safe.plain.sasl.jaas.config", jaas),
-        (
-            "listener.name.safe.oauthbearer.sasl.jaas.config",
-            TOKEN_MODULE,
-        ),
+        ("listener.name.safe.oauthbearer.sasl.jaas.config", TOKEN_MODULE),
         ("listener.name.safe.ssl.client.auth", "required"),
         ("ssl.keystore.location", &keystore),
         ("ssl.keystore.password", "changeit"),
@@ -329,23 +298,14 @@ fn the_kafka_account_and_its_stores_also_serve_the_registry() {
         (format!("{kafka}{plain}"), None),
         (format!("{kafka}{token}{TOKEN_MODULE}"), None),
         (format!("{own}basic.auth.user.info=alice:geheim"), None),
-        (
-            format!("{own}basic.auth.user.info=alice:geheim2"),
-            Some("401"),
-        ),
+        (format!("{own}basic.auth.user.info=alice:geheim2"), Some("401")),
         (own.clone(), Some("Set basic.auth.user.info")),
-        (
-            format!("ssl.truststore.location={truststore}\n{plain}"),
-            Some("not available"),
-        ),
+        (format!("ssl.truststore.location={truststore}\n{plain}"), Some("not available")),
     ] {
         let file = shell.file("client.properties", &properties);
         let (_, err, code) = shell.run(&format!("schemas --list --command-config {file}"), "");
         assert_eq!(code, refusal.map_or(0, |_| 2), "{properties}: {err}");
-        assert!(
-            err.contains(refusal.unwrap_or_default()) && !err.contains("geheim"),
-            "{err}"
-        );
+        assert!(err.contains(refusal.unwrap_or_default()) && !err.contains("geheim"), "{err}");
     }
 }
 
@@ -354,19 +314,8 @@ fn the_kafka_account_and_its_stores_also_serve_the_registry() {
 fn an_audit_lists_what_would_break_and_succeeds_only_without_findings() {
     let broker = TestBroker::start_with(&[]);
     let (mut client, address) = (broker.client(), broker.address.to_string());
-    let audit = |topic| {
-        run(
-            &[
-                "schemas",
-                "--audit",
-                "--bootstrap-server",
-                &address,
-                "--topic",
-                topic,
-            ],
-            "",
-        )
-    };
+    let audit =
+        |topic| run(&["schemas", "--audit", "--bootstrap-server", &address, "--topic", topic], "");
     assert_eq!(audit("_schemas").2, 2);
     client.create_topic_with("_schemas", 1, &[("cleanup.policy", "compact")]);
     assert_eq!(audit("_schemas").2, 0);
@@ -375,11 +324,7 @@ fn an_audit_lists_what_would_break_and_succeeds_only_without_findings() {
         let key = format!(r#"{{"keytype":"SCHEMA","subject":"s","version":{version},"magic":1}}"#);
         let mut batch = Builder::new();
         batch.push(0, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
-        client.produce(
-            "_schemas",
-            0,
-            batch.build().expect("a batch").bytes().clone(),
-        );
+        client.produce("_schemas", 0, batch.build().expect("a batch").bytes().clone());
     };
     append(1, r#"{"id":1,"schema":"\"int\""}"#);
     let summary =
@@ -390,21 +335,12 @@ fn an_audit_lists_what_would_break_and_succeeds_only_without_findings() {
     append(3, r#"{"id":1,"schema":"\"long\""}"#);
     let (out, _, code) = audit("_schemas");
     assert_eq!((out.lines().count(), code), (3, 1), "{out}");
-    assert!(
-        out.contains("offset 2 would be skipped: the id 1 already stands"),
-        "{out}"
-    );
-    assert!(
-        out.contains("Version 2 of subject s (id 2) would not parse"),
-        "{out}"
-    );
+    assert!(out.contains("offset 2 would be skipped: the id 1 already stands"), "{out}");
+    assert!(out.contains("Version 2 of subject s (id 2) would not parse"), "{out}");
 
     client.create_topic("other", 2);
     let (out, _, code) = audit("other");
-    assert!(
-        code == 1 && out.contains("2 partitions") && out.contains("cleanup.policy"),
-        "{out}"
-    );
+    assert!(code == 1 && out.contains("2 partitions") && out.contains("cleanup.policy"), "{out}");
 }
 
 struct Shell {
@@ -472,9 +408,7 @@ impl Shell {
 /// An address that refuses connections for as long as its socket lives.
 fn closed_port() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().expect("a socket");
-    socket
-        .bind(([127, 0, 0, 1], 0).into())
-        .expect("a free port");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
     let address = socket.local_addr().expect("it is bound");
     (socket, address)
 }

@@ -85,9 +85,7 @@ fn blamed(response: &PartitionProduceResponse) -> Vec<(i32, &str)> {
     assert_eq!(response.error_code, INVALID_RECORD, "{response:?}");
     let errors = response.record_errors.iter();
     let errors = errors.map(|it| (it.batch_index, it.batch_index_error_message.as_deref()));
-    errors
-        .map(|(index, reason)| (index, reason.expect("a reason")))
-        .collect()
+    errors.map(|(index, reason)| (index, reason.expect("a reason"))).collect()
 }
 
 /// Returns when `client`'s broker leads the topic. The topic then has one record, whose value is null.
@@ -97,10 +95,7 @@ fn until_led(client: &mut Client, topic: &str) {
     let batch = builder.build().expect("a batch").bytes().clone();
     let deadline = Instant::now() + PATIENCE;
     while partition(client.produce(topic, 0, batch.clone())).error_code != 0 {
-        assert!(
-            Instant::now() < deadline,
-            "the broker does not lead {topic}"
-        );
+        assert!(Instant::now() < deadline, "the broker does not lead {topic}");
     }
 }
 
@@ -112,46 +107,24 @@ fn a_batch_is_refused_with_the_index_and_the_reason_of_each_bad_record() {
     let own = broker.registry().register("t-value", "AVRO", AVRO);
     let foreign = broker.registry().register("u-value", "AVRO", r#""int""#);
     let good = framed(own, b"the payload is not checked");
-    let values = [
-        &good[..],
-        b"plain",
-        &good,
-        &framed(foreign, b""),
-        &framed(99, b""),
-    ];
+    let values = [&good[..], b"plain", &good, &framed(foreign, b""), &framed(99, b"")];
     for (offset, codec) in (0..).zip(Compression::ALL) {
         let builder = || Builder::new().compression(codec, None);
         let refused = partition(client.produce("t", 0, batch_of(builder(), &values)));
         let expected = [
             (1, "Invalid value: no schema id: unknown magic byte 0x70"),
-            (
-                3,
-                "Invalid value: schema 2 is not registered under the subject t-value",
-            ),
+            (3, "Invalid value: schema 2 is not registered under the subject t-value"),
             (4, "Invalid value: schema 99 is not registered"),
         ];
         assert_eq!(blamed(&refused), expected, "{codec}");
         let message = refused.error_message.expect("a message");
-        assert!(
-            message.contains("record 1: Invalid value: no schema id"),
-            "{message:?}"
-        );
+        assert!(message.contains("record 1: Invalid value: no schema id"), "{message:?}");
 
         let accepted = partition(client.produce("t", 0, batch_of(builder(), &[&good])));
-        assert_eq!(
-            (accepted.error_code, accepted.base_offset),
-            (0, offset),
-            "{codec}"
-        );
+        assert_eq!((accepted.error_code, accepted.base_offset), (0, offset), "{codec}");
     }
-    assert_eq!(
-        blamed(&produce(&mut client, "t", &["plain"; 5000])).len(),
-        100
-    );
-    let failures = format!(
-        "{}{{topic=\"t\"}}",
-        sordini::metrics::list::PRODUCE_FAILURES.name
-    );
+    assert_eq!(blamed(&produce(&mut client, "t", &["plain"; 5000])).len(), 100);
+    let failures = format!("{}{{topic=\"t\"}}", sordini::metrics::list::PRODUCE_FAILURES.name);
     assert_eq!(broker.metric(&failures), 6.0);
 }
 
@@ -166,24 +139,15 @@ fn payloads_of_each_format_are_checked_to_the_end_of_a_long_batch() {
     ];
     for (format, schema, good, bad) in cases {
         client.create_topic_with(format, 1, &[PAYLOAD]);
-        let id = broker
-            .registry()
-            .register(&format!("{format}-value"), format, schema);
+        let id = broker.registry().register(&format!("{format}-value"), format, schema);
         let mut values = vec![framed(id, good); 20_000];
-        assert_eq!(
-            produce(&mut client, format, &values).error_code,
-            0,
-            "{format}"
-        );
+        assert_eq!(produce(&mut client, format, &values).error_code, 0, "{format}");
         values.push(framed(id, bad));
         let refused = produce(&mut client, format, &values);
         let [(20_000, reason)] = blamed(&refused)[..] else {
             panic!("{refused:?}");
         };
-        assert!(
-            reason.contains("does not fit schema") && reason.contains("item"),
-            "{reason}"
-        );
+        assert!(reason.contains("does not fit schema") && reason.contains("item"), "{reason}");
     }
 }
 
@@ -246,11 +210,7 @@ fn pipelined_batches_of_an_idempotent_producer_keep_their_order() {
 fn the_records_of_a_transaction_are_checked_and_its_marker_is_not() {
     let broker = TestBroker::start_with(&[REGISTRY, ("transaction.state.log.num.partitions", "1")]);
     let mut client = broker.client();
-    client.create_topic_with(
-        "t",
-        1,
-        &[PAYLOAD, ("confluent.key.schema.validation", "true")],
-    );
+    client.create_topic_with("t", 1, &[PAYLOAD, ("confluent.key.schema.validation", "true")]);
     let id = broker.registry().register("t-value", "JSON", JSON);
     let bootstrap = Bootstrap::from([(1, broker.address)]);
     let mut coordinator = Link::new(&bootstrap, Wanted::Transactions("tx"));
@@ -284,9 +244,7 @@ fn a_schema_that_one_node_has_just_registered_is_accepted_by_the_others() {
     let third = first.join(&[REGISTRY, ("node.id", "3")]);
     let mut leaders =
         [(&second, "t", [2, 3, 1]), (&third, "u", [3, 1, 2])].map(|(broker, topic, replicas)| {
-            first
-                .client()
-                .create_topic_replicated(topic, &replicas, &[PAYLOAD]);
+            first.client().create_topic_replicated(topic, &replicas, &[PAYLOAD]);
             let mut client = broker.client();
             until_led(&mut client, topic);
             (topic, client)
@@ -295,15 +253,10 @@ fn a_schema_that_one_node_has_just_registered_is_accepted_by_the_others() {
         for (topic, client) in &mut leaders {
             let schema =
                 format!(r#"{{"type":"record","name":"R","doc":"{topic}{round}","fields":[]}}"#);
-            let id = first
-                .registry()
-                .register(&format!("{topic}-value"), "AVRO", &schema);
+            let id = first.registry().register(&format!("{topic}-value"), "AVRO", &schema);
             let response = produce(client, topic, &[framed(id, b"")]);
             assert_eq!(response.error_code, 0, "{response:?}");
-            assert_eq!(
-                blamed(&produce(client, topic, &[framed(id + 1, b"")])).len(),
-                1
-            );
+            assert_eq!(blamed(&produce(client, topic, &[framed(id + 1, b"")])).len(), 1);
         }
     }
 }
@@ -326,17 +279,11 @@ fn without_the_registrys_topic_known_ids_pass_and_the_producer_of_another_retrie
     let mut builder = Builder::new();
     builder.push(NOW, Some(key), Some(value), &[]);
     let batch = builder.build().expect("a batch").bytes().clone();
-    assert_eq!(
-        partition(second.client().produce("_schemas", 0, batch)).error_code,
-        0
-    );
+    assert_eq!(partition(second.client().produce("_schemas", 0, batch)).error_code, 0);
     assert_eq!(produce(&mut client, "t", &known).error_code, 0);
 
     second.stop();
-    client.send(
-        9,
-        &produce_request("t", 0, batch_of(Builder::new(), &unknown)),
-    );
+    client.send(9, &produce_request("t", 0, batch_of(Builder::new(), &unknown)));
     assert_eq!(produce(&mut first.client(), "t", &known).error_code, 0);
     let response = partition(client.receive::<ProduceRequest>(9));
     assert_eq!(response.error_code, NOT_ENOUGH_REPLICAS, "{response:?}");
@@ -413,10 +360,7 @@ fn a_schema_that_can_check_no_payload_never_meets_a_topic_that_checks_them() {
 fn under_a_contract_a_producer_adds_no_version_and_a_deleted_one_admits_nothing() {
     let own = [AUTHORIZER, ("super.users", "User:ANONYMOUS")];
     let broker = TestBroker::start_with(&[&SASL[..], &own].concat());
-    let (mut client, alice) = (
-        broker.client(),
-        broker.registry().with_password("alice", "geheim"),
-    );
+    let (mut client, alice) = (broker.client(), broker.registry().with_password("alice", "geheim"));
     client.create_topic_with("orders", 1, &[PAYLOAD]);
     let register = |schema: &str| {
         let body = json!({"schemaType": "JSON", "schema": schema}).to_string();
@@ -427,10 +371,7 @@ fn under_a_contract_a_producer_adds_no_version_and_a_deleted_one_admits_nothing(
     until("the ACL holds", || register(JSON).status == 200);
     let (good, junk) = ([framed(1, b"{}")], [framed(register("{}").id(), b"1")]);
     until("the ACL holds", || {
-        alice
-            .call("DELETE", "/subjects/orders-value/versions/2", "")
-            .status
-            == 200
+        alice.call("DELETE", "/subjects/orders-value/versions/2", "").status == 200
     });
     assert_eq!(produce(&mut client, "orders", &junk).error_code, 0);
 
@@ -441,10 +382,7 @@ fn under_a_contract_a_producer_adds_no_version_and_a_deleted_one_admits_nothing(
     assert_eq!(register(JSON).id(), 1);
     assert_eq!(produce(&mut client, "orders", &good).error_code, 0);
     let denied = register("{}");
-    assert!(
-        denied.status == 403 && denied.body.contains("contract"),
-        "{denied:?}"
-    );
+    assert!(denied.status == 403 && denied.body.contains("contract"), "{denied:?}");
 
     allow(&mut client, "User:alice", Operation::ALTER_CONFIGS);
     until("the ACL holds", || register("{}").status == 200);

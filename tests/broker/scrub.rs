@@ -35,10 +35,7 @@ fn one_command_repairs_a_follower_and_names_a_broker_that_it_could_not_check() {
     second.stop();
     until_shown(&first.console(), "/topics", "under-replicated");
     let (output, errors, code) = scrub(&first, "t");
-    assert!(
-        output.contains("Broker 2: 0 of 1 replicas checked") && code == 1,
-        "{output}{errors}"
-    );
+    assert!(output.contains("Broker 2: 0 of 1 replicas checked") && code == 1, "{output}{errors}");
     assert_eq!(scrub(&first, "unknown").2, 1);
 }
 
@@ -51,22 +48,14 @@ fn a_changed_value_is_not_sent_from_the_file_and_its_offsets_are_shown() {
     let broker = broker.restart(&[CONSOLE]);
 
     let fetched = [0, 1, 2].map(|offset| {
-        let partition = broker
-            .client()
-            .fetch("t", 0, offset)
-            .responses
-            .remove(0)
-            .partitions
-            .remove(0);
+        let partition =
+            broker.client().fetch("t", 0, offset).responses.remove(0).partitions.remove(0);
         (
             ErrorCode::try_from_code(partition.error_code),
             values(partition.records.unwrap_or_default()).len(),
         )
     });
-    assert_eq!(
-        fetched,
-        [(None, 1), (Some(ErrorCode::CorruptMessage), 0), (None, 1)]
-    );
+    assert_eq!(fetched, [(None, 1), (Some(ErrorCode::CorruptMessage), 0), (None, 1)]);
 
     let text = "is damaged from offset 1 until 2, and is not repaired: no other replica has these records intact";
     until_shown(&broker.console(), "/", text);
@@ -93,14 +82,5 @@ fn flip_in_second_batch(broker: &TestBroker) {
 }
 
 fn scrub(broker: &TestBroker, topic: &str) -> (String, String, i32) {
-    run(
-        &[
-            "scrub",
-            "--bootstrap-server",
-            &broker.address.to_string(),
-            "--topic",
-            topic,
-        ],
-        "",
-    )
+    run(&["scrub", "--bootstrap-server", &broker.address.to_string(), "--topic", topic], "")
 }

@@ -30,11 +30,7 @@ struct Session {
 
 impl Session {
     fn begin(broker: &TestBroker, wanted: &Wanted) -> (Self, Vec<PartitionData>) {
-        let mut session = Self {
-            client: broker.client(),
-            id: 0,
-            epoch: 0,
-        };
+        let mut session = Self { client: broker.client(), id: 0, epoch: 0 };
         let answer = session.go_on(&request(wanted));
         assert_ne!(session.id, 0);
         (session, answer)
@@ -47,9 +43,7 @@ impl Session {
 
     fn ask(&mut self, request: &FetchRequest) {
         let request = request.clone();
-        let request = request
-            .with_session_id(self.id)
-            .with_session_epoch(self.epoch);
+        let request = request.with_session_id(self.id).with_session_epoch(self.epoch);
         self.client.send(VERSION, &request);
         self.epoch += 1;
     }
@@ -74,25 +68,18 @@ fn request(wanted: &Wanted) -> FetchRequest {
             .with_fetch_offset(*offset)
             .with_partition_max_bytes(1 << 20)
     });
-    let topic = FetchTopic::default()
-        .with_topic(topic_name("t"))
-        .with_partitions(partitions.collect());
+    let topic =
+        FetchTopic::default().with_topic(topic_name("t")).with_partitions(partitions.collect());
     let topics = Some(topic).filter(|topic| !topic.partitions.is_empty());
-    fetch_request("t", 0, 0)
-        .with_max_wait_ms(0)
-        .with_topics(topics.into_iter().collect())
+    fetch_request("t", 0, 0).with_max_wait_ms(0).with_topics(topics.into_iter().collect())
 }
 
 fn delete_records(client: &mut Client, index: i32, before: i64) {
-    let partition = DeleteRecordsPartition::default()
-        .with_partition_index(index)
-        .with_offset(before);
-    let topic = DeleteRecordsTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![partition]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(1000);
+    let partition =
+        DeleteRecordsPartition::default().with_partition_index(index).with_offset(before);
+    let topic =
+        DeleteRecordsTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(1000);
     client.call(2, &request);
 }
 
@@ -107,10 +94,8 @@ fn a_session_answers_as_if_it_looked_at_all_partitions() {
     let mut wanted: Wanted = (0..PARTITIONS).map(|index| (index, 0)).collect();
     let (mut session, answer) = Session::begin(&broker, &wanted);
     let position = |it: &PartitionData| (it.high_watermark, it.log_start_offset);
-    let mut told: BTreeMap<i32, (i64, i64)> = answer
-        .iter()
-        .map(|it| (it.partition_index, position(it)))
-        .collect();
+    let mut told: BTreeMap<i32, (i64, i64)> =
+        answer.iter().map(|it| (it.partition_index, position(it))).collect();
     for step in 0..500 {
         let index = i32::try_from(random.below(6)).expect("few partitions");
         let mut changed = Wanted::new();
@@ -138,9 +123,8 @@ fn a_session_answers_as_if_it_looked_at_all_partitions() {
                 || told.get(&it.partition_index) != Some(&position(it))
         };
         let mut expected: Vec<PartitionData> = all.iter().filter(has_news).cloned().collect();
-        let forgotten = ForgottenTopic::default()
-            .with_topic(topic_name("t"))
-            .with_partitions(forgotten);
+        let forgotten =
+            ForgottenTopic::default().with_topic(topic_name("t")).with_partitions(forgotten);
         let next = request(&changed).with_forgotten_topics_data(vec![forgotten]);
         let mut answer = session.go_on(&next);
         answer.sort_by_key(|it| it.partition_index);
@@ -182,9 +166,7 @@ fn a_record_wakes_a_session_that_has_seen_everything() {
 
     session.ask(&patient);
     let topics = vec![topic_name("t")];
-    let request = DeleteTopicsRequest::default()
-        .with_topic_names(topics)
-        .with_timeout_ms(60_000);
+    let request = DeleteTopicsRequest::default().with_topic_names(topics).with_timeout_ms(60_000);
     assert_eq!(client.call(5, &request).responses[0].error_code, 0);
     let refused = session.answer();
     assert!(refused.iter().all(|it| it.error_code != 0), "{refused:?}");

@@ -80,10 +80,7 @@ impl Member {
             .with_topics(vec![topic]);
         let answer = self.client.call(1, &request);
         let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
-        (
-            answer.error_code,
-            partitions.next().map_or(0, |it| it.error_code),
-        )
+        (answer.error_code, partitions.next().map_or(0, |it| it.error_code))
     }
 }
 
@@ -132,21 +129,10 @@ fn members_get_different_records_and_what_is_accepted_does_not_come_back() {
     produce(&broker, &["2"]);
     assert_eq!(b.records(), [(2, 2, 1)]);
     let data = a.fetch(0, &[(0, 0, 1), (1, 1, 2)]);
-    assert_eq!(
-        (data.acknowledge_error_code, acquired(&data)),
-        (0, vec![(1, 1, 2)])
-    );
-    assert_eq!(
-        b.acknowledge(2, 0, 0, 1),
-        (0, 0),
-        "nobody minds what is over"
-    );
+    assert_eq!((data.acknowledge_error_code, acquired(&data)), (0, vec![(1, 1, 2)]));
+    assert_eq!(b.acknowledge(2, 0, 0, 1), (0, 0), "nobody minds what is over");
     let not_held = ErrorCode::InvalidRecordState.code();
-    assert_eq!(
-        b.acknowledge(3, 1, 1, 1),
-        (0, not_held),
-        "the other member has it"
-    );
+    assert_eq!(b.acknowledge(3, 1, 1, 1), (0, not_held), "the other member has it");
     assert_eq!(b.acknowledge(4, 2, 2, 1), (0, 0));
 }
 
@@ -189,11 +175,7 @@ fn a_broker_that_comes_back_knows_what_was_accepted() {
     let not_found = a_session_of_before(&broker);
     assert_eq!(not_found, ErrorCode::ShareSessionNotFound.code());
     let mut b = Member::join(&broker, "b");
-    assert_eq!(
-        b.records(),
-        [(2, 2, 1)],
-        "locks are not kept, and neither is their count"
-    );
+    assert_eq!(b.records(), [(2, 2, 1)], "locks are not kept, and neither is their count");
 }
 
 #[test]
@@ -230,27 +212,13 @@ fn metrics_tell_how_long_a_queue_is_and_what_became_of_its_records() {
     assert_eq!(metric(working), 4.0);
     let data = a.fetch(0, &[(0, 0, 1), (1, 1, 2), (2, 2, 3)]);
     assert_eq!(acquired(&data), [(1, 1, 2)]);
-    assert_eq!(
-        (metric(working), metric("sordini_sharegroup_lag")),
-        (2.0, 2.0)
-    );
+    assert_eq!((metric(working), metric("sordini_sharegroup_lag")), (2.0, 2.0));
     let released = a.fetch(0, &[(1, 1, 2)]);
     assert_eq!(released.acknowledge_error_code, 0);
-    assert_eq!(
-        (metric(working), metric("sordini_sharegroup_lag")),
-        (1.0, 1.0)
-    );
+    assert_eq!((metric(working), metric("sordini_sharegroup_lag")), (1.0, 1.0));
     assert_eq!(metric("sordini_sharegroup_redeliveries_total"), 1.0);
-    assert_eq!(
-        metric("sordini_sharegroup_delivery_limit_reached_total"),
-        1.0
-    );
-    for (kind, count) in [
-        ("Accept", 1.0),
-        ("Release", 2.0),
-        ("Reject", 1.0),
-        ("Renew", 0.0),
-    ] {
+    assert_eq!(metric("sordini_sharegroup_delivery_limit_reached_total"), 1.0);
+    for (kind, count) in [("Accept", 1.0), ("Release", 2.0), ("Reject", 1.0), ("Renew", 0.0)] {
         let name = "kafka_server_sharegroupmetrics_recordacknowledgements_total";
         let labels = format!("{{group=\"g\",topic=\"t\",ackType=\"{kind}\"}}");
         assert_eq!(broker.metric(&format!("{name}{labels}")), count, "{kind}");
@@ -283,24 +251,15 @@ fn dead_letters(broker: &TestBroker, topic: &str, count: usize) -> Vec<Letter> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     loop {
         let mut answer = client.fetch(topic, 0, 0);
-        let partition = answer
-            .responses
-            .pop()
-            .and_then(|mut topic| topic.partitions.pop());
-        let records = partition
-            .and_then(|partition| partition.records)
-            .unwrap_or_default();
+        let partition = answer.responses.pop().and_then(|mut topic| topic.partitions.pop());
+        let records = partition.and_then(|partition| partition.records).unwrap_or_default();
         let batches = Batch::split(records).expect("batches");
-        let records = batches
-            .iter()
-            .flat_map(|it| it.records(1 << 20).expect("records"));
+        let records = batches.iter().flat_map(|it| it.records(1 << 20).expect("records"));
         let letters = records.map(|record| {
             let record = record.expect("a record");
             let headers = record.headers.iter().map(|(name, value)| {
                 let name = text(&name);
-                let name = name
-                    .strip_prefix("__dlq.errors.")
-                    .expect("a header of Kafka's");
+                let name = name.strip_prefix("__dlq.errors.").expect("a header of Kafka's");
                 (name.to_owned(), text(&value.unwrap_or_default()))
             });
             (record.value.as_deref().map(text), headers.collect())
@@ -339,9 +298,8 @@ fn what_comes_after_an_aborted_transaction_is_there_at_once() {
     let mut a = Member::join(&broker, "a");
 
     let id = TransactionalId("x".into());
-    let find = FindCoordinatorRequest::default()
-        .with_key_type(1)
-        .with_coordinator_keys(vec!["x".into()]);
+    let find =
+        FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec!["x".into()]);
     let init = InitProducerIdRequest::default()
         .with_transactional_id(Some(id.clone()))
         .with_transaction_timeout_ms(60_000);
@@ -355,9 +313,7 @@ fn what_comes_after_an_aborted_transaction_is_there_at_once() {
         assert!(Instant::now() < deadline, "{producer:?}");
     };
     let (producer_id, epoch) = (producer.producer_id, producer.producer_epoch);
-    let mut gone = Builder::new()
-        .producer(producer_id.0, epoch, 0)
-        .transactional();
+    let mut gone = Builder::new().producer(producer_id.0, epoch, 0).transactional();
     for _ in 0..500 {
         gone.push(0, None, Some(b"gone"), &[]);
     }
@@ -382,19 +338,9 @@ fn what_comes_after_an_aborted_transaction_is_there_at_once() {
 fn records_that_nobody_can_process_go_to_the_dead_letter_queue() {
     let broker = TestBroker::start_with(&[("group.share.delivery.count.limit", "2")]);
     broker.client().create_topic("t", 1);
-    configure(
-        &broker,
-        BROKER,
-        "",
-        &[("errors.deadletterqueue.auto.create.topics.enable", "true")],
-    );
+    configure(&broker, BROKER, "", &[("errors.deadletterqueue.auto.create.topics.enable", "true")]);
     let copied = ("errors.deadletterqueue.copy.record.enable", "true");
-    configure(
-        &broker,
-        GROUP,
-        "g",
-        &[("errors.deadletterqueue.topic.name", "dlq.t"), copied],
-    );
+    configure(&broker, GROUP, "g", &[("errors.deadletterqueue.topic.name", "dlq.t"), copied]);
     let mut a = Member::join(&broker, "a");
     produce(&broker, &["0", "1"]);
     assert_eq!(a.records(), [(0, 1, 1)]);
@@ -412,12 +358,7 @@ fn records_that_nobody_can_process_go_to_the_dead_letter_queue() {
     }
 
     // A topic that may not be used takes nothing, and holds up nobody.
-    configure(
-        &broker,
-        TOPIC,
-        "dlq.t",
-        &[("errors.deadletterqueue.group.enable", "false")],
-    );
+    configure(&broker, TOPIC, "dlq.t", &[("errors.deadletterqueue.group.enable", "false")]);
     produce(&broker, &["2"]);
     assert_eq!(a.records(), [(2, 2, 1)]);
     assert_eq!(a.fetch(0, &[(2, 2, 3)]).acknowledge_error_code, 0);
@@ -448,19 +389,11 @@ fn dead_letters_are_written_by_the_broker_that_leads_their_topic() {
     let enabled = [("errors.deadletterqueue.group.enable", "true")];
     let mut client = broker.client();
     client.create_topic_replicated("dlq.t", &[2], &enabled);
-    configure(
-        &broker,
-        GROUP,
-        "g",
-        &[("errors.deadletterqueue.topic.name", "dlq.t")],
-    );
+    configure(&broker, GROUP, "g", &[("errors.deadletterqueue.topic.name", "dlq.t")]);
     produce(&broker, &["0"]);
     assert_eq!(a.records(), [(0, 0, 1)]);
     assert_eq!(a.fetch(0, &[(0, 0, 3)]).acknowledge_error_code, 0);
-    assert_eq!(
-        dead_letters(&second, "dlq.t", 1),
-        [letter(None, "0", "1", REJECTED)]
-    );
+    assert_eq!(dead_letters(&second, "dlq.t", 1), [letter(None, "0", "1", REJECTED)]);
 }
 
 /// The first leader ends when it is stored that the record was given up, and before anything is in the dead letter queue.
@@ -471,36 +404,23 @@ fn the_next_leader_writes_the_dead_letters_that_are_left() {
     broker.client().create_topic("t", 1);
     let enabled = [("errors.deadletterqueue.group.enable", "true")];
     broker.client().create_topic_with("dlq.t", 1, &enabled);
-    configure(
-        &broker,
-        GROUP,
-        "g",
-        &[("errors.deadletterqueue.topic.name", "dlq.t")],
-    );
+    configure(&broker, GROUP, "g", &[("errors.deadletterqueue.topic.name", "dlq.t")]);
     let mut a = Member::join(&broker, "a");
     produce(&broker, &["0"]);
     assert_eq!(a.records(), [(0, 0, 1)]);
-    let archiving = StateBatch::default()
-        .with_delivery_state(3)
-        .with_delivery_count(1);
-    let partition = PartitionData::default()
-        .with_state_epoch(i32::MAX)
-        .with_state_batches(vec![archiving]);
-    let topic = WriteStateData::default()
-        .with_topic_id(a.topic_id)
-        .with_partitions(vec![partition]);
-    let request = WriteShareGroupStateRequest::default()
-        .with_group_id("g".into())
-        .with_topics(vec![topic]);
+    let archiving = StateBatch::default().with_delivery_state(3).with_delivery_count(1);
+    let partition =
+        PartitionData::default().with_state_epoch(i32::MAX).with_state_batches(vec![archiving]);
+    let topic =
+        WriteStateData::default().with_topic_id(a.topic_id).with_partitions(vec![partition]);
+    let request =
+        WriteShareGroupStateRequest::default().with_group_id("g".into()).with_topics(vec![topic]);
     let stored = broker.client().call(0, &request);
     assert_eq!(stored.results[0].partitions[0].error_code, 0);
 
     let broker = broker.restart(&[]);
     let mut b = Member::join(&broker, "b");
-    assert_eq!(
-        dead_letters(&broker, "dlq.t", 1),
-        [letter(None, "0", "1", REJECTED)]
-    );
+    assert_eq!(dead_letters(&broker, "dlq.t", 1), [letter(None, "0", "1", REJECTED)]);
     produce(&broker, &["1"]);
     assert_eq!(b.records(), [(1, 1, 1)], "nobody gets the first one again");
 }
@@ -510,19 +430,10 @@ fn the_next_leader_writes_the_dead_letters_that_are_left() {
 fn a_group_that_is_moved_goes_on_there_whatever_waits_for_its_dead_letter_queue() {
     let broker = TestBroker::start();
     broker.client().create_topic("t", 1);
-    let takes_nothing = [
-        ("errors.deadletterqueue.group.enable", "true"),
-        ("min.insync.replicas", "2"),
-    ];
-    broker
-        .client()
-        .create_topic_with("dlq.t", 1, &takes_nothing);
-    configure(
-        &broker,
-        GROUP,
-        "g",
-        &[("errors.deadletterqueue.topic.name", "dlq.t")],
-    );
+    let takes_nothing =
+        [("errors.deadletterqueue.group.enable", "true"), ("min.insync.replicas", "2")];
+    broker.client().create_topic_with("dlq.t", 1, &takes_nothing);
+    configure(&broker, GROUP, "g", &[("errors.deadletterqueue.topic.name", "dlq.t")]);
     let mut a = Member::join(&broker, "a");
     produce(&broker, &["0", "1"]);
     assert_eq!(a.records(), [(0, 1, 1)]);
@@ -568,9 +479,8 @@ fn move_group(broker: &TestBroker, offset: i64) {
     let topic = AlterShareGroupOffsetsRequestTopic::default()
         .with_topic_name(topic_name("t"))
         .with_partitions(vec![partition]);
-    let request = AlterShareGroupOffsetsRequest::default()
-        .with_group_id(group())
-        .with_topics(vec![topic]);
+    let request =
+        AlterShareGroupOffsetsRequest::default().with_group_id(group()).with_topics(vec![topic]);
     let moved = broker.client().call(0, &request);
     assert_eq!(moved.responses[0].partitions[0].error_code, 0);
 }
@@ -589,24 +499,12 @@ fn groups_are_listed_described_and_deleted() {
     broker.client().create_topic("t", 1);
     let mut a = Member::join(&broker, "a");
     let mut client = broker.client();
-    let listed = client
-        .call(5, &ListGroupsRequest::default())
-        .groups
-        .remove(0);
-    assert_eq!(
-        (&*listed.group_type, &*listed.group_state),
-        ("share", "Stable")
-    );
+    let listed = client.call(5, &ListGroupsRequest::default()).groups.remove(0);
+    assert_eq!((&*listed.group_type, &*listed.group_state), ("share", "Stable"));
     let describe = ShareGroupDescribeRequest::default().with_group_ids(vec![group()]);
     let described = client.call(1, &describe).groups.remove(0);
-    assert_eq!(
-        (described.error_code, &*described.assignor_name),
-        (0, "simple")
-    );
-    assert_eq!(
-        described.members[0].assignment.topic_partitions[0].partitions,
-        [0]
-    );
+    assert_eq!((described.error_code, &*described.assignor_name), (0, "simple"));
+    assert_eq!(described.members[0].assignment.topic_partitions[0].partitions, [0]);
     let delete = DeleteGroupsRequest::default().with_groups_names(vec![group()]);
     let refused = client.call(2, &delete).results[0].error_code;
     assert_eq!(refused, ErrorCode::NonEmptyGroup.code());
@@ -632,15 +530,8 @@ fn bad_requests_are_refused_and_change_nothing() {
     produce(&broker, &["0", "1"]);
     assert_eq!(a.records(), [(0, 1, 1)]);
     let invalid = ErrorCode::InvalidRequest.code();
-    assert_eq!(
-        a.acknowledge(0, 0, 0, 1).0,
-        ErrorCode::InvalidShareSessionEpoch.code()
-    );
-    assert_eq!(
-        a.acknowledge(2, 0, 5, 1),
-        (0, invalid),
-        "nobody was given these"
-    );
+    assert_eq!(a.acknowledge(0, 0, 0, 1).0, ErrorCode::InvalidShareSessionEpoch.code());
+    assert_eq!(a.acknowledge(2, 0, 5, 1), (0, invalid), "nobody was given these");
     assert_eq!(a.acknowledge(3, 1, 0, 1), (0, invalid));
     assert_eq!(a.acknowledge(4, 0, 0, 9), (0, invalid));
     assert_eq!(a.acknowledge(5, 0, 1, 1), (0, 0));
@@ -806,13 +697,8 @@ fn an_answer_has_the_batches_of_its_records_whether_they_are_copied_or_not() {
 
 #[test]
 fn the_end_of_a_connection_ends_all_of_its_sessions() {
-    let broker = queue(
-        1,
-        &[
-            ("group.share.max.share.sessions", "3"),
-            ("group.share.max.size", "3"),
-        ],
-    );
+    let broker =
+        queue(1, &[("group.share.max.share.sessions", "3"), ("group.share.max.size", "3")]);
     // Returns when the broker has room for the session.
     let open = |client: &mut Client, id: &'static str| {
         let request = ShareFetchRequest::default()
@@ -885,9 +771,8 @@ fn the_last_delivery_of_a_record_has_no_records_of_other_partitions() {
 
 /// Asks for all offsets of the group, which the request names so many times.
 fn offsets(broker: &TestBroker, times: usize) -> v2::DescribeShareGroupOffsetsResponse {
-    let group = DescribeShareGroupOffsetsRequestGroup::default()
-        .with_group_id(group())
-        .with_topics(None);
+    let group =
+        DescribeShareGroupOffsetsRequestGroup::default().with_group_id(group()).with_topics(None);
     let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![group; times]);
     let mut body = Vec::new();
     request.encode(&mut body, 0).expect("a request");
@@ -919,9 +804,8 @@ fn a_state_that_is_named_again_is_not_read_without_end() {
     let topic = ReadStateData::default()
         .with_topic_id(a.topic_id)
         .with_partitions(vec![PartitionData::default(); 1000]);
-    let request = ReadShareGroupStateRequest::default()
-        .with_group_id(group().0)
-        .with_topics(vec![topic]);
+    let request =
+        ReadShareGroupStateRequest::default().with_group_id(group().0).with_topics(vec![topic]);
     let states = a.client.call(0, &request).results.remove(0).partitions;
     assert_eq!(states[1].state_batches.len(), 250);
     assert_eq!(states[999].error_code, ErrorCode::InvalidRequest.code());
@@ -946,15 +830,9 @@ fn acknowledgements_and_descriptions_count_for_the_quota_of_time() {
     use alter_client_quotas_request::{EntityData, EntryData, OpData};
     let broker = queue(1, &[]);
     let mut a = Member::at_work(&broker, &[0]);
-    let everybody = EntityData::default()
-        .with_entity_type("user".into())
-        .with_entity_name(None);
-    let next_to_nothing = OpData::default()
-        .with_key("request_percentage".into())
-        .with_value(1e-9);
-    let entry = EntryData::default()
-        .with_entity(vec![everybody])
-        .with_ops(vec![next_to_nothing]);
+    let everybody = EntityData::default().with_entity_type("user".into()).with_entity_name(None);
+    let next_to_nothing = OpData::default().with_key("request_percentage".into()).with_value(1e-9);
+    let entry = EntryData::default().with_entity(vec![everybody]).with_ops(vec![next_to_nothing]);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     assert_eq!(broker.client().call(1, &request).entries[0].error_code, 0);
     let acknowledged = a.tell_whole(0, &[(0, 0, ACCEPT)]).throttle_time_ms;
@@ -976,9 +854,7 @@ fn check_lag(coordinator: &TestBroker, leader: &TestBroker) {
     let topic = DeleteRecordsTopic::default()
         .with_name(topic_name("t"))
         .with_partitions(vec![DeleteRecordsPartition::default().with_offset(3)]);
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(20_000);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(20_000);
     let deleted = leader.client().call(2, &request);
     assert_eq!(deleted.topics[0].partitions[0].error_code, 0);
     assert_eq!(lags(), (2, 2.0));
@@ -999,10 +875,8 @@ fn coordinator_and_leader() -> (TestBroker, TestBroker) {
     let leader = coordinator.join(&[]);
     coordinator.client().create_topic_on("t", &[2]);
     let deadline = Instant::now() + PATIENCE;
-    let (mut client, probe) = (
-        leader.client(),
-        common::fetch_request("t", 0, 0).with_max_wait_ms(0),
-    );
+    let (mut client, probe) =
+        (leader.client(), common::fetch_request("t", 0, 0).with_max_wait_ms(0));
     while client.call(12, &probe).responses[0].partitions[0].error_code != 0 {
         assert!(Instant::now() < deadline, "the second broker does not lead");
     }

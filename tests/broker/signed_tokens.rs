@@ -57,10 +57,7 @@ impl Signer {
 
     /// For alice, unless `claims` say otherwise.
     fn token(&self, claims: &Value) -> String {
-        let now = std::time::UNIX_EPOCH
-            .elapsed()
-            .expect("after 1970")
-            .as_secs();
+        let now = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs();
         let mut all = json!({"sub": "alice", "iss": "https://issuer", "aud": "kafka", "iat": now, "exp": now + 3600});
         for (name, value) in claims.as_object().expect("claims") {
             all[name] = value.clone();
@@ -82,10 +79,7 @@ struct Provider {
 impl Provider {
     fn start(answer: &[u8], tls: Option<tls::Server>) -> Self {
         Self::serve("/keys?a=b", answer, tls, |request| {
-            assert!(
-                request.starts_with("GET /keys?a=b HTTP/1.1\r\n"),
-                "{request}"
-            );
+            assert!(request.starts_with("GET /keys?a=b HTTP/1.1\r\n"), "{request}");
             None
         })
     }
@@ -102,9 +96,7 @@ impl Provider {
             .enable_all()
             .build()
             .expect("a runtime");
-        let listener = runtime
-            .block_on(TcpListener::bind("127.0.0.1:0"))
-            .expect("a port");
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a port");
         let address = listener.local_addr().expect("it is bound");
         let scheme = if tls.is_some() { "https" } else { "http" };
         let answer = Arc::new(Mutex::new(answer.to_vec()));
@@ -121,11 +113,9 @@ impl Provider {
                 };
                 let mut request = Vec::new();
                 while !is_whole(&String::from_utf8_lossy(&request))
-                    && stream
-                        .read_buf(&mut request)
-                        .await
-                        .is_ok_and(|read| 0 < read)
-                {}
+                    && stream.read_buf(&mut request).await.is_ok_and(|read| 0 < read)
+                {
+                }
                 count.fetch_add(1, Relaxed);
                 let answer = special(&String::from_utf8_lossy(&request))
                     .unwrap_or_else(|| now.lock().expect("no panic").clone());
@@ -133,12 +123,7 @@ impl Provider {
                 let _ = stream.shutdown().await;
             }
         });
-        Self {
-            url: format!("{scheme}://{address}{path}"),
-            answer,
-            asked,
-            _runtime: runtime,
-        }
+        Self { url: format!("{scheme}://{address}{path}"), answer, asked, _runtime: runtime }
     }
 
     fn of(signer: &Signer) -> Self {
@@ -156,9 +141,7 @@ impl Provider {
 
 fn is_whole(request: &str) -> bool {
     request.split_once("\r\n\r\n").is_some_and(|(head, body)| {
-        let length = head
-            .lines()
-            .find_map(|it| it.strip_prefix("content-length: "));
+        let length = head.lines().find_map(|it| it.strip_prefix("content-length: "));
         length.is_none_or(|length| length == body.len().to_string())
     })
 }
@@ -179,10 +162,7 @@ fn start(url: &str, properties: &[(&str, &str)]) -> TestBroker {
         ),
         ("sasl.enabled.mechanisms", "OAUTHBEARER"),
         ("listener.name.sasl.oauthbearer.sasl.jaas.config", &module),
-        (
-            "listener.name.sasl.oauthbearer.sasl.server.callback.handler.class",
-            HANDLER,
-        ),
+        ("listener.name.sasl.oauthbearer.sasl.server.callback.handler.class", HANDLER),
         ("sasl.oauthbearer.jwks.endpoint.url", url),
         ("sasl.oauthbearer.expected.audience", "kafka"),
         ("sasl.oauthbearer.expected.issuer", "https://issuer"),
@@ -207,10 +187,7 @@ fn log_in(broker: &TestBroker, token: &str) -> Result<String, String> {
         assert_eq!(refused.error_code, SASL_AUTHENTICATION_FAILED);
         return Err(refused.error_message.unwrap_or_default().to_string());
     }
-    assert!(
-        0 < answer.session_lifetime_ms,
-        "the login ends with the token"
-    );
+    assert!(0 < answer.session_lifetime_ms, "the login ends with the token");
     let made = client.call(3, &CreateDelegationTokenRequest::default());
     assert_eq!(made.error_code, 0, "{made:?}");
     Ok(made.principal_name.to_string())
@@ -227,15 +204,9 @@ fn whoever_has_a_token_of_the_issuer_for_this_cluster_is_let_in() {
     let provider = Provider::of(&signer);
     let broker = start(
         &provider.url,
-        &[(
-            "listener.name.sasl.oauthbearer.sasl.oauthbearer.scope.claim.name",
-            "may",
-        )],
+        &[("listener.name.sasl.oauthbearer.sasl.oauthbearer.scope.claim.name", "may")],
     );
-    assert_eq!(
-        log_in(&broker, &signer.token(&json!({}))),
-        Ok("alice".to_owned())
-    );
+    assert_eq!(log_in(&broker, &signer.token(&json!({}))), Ok("alice".to_owned()));
     let unsigned = security::sasl::oauthbearer::unsecured_token("alice", i64::MAX / 4, 0);
     let refused = [
         signer.token(&json!({"aud": "other"})),
@@ -247,11 +218,7 @@ fn whoever_has_a_token_of_the_issuer_for_this_cluster_is_let_in() {
         "x".repeat(100_000),
     ];
     for token in refused {
-        assert_eq!(
-            log_in(&broker, &token),
-            Err(INVALID.to_owned()),
-            "{token:.300}"
-        );
+        assert_eq!(log_in(&broker, &token), Err(INVALID.to_owned()), "{token:.300}");
     }
     assert_eq!(provider.asked(), 1);
 }
@@ -267,17 +234,11 @@ fn settings_of_a_mechanism_go_before_those_of_all() {
             (&format!("{own}.jwks.endpoint.url"), &provider.url),
             (&format!("{own}.sub.claim.name"), "email"),
             (&format!("{own}.clock.skew.seconds"), "2000000000"),
-            (
-                "listener.name.sasl.sasl.oauthbearer.expected.audience",
-                "others, these",
-            ),
+            ("listener.name.sasl.sasl.oauthbearer.expected.audience", "others, these"),
         ],
     );
     let claims = json!({"email": "a@b.example", "aud": ["x", "these"], "iat": 3_000_000_000_i64});
-    assert_eq!(
-        log_in(&broker, &signer.token(&claims)),
-        Ok("a@b.example".to_owned())
-    );
+    assert_eq!(log_in(&broker, &signer.token(&claims)), Ok("a@b.example".to_owned()));
     assert!(log_in(&broker, &signer.token(&json!({"aud": "these"}))).is_err());
 }
 
@@ -288,10 +249,7 @@ fn a_new_key_is_asked_for_when_a_token_has_it_and_made_up_ones_do_not_flood_the_
     let broker = start(&provider.url, &[]);
     provider.answer(&page(&new.keys()));
     let token = new.token(&json!({}));
-    assert!(
-        log_in(&broker, &token).is_err(),
-        "logins do not wait for the issuer"
-    );
+    assert!(log_in(&broker, &token).is_err(), "logins do not wait for the issuer");
     until(|| log_in(&broker, &token).is_ok());
     assert_eq!(provider.asked(), 2);
 
@@ -304,11 +262,7 @@ fn a_new_key_is_asked_for_when_a_token_has_it_and_made_up_ones_do_not_flood_the_
         assert!(log_in(&broker, &Signer::new(name).token(&json!({}))).is_err());
     }
     let allowed = 2 + begun.elapsed().as_secs() / 10 + 1;
-    assert!(
-        provider.asked() as u64 <= allowed,
-        "{} of {allowed}",
-        provider.asked()
-    );
+    assert!(provider.asked() as u64 <= allowed, "{} of {allowed}", provider.asked());
     assert!(log_in(&broker, &token).is_ok());
 }
 
@@ -317,19 +271,11 @@ fn an_issuer_that_is_away_keeps_out_only_those_with_tokens() {
     let signer = Signer::new("k1");
     // It accepts connections, and closes them.
     let provider = Provider::start(b"", None);
-    let broker = start(
-        &provider.url,
-        &[("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "100")],
-    );
+    let broker =
+        start(&provider.url, &[("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "100")]);
     let token = signer.token(&json!({}));
     assert_eq!(log_in(&broker, &token), Err(INVALID.to_owned()));
-    assert_eq!(
-        broker
-            .client()
-            .call(13, &MetadataRequest::default())
-            .error_code,
-        0
-    );
+    assert_eq!(broker.client().call(13, &MetadataRequest::default()).error_code, 0);
     provider.answer(&page(&signer.keys()));
     until(|| log_in(&broker, &token).is_ok());
 }
@@ -346,12 +292,7 @@ fn nonsense_does_not_take_the_place_of_keys() {
         ],
     );
     let token = signer.token(&json!({}));
-    let endless = [
-        &page("")[..17],
-        b"Connection: close\r\n\r\n",
-        &vec![b' '; 3 << 20],
-    ]
-    .concat();
+    let endless = [&page("")[..17], b"Connection: close\r\n\r\n", &vec![b' '; 3 << 20]].concat();
     for nonsense in [
         b"HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\n\r\n".to_vec(),
         b"HTTP/1.1 302 Found\r\nLocation: http://127.0.0.1:1/\r\nContent-Length: 0\r\n\r\n"
@@ -366,11 +307,7 @@ fn nonsense_does_not_take_the_place_of_keys() {
         let before = provider.asked();
         // The last of them was asked for after the answer before it was read.
         until(|| before + 3 <= provider.asked());
-        assert!(
-            log_in(&broker, &token).is_ok(),
-            "{}",
-            nonsense[..60].escape_ascii()
-        );
+        assert!(log_in(&broker, &token).is_ok(), "{}", nonsense[..60].escape_ascii());
     }
 }
 
@@ -414,12 +351,8 @@ fn keys_are_read_from_a_file_too() {
 
 #[test]
 fn an_encrypted_issuer_must_be_one_that_the_login_module_trusts() {
-    let store = |name: &str| {
-        format!(
-            "{}/crates/security/tests/stores/{name}",
-            env!("CARGO_MANIFEST_DIR")
-        )
-    };
+    let store =
+        |name: &str| format!("{}/crates/security/tests/stores/{name}", env!("CARGO_MANIFEST_DIR"));
     let settings = tls::Settings::read(|key| {
         (key == "ssl.keystore.location").then(|| store("server-all.pem"))
     });
@@ -427,15 +360,9 @@ fn an_encrypted_issuer_must_be_one_that_the_login_module_trusts() {
     let signer = Signer::new("k1");
     let provider = Provider::start(&page(&signer.keys()), Some(server));
     for (truststore, is_trusted) in [("ca.pem", true), ("stranger.pem", false)] {
-        let module = format!(
-            "{MODULE} ssl.truststore.location=\"{}\";",
-            store(truststore)
-        );
+        let module = format!("{MODULE} ssl.truststore.location=\"{}\";", store(truststore));
         let key = "listener.name.sasl.oauthbearer.sasl.jaas.config";
         let broker = start(&provider.url, &[(key, &module)]);
-        assert_eq!(
-            log_in(&broker, &signer.token(&json!({}))).is_ok(),
-            is_trusted
-        );
+        assert_eq!(log_in(&broker, &signer.token(&json!({}))).is_ok(), is_trusted);
     }
 }

@@ -25,14 +25,9 @@ fn the_last_in_sync_replica_of_a_topic_with_unclean_elections_keeps_its_session(
     let others = [1 + victim % 3, 1 + (victim + 1) % 3];
     nodes.until_witnessed(victim);
     let unclean = [("unclean.leader.election.enable", "true")];
-    nodes
-        .client(victim)
-        .create_topic_replicated("t", &[victim], &unclean);
+    nodes.client(victim).create_topic_replicated("t", &[victim], &unclean);
     nodes.signal(victim, SIGSTOP);
-    nodes.until_told(
-        &others,
-        "before its session expires: t-0 allows unclean elections",
-    );
+    nodes.until_told(&others, "before its session expires: t-0 allows unclean elections");
 }
 
 #[test]
@@ -68,10 +63,7 @@ fn a_broker_responds_to_witnesses_while_all_its_workers_are_held_up() {
     let address = running.address("PLAINTEXT").unwrap().to_string();
     let witness = Builder::new_current_thread().enable_all().build().unwrap();
     witness.block_on(async {
-        let (caller, probe) = (
-            Caller::plain("sordini-witness-2"),
-            ApiVersionsRequest::default(),
-        );
+        let (caller, probe) = (Caller::plain("sordini-witness-2"), ApiVersionsRequest::default());
         let mut peer = Peer::connect(&address, &caller, PATIENCE).await.unwrap();
         peer.call(2, &probe, PATIENCE).await.unwrap();
 

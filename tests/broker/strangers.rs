@@ -89,14 +89,8 @@ fn a_node_of_another_cluster_stays_out_and_can_go_back() {
     there.create("t", 3);
     there.stop(3);
     there.start_but(3, &[&here.quorum(true)]);
-    there.until_told(
-        &[3],
-        "refuses the requests of this one: node 1 belongs to the cluster",
-    );
-    here.until_told(
-        &[1],
-        "refused a request of the controller 3: node 1 belongs to the cluster",
-    );
+    there.until_told(&[3], "refuses the requests of this one: node 1 belongs to the cluster");
+    here.until_told(&[1], "refused a request of the controller 3: node 1 belongs to the cluster");
     here.create("t", 3);
 
     there.kill(3);
@@ -115,14 +109,8 @@ fn a_broker_with_the_id_of_another_one_or_of_another_cluster_is_refused() {
     here.start(BROKER);
     here.create("t", BROKER);
     there.start_but(BROKER, &[&here.quorum(false)]);
-    there.until_told(
-        &[BROKER],
-        "is alive by what the controller knows, and has the same node.id",
-    );
-    here.until_told(
-        CONTROLLERS,
-        "is refused: its node.id is 4, and so is that of the broker at",
-    );
+    there.until_told(&[BROKER], "is alive by what the controller knows, and has the same node.id");
+    here.until_told(CONTROLLERS, "is refused: its node.id is 4, and so is that of the broker at");
     there.kill(BROKER);
     here.create("more", BROKER);
 
@@ -172,13 +160,8 @@ fn a_broker_that_others_cannot_reach_is_told_of_and_so_are_they() {
     let lag = "replica.lag.time.max.ms=500";
     nodes.start(1);
     nodes.start(2);
-    nodes.start_but(
-        3,
-        &[lag, &format!("advertised.listeners=PLAINTEXT://{WRONG}")],
-    );
-    nodes.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    nodes.start_but(3, &[lag, &format!("advertised.listeners=PLAINTEXT://{WRONG}")]);
+    nodes.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let mut client = nodes.client(1);
     client.create_topic_replicated("t", &[3, 1], &[]);
     nodes.until_told(&[1], &format!("cannot connect to {WRONG}"));

@@ -99,12 +99,8 @@ fn describe(client: &mut Client, group_id: &'static str) -> DescribedGroup {
 
 /// Counts words: `lines` goes by way of a topic of its own into a store.
 fn words() -> StreamsGroupTopologyValue {
-    let config = |value: &str| {
-        vec![KeyValue {
-            key: "cleanup.policy".to_owned(),
-            value: value.to_owned(),
-        }]
-    };
+    let config =
+        |value: &str| vec![KeyValue { key: "cleanup.policy".to_owned(), value: value.to_owned() }];
     let internal = |name: &str, policy| TopicInfo {
         name: name.to_owned(),
         topic_configs: config(policy),
@@ -122,10 +118,7 @@ fn words() -> StreamsGroupTopologyValue {
         state_changelog_topics: vec![internal("words-counts-changelog", "compact")],
         ..Subtopology::default()
     };
-    StreamsGroupTopologyValue {
-        epoch: 0,
-        subtopologies: vec![split, count],
-    }
+    StreamsGroupTopologyValue { epoch: 0, subtopologies: vec![split, count] }
 }
 
 fn tasks(subtopology_id: &'static str, partitions: &[i32]) -> TaskIds {
@@ -149,10 +142,7 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
     let mut epoch = joined.member_epoch;
     let active = loop {
         assert!(Instant::now() < deadline, "no tasks");
-        let next = StreamsGroupHeartbeatRequest {
-            member_epoch: epoch,
-            ..member.clone()
-        };
+        let next = StreamsGroupHeartbeatRequest { member_epoch: epoch, ..member.clone() };
         let next = heartbeat(&mut client, &next);
         assert_eq!(next.error_code, 0, "{:?}", next.error_message);
         epoch = next.member_epoch;
@@ -206,29 +196,21 @@ fn an_application_gets_its_topics_and_its_tasks_and_commits() {
         "--reset-offsets --all-input-topics --to-earliest --delete-all-internal-topics --execute";
     let refused = tool(&broker, reset);
     assert!(refused.contains("the current state is Stable"), "{refused}");
-    let leave = StreamsGroupHeartbeatRequest {
-        member_epoch: -1,
-        ..member
-    };
+    let leave = StreamsGroupHeartbeatRequest { member_epoch: -1, ..member };
     assert_eq!(heartbeat(&mut client, &leave).error_code, 0);
     let row = ["words", "lines", "0", "0"];
     let moved = tool(&broker, reset);
     let last = moved.lines().last().unwrap_or_default();
     assert_eq!(last.split_whitespace().collect::<Vec<_>>(), row, "{moved}");
     let topics = || {
-        let metadata = broker
-            .client()
-            .call(12, &MetadataRequest::default().with_topics(None));
+        let metadata = broker.client().call(12, &MetadataRequest::default().with_topics(None));
         let names = metadata.topics.iter().filter_map(|it| it.name.as_deref());
         let own = names.filter(|name| name.starts_with("words-"));
         own.count()
     };
     assert_eq!(topics(), 0);
     let deleted = tool(&broker, "--delete");
-    assert_eq!(
-        deleted,
-        "Deletion of requested streams groups ('words') was successful.\n"
-    );
+    assert_eq!(deleted, "Deletion of requested streams groups ('words') was successful.\n");
 }
 
 /// What `sordini streams-groups` prints of this application.
@@ -258,10 +240,7 @@ fn topologies_may_not_use_the_brokers_topics() {
         ..StreamsGroupHeartbeatRequest::default()
     };
     let refused = heartbeat(&mut client, &join);
-    assert_eq!(
-        (refused.error_code, refused.status),
-        (130, Some(Vec::new()))
-    );
+    assert_eq!((refused.error_code, refused.status), (130, Some(Vec::new())));
 }
 
 /// As Apache Kafka 4.4.0 responds.
@@ -272,24 +251,11 @@ fn a_refused_heartbeat_has_an_empty_status() {
     join(&mut client, reading(vec!["lines".to_owned()]));
     for (group_id, member_epoch, code, message) in [
         ("", 1, ErrorCode::InvalidRequest, "GroupId can't be empty."),
-        (
-            "other",
-            1,
-            ErrorCode::GroupIdNotFound,
-            "Streams group other not found.",
-        ),
-        (
-            "other",
-            -1,
-            ErrorCode::GroupIdNotFound,
-            "Group other not found.",
-        ),
+        ("other", 1, ErrorCode::GroupIdNotFound, "Streams group other not found."),
+        ("other", -1, ErrorCode::GroupIdNotFound, "Group other not found."),
     ] {
-        let request = StreamsGroupHeartbeatRequest {
-            group_id: group_id.into(),
-            member_epoch,
-            ..member()
-        };
+        let request =
+            StreamsGroupHeartbeatRequest { group_id: group_id.into(), member_epoch, ..member() };
         let refused = StreamsGroupHeartbeatResponse {
             error_code: code.code(),
             error_message: Some(message.into()),
@@ -302,15 +268,9 @@ fn a_refused_heartbeat_has_an_empty_status() {
 
 /// Reads these topics, and has no state.
 fn reading(source_topics: Vec<String>) -> StreamsGroupTopologyValue {
-    let subtopology = Subtopology {
-        subtopology_id: "0".to_owned(),
-        source_topics,
-        ..Subtopology::default()
-    };
-    StreamsGroupTopologyValue {
-        epoch: 0,
-        subtopologies: vec![subtopology],
-    }
+    let subtopology =
+        Subtopology { subtopology_id: "0".to_owned(), source_topics, ..Subtopology::default() };
+    StreamsGroupTopologyValue { epoch: 0, subtopologies: vec![subtopology] }
 }
 
 #[test]
@@ -338,11 +298,7 @@ fn the_tool_describes_the_lag_the_state_and_the_members_of_a_group() {
         let words = |line: &str| line.split_whitespace().collect::<Vec<_>>().join(" ");
         tool(&broker, options).trim().lines().map(words).collect()
     };
-    let lags = [
-        "GROUP TOPIC PARTITION OFFSET-LAG",
-        "words lines 0 0",
-        "words lines 1 3",
-    ];
+    let lags = ["GROUP TOPIC PARTITION OFFSET-LAG", "words lines 0 0", "words lines 1 3"];
     assert_eq!(table("--describe"), lags);
     let state = format!("words {} (1) Stable 1", broker.address);
     assert_eq!(table("--describe --state")[1], state);

@@ -18,15 +18,9 @@ use crate::common::{Client, TestBroker};
 
 /// Sets `metrics`, `match` and the longest interval.
 fn subscribe(client: &mut Client, metrics: &'static str, selectors: &'static str) {
-    let configs = [
-        ("metrics", metrics),
-        ("match", selectors),
-        ("interval.ms", "3600000"),
-    ];
+    let configs = [("metrics", metrics), ("match", selectors), ("interval.ms", "3600000")];
     let configs = configs.map(|(key, value)| {
-        AlterableConfig::default()
-            .with_name(key.into())
-            .with_value(Some(value.into()))
+        AlterableConfig::default().with_name(key.into()).with_value(Some(value.into()))
     });
     let resource = AlterConfigsResource::default()
         .with_resource_type(16)
@@ -37,10 +31,7 @@ fn subscribe(client: &mut Client, metrics: &'static str, selectors: &'static str
 }
 
 pub(crate) fn subscription(client: &mut Client, id: Uuid) -> GetTelemetrySubscriptionsResponse {
-    client.call(
-        0,
-        &GetTelemetrySubscriptionsRequest::default().with_client_instance_id(id),
-    )
+    client.call(0, &GetTelemetrySubscriptionsRequest::default().with_client_instance_id(id))
 }
 
 /// The push of a new instance, with its current subscription.
@@ -77,9 +68,7 @@ fn push(client: &mut Client, request: &PushTelemetryRequest) -> Option<ErrorCode
 fn scraped(broker: &TestBroker) -> Vec<String> {
     let running = broker.running.as_ref().expect("it runs");
     let text = running.broker().metrics().render();
-    let lines = text
-        .lines()
-        .filter(|it| it.contains("kafka_client_") && !it.starts_with("# HELP"));
+    let lines = text.lines().filter(|it| it.contains("kafka_client_") && !it.starts_with("# HELP"));
     lines.map(str::to_owned).collect()
 }
 
@@ -90,10 +79,7 @@ fn a_client_learns_of_a_subscription_and_its_push_is_scraped() {
     let unasked = new_push(&mut client, gauge("unasked", 1.0, &[]));
     let id = unasked.client_instance_id;
     let before = subscription(&mut client, id);
-    assert_eq!(
-        (before.requested_metrics.len(), before.push_interval_ms),
-        (0, 30_000)
-    );
+    assert_eq!((before.requested_metrics.len(), before.push_interval_ms), (0, 30_000));
     assert_eq!(push(&mut client, &unasked), None);
     assert_eq!(scraped(&broker), [""; 0]);
 
@@ -106,31 +92,18 @@ fn a_client_learns_of_a_subscription_and_its_push_is_scraped() {
         "org.apache.kafka.producer.",
         "client_software_name=sh.*,client_source_address=127.0.0.1",
     );
-    assert_eq!(
-        push(&mut client, &unasked),
-        Some(ErrorCode::UnknownSubscriptionId)
-    );
-    assert!(
-        subscription(&mut broker.client(), id)
-            .requested_metrics
-            .is_empty()
-    );
+    assert_eq!(push(&mut client, &unasked), Some(ErrorCode::UnknownSubscriptionId));
+    assert!(subscription(&mut broker.client(), id).requested_metrics.is_empty());
     let after = subscription(&mut client, id);
     assert_eq!(&*after.requested_metrics[0], "org.apache.kafka.producer.");
     assert_eq!(
-        (
-            after.client_instance_id,
-            after.push_interval_ms,
-            after.delta_temporality
-        ),
+        (after.client_instance_id, after.push_interval_ms, after.delta_temporality),
         (id, 300_000, false)
     );
 
-    let metrics = [
-        gauge("producer.b.total", 7.0, &[]),
-        gauge("producer.a", 0.5, &[("topic", "a\"b")]),
-    ]
-    .concat();
+    let metrics =
+        [gauge("producer.b.total", 7.0, &[]), gauge("producer.a", 0.5, &[("topic", "a\"b")])]
+            .concat();
     let first = (unasked.with_subscription_id(after.subscription_id))
         .with_compression_type(4)
         .with_metrics(compress(Compression::Zstd, None, &metrics).into());
@@ -139,25 +112,13 @@ fn a_client_learns_of_a_subscription_and_its_push_is_scraped() {
     assert_eq!(push(&mut client, &second), None);
 
     let labels = |id| {
-        format!(
-            r#"client_id="test",client_instance_id="{}",user="ANONYMOUS""#,
-            encode_uuid(id)
-        )
+        format!(r#"client_id="test",client_instance_id="{}",user="ANONYMOUS""#, encode_uuid(id))
     };
     let mut of_a = [
-        (
-            id,
-            format!(
-                r#"kafka_client_producer_a{{{},topic="a\"b"}} 0.5"#,
-                labels(id)
-            ),
-        ),
+        (id, format!(r#"kafka_client_producer_a{{{},topic="a\"b"}} 0.5"#, labels(id))),
         (
             second.client_instance_id,
-            format!(
-                "kafka_client_producer_a{{{}}} 2",
-                labels(second.client_instance_id)
-            ),
+            format!("kafka_client_producer_a{{{}}} 2", labels(second.client_instance_id)),
         ),
     ];
     of_a.sort();
@@ -169,10 +130,7 @@ fn a_client_learns_of_a_subscription_and_its_push_is_scraped() {
         &format!("kafka_client_producer_b_total{{{}}} 7", labels(id)),
     ];
     assert_eq!(scraped(&broker), expected);
-    assert_eq!(
-        broker.metric("kafka_server_client_metrics_instance_count"),
-        2.0
-    );
+    assert_eq!(broker.metric("kafka_server_client_metrics_instance_count"), 2.0);
 }
 
 #[test]
@@ -186,24 +144,12 @@ fn a_refused_push_has_kafkas_error_and_changes_nothing() {
     let bomb = compress(Compression::Zstd, None, &vec![0; (16 << 20) + 1]);
     for (request, code) in [
         (last().with_client_instance_id(Uuid::nil()), InvalidRequest),
-        (
-            last().with_subscription_id(!valid.subscription_id),
-            UnknownSubscriptionId,
-        ),
+        (last().with_subscription_id(!valid.subscription_id), UnknownSubscriptionId),
         (last().with_compression_type(5), UnsupportedCompressionType),
-        (
-            last().with_metrics(vec![0; 10_001].into()),
-            TelemetryTooLarge,
-        ),
-        (
-            last().with_compression_type(4).with_metrics(bomb.into()),
-            TelemetryTooLarge,
-        ),
+        (last().with_metrics(vec![0; 10_001].into()), TelemetryTooLarge),
+        (last().with_compression_type(4).with_metrics(bomb.into()), TelemetryTooLarge),
         (last().with_compression_type(4), InvalidRecord),
-        (
-            last().with_metrics(Bytes::from_static(b"\x0a\x7f")),
-            InvalidRecord,
-        ),
+        (last().with_metrics(Bytes::from_static(b"\x0a\x7f")), InvalidRecord),
     ] {
         assert_eq!(push(&mut client, &request), Some(code));
     }
@@ -226,20 +172,12 @@ fn null_metrics_are_an_empty_push() {
     let push = new_push(&mut client, Vec::new());
     // Not terminating, zstd, null, and no tagged fields.
     let rest = [0, 4, 0, 0];
-    let body = [
-        &push.client_instance_id.as_bytes()[..],
-        &push.subscription_id.to_be_bytes(),
-        &rest,
-    ]
-    .concat();
-    let response = client
-        .call_own(ApiKey::PushTelemetry, 0, &body)
-        .expect("a response");
+    let body =
+        [&push.client_instance_id.as_bytes()[..], &push.subscription_id.to_be_bytes(), &rest]
+            .concat();
+    let response = client.call_own(ApiKey::PushTelemetry, 0, &body).expect("a response");
     assert_eq!(response[4..6], [0, 0]);
-    assert_eq!(
-        broker.metric("kafka_server_client_metrics_instance_count"),
-        1.0
-    );
+    assert_eq!(broker.metric("kafka_server_client_metrics_instance_count"), 1.0);
 }
 
 #[test]
@@ -258,13 +196,7 @@ fn a_flood_of_pushes_leaves_the_scrape_bounded_and_the_brokers_own_series_whole(
     request.client_instance_id = Uuid::from_u128(7);
     request.subscription_id = subscription(&mut client, request.client_instance_id).subscription_id;
     assert_eq!(push(&mut client, &request), None);
-    let text = broker
-        .running
-        .as_ref()
-        .expect("it runs")
-        .broker()
-        .metrics()
-        .render();
+    let text = broker.running.as_ref().expect("it runs").broker().metrics().render();
     assert!(text.len() < 33 << 20 && text.contains("\nkafka_client_producer_a{"));
     let left_out =
         |subject| format!("sordini_metrics_series_left_out{{subject=\"{subject}\"}} 0\n");
@@ -278,12 +210,7 @@ fn the_setting_hides_both_requests() {
         let broker = TestBroker::start_with(&[("sordini.telemetry.enable", is_enabled)]);
         let mut client = broker.client();
         let keys = client.call(0, &ApiVersionsRequest::default()).api_keys;
-        assert_eq!(
-            keys.iter()
-                .filter(|it| [71, 72].contains(&it.api_key))
-                .count(),
-            count
-        );
+        assert_eq!(keys.iter().filter(|it| [71, 72].contains(&it.api_key)).count(), count);
         assert_eq!(subscription(&mut client, Uuid::nil()).error_code, code);
     }
 }

@@ -60,10 +60,7 @@ fn requests_of_every_size_are_read_to_their_end() {
         let broker = serve(&[("socket.receive.buffer.bytes", buffer)]);
         broker.client().create_topic("t", 1);
         let mut peer = connect(&broker, "SSL", &[]).expect("a connection");
-        for size in (60_000..1_000_000)
-            .step_by(37_001)
-            .flat_map(|large| [large, 1])
-        {
+        for size in (60_000..1_000_000).step_by(37_001).flat_map(|large| [large, 1]) {
             let request = common::produce_request("t", 0, batch(&[&"x".repeat(size)]));
             let produced = broker.runtime.block_on(peer.call(9, &request, PATIENCE));
             assert_eq!(
@@ -106,13 +103,9 @@ fn who_does_not_speak_tls_is_sent_away_and_who_says_nothing_holds_up_nobody() {
     let mut stranger = TcpStream::connect(address).expect("it listens");
     let patience = stranger.set_read_timeout(Some(PATIENCE));
     patience.expect("a time-out above 0");
-    stranger
-        .write_all(b"GET / HTTP/1.1\r\n\r\n")
-        .expect("it reads");
+    stranger.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it reads");
     let mut answer = Vec::new();
-    stranger
-        .read_to_end(&mut answer)
-        .expect("the connection is closed in order");
+    stranger.read_to_end(&mut answer).expect("the connection is closed in order");
     // Java clients would take an alert for the length of an answer, and end with an OutOfMemoryError.
     assert_eq!(answer, b"");
     connect(&broker, "SSL", &[]).expect("others are served");
@@ -230,10 +223,7 @@ fn a_certificate_that_other_nodes_would_refuse_waits_until_its_authority_is_trus
         fs::write(&path, parts.iter().flat_map(read).collect::<Vec<_>>()).expect("it is written");
         path.display().to_string()
     };
-    let keys = format!(
-        "ssl.keystore.location={}",
-        write("keys", &["server-all.pem"])
-    );
+    let keys = format!("ssl.keystore.location={}", write("keys", &["server-all.pem"]));
     let trust = format!("ssl.truststore.location={}", write("trust", &["ca.pem"]));
     let mut cluster = Nodes::new();
     cluster.is_encrypted = true;
@@ -253,9 +243,8 @@ fn a_certificate_that_other_nodes_would_refuse_waits_until_its_authority_is_trus
 
 /// Sets a key of the broker. Returns the text of the error.
 fn alter(broker: &TestBroker, key: &'static str, value: &str) -> Result<(), String> {
-    let config = AlterableConfig::default()
-        .with_name(key.into())
-        .with_value(Some(value.to_owned().into()));
+    let config =
+        AlterableConfig::default().with_name(key.into()).with_value(Some(value.to_owned().into()));
     let resource = AlterConfigsResource::default()
         .with_resource_type(BROKER)
         .with_resource_name("1".into())
@@ -291,9 +280,7 @@ fn nodes_that_ask_each_other_for_certificates_are_one_cluster() {
     let mut cluster = Nodes::new();
     cluster.is_encrypted = true;
     cluster.start_all();
-    cluster.until("three brokers serve", 1, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", 1, |client| brokers(client) == [1, 2, 3]);
     let mut client = cluster.client(1);
     client.create_topic_replicated("t", &[1, 2, 3], &[("min.insync.replicas", "3")]);
     cluster.until("the leader has heard of the topic", 1, |client| {
@@ -301,10 +288,7 @@ fn nodes_that_ask_each_other_for_certificates_are_one_cluster() {
     });
     // All replicas have it when the answer comes.
     let produced = client.produce("t", 0, batch(&["a"]));
-    assert_eq!(
-        produced.responses[0].partition_responses[0].error_code, 0,
-        "{produced:?}"
-    );
+    assert_eq!(produced.responses[0].partition_responses[0].error_code, 0, "{produced:?}");
 
     let active = cluster.active();
     let other = cluster.ids().find(|id| *id != active).expect("three nodes");
@@ -320,10 +304,7 @@ fn a_login_goes_through_an_encrypted_connection() {
         "org.apache.kafka.common.security.plain.PlainLoginModule required user_alice=\"geheim\";";
     let broker = serve(&[
         ("listeners", "PLAINTEXT://127.0.0.1:0,SAFE://127.0.0.1:0"),
-        (
-            "listener.security.protocol.map",
-            "PLAINTEXT:PLAINTEXT,SAFE:SASL_SSL",
-        ),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SAFE:SASL_SSL"),
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.safe.plain.sasl.jaas.config", jaas),
         // It holds only with the prefix of the listener.
@@ -332,10 +313,7 @@ fn a_login_goes_through_an_encrypted_connection() {
     let address = address(&broker, "SAFE").to_string();
     for (password, enters) in [("geheim", true), ("wrong", false)] {
         let login = Login::new(Mechanism::Plain, "alice", &Secret::new(password));
-        let security = Security {
-            login: login.map(Arc::new),
-            tls: Some(Arc::new(client(&[]))),
-        };
+        let security = Security { login: login.map(Arc::new), tls: Some(Arc::new(client(&[]))) };
         let connecting =
             async { Peer::connect(&address, &security.caller("test"), PATIENCE).await };
         let entered = broker.runtime.block_on(connecting);
@@ -353,10 +331,7 @@ fn metrics_are_encrypted_and_ask_for_a_password_or_a_token() {
     ]);
     let running = broker.running.as_ref().expect("it runs");
     let address = running.metrics_address().expect("it is bound").to_string();
-    let security = Security {
-        tls: Some(Arc::new(client(&[]))),
-        login: None,
-    };
+    let security = Security { tls: Some(Arc::new(client(&[]))), login: None };
     for (header, status) in [
         ("Accept: */*", "401"),
         ("Authorization: Bearer falsch", "401"),
@@ -398,14 +373,8 @@ fn nodes_tell_of_an_expired_certificate() {
 fn serve(properties: &[(&str, &str)]) -> TestBroker {
     let (keystore, truststore) = (store("keytool.jks"), store("trust.jks"));
     let own = [
-        (
-            "listeners",
-            "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0,MUTUAL://127.0.0.1:0",
-        ),
-        (
-            "listener.security.protocol.map",
-            "PLAINTEXT:PLAINTEXT,SSL:SSL,MUTUAL:SSL",
-        ),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0,MUTUAL://127.0.0.1:0"),
+        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,SSL:SSL,MUTUAL:SSL"),
         ("listener.name.mutual.ssl.client.auth", "required"),
         ("listener.name.mutual.ssl.keystore.location", &keystore),
         ("listener.name.mutual.ssl.keystore.password", "changeit"),
@@ -429,16 +398,12 @@ fn connect(
     listener: &str,
     settings: &[(&str, String)],
 ) -> Result<Peer, peer::Error> {
-    let security = Security {
-        tls: Some(Arc::new(client(settings))),
-        ..Security::default()
-    };
+    let security = Security { tls: Some(Arc::new(client(settings))), ..Security::default() };
     let address = address(broker, listener).to_string();
     broker.runtime.block_on(async {
         let mut peer = Peer::connect(&address, &security.caller("test"), PATIENCE).await?;
         let version = peer.version::<DescribeClusterRequest>(0)?;
-        peer.call(version, &DescribeClusterRequest::default(), PATIENCE)
-            .await?;
+        peer.call(version, &DescribeClusterRequest::default(), PATIENCE).await?;
         Ok(peer)
     })
 }
@@ -465,16 +430,10 @@ fn put(dir: &TempDir, name: &str) -> String {
 fn tools_log_in_with_the_files_of_java_clients() {
     const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let broker = TestBroker::start_with(&[
-        (
-            "listeners",
-            "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0",
-        ),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0"),
         ("ssl.keystore.location", &store("server-all.pem")),
         ("sasl.enabled.mechanisms", "PLAIN"),
-        (
-            "listener.name.sasl_ssl.plain.sasl.jaas.config",
-            &format!("{PLAIN} user_a=geheim;"),
-        ),
+        ("listener.name.sasl_ssl.plain.sasl.jaas.config", &format!("{PLAIN} user_a=geheim;")),
     ]);
     broker.client().create_topic("orders", 1);
     let dir = tempfile::tempdir().expect("a directory");

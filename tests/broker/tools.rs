@@ -45,10 +45,8 @@ use crate::common::{
 };
 
 /// One partition to load, and members that need not wait for one another.
-const SETTINGS: [(&str, &str); 2] = [
-    ("offsets.topic.num.partitions", "1"),
-    ("group.initial.rebalance.delay.ms", "0"),
-];
+const SETTINGS: [(&str, &str); 2] =
+    [("offsets.topic.num.partitions", "1"), ("group.initial.rebalance.delay.ms", "0")];
 
 /// For how long a command is run again while others go on.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -77,10 +75,7 @@ fn quotas() {
 #[test]
 fn acls() {
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let authorizer = [
-        ("authorizer.class.name", class),
-        ("super.users", "User:ANONYMOUS"),
-    ];
+    let authorizer = [("authorizer.class.name", class), ("super.users", "User:ANONYMOUS")];
     let mut asked = Asked::of(vec![TestBroker::start_with(&authorizer)]);
     // The tool asks questions, and their marks stand for no directory.
     asked.second = Some("no second directory".to_owned());
@@ -161,10 +156,7 @@ fn a_partition_is_moved_away_from_a_broker_that_is_down() {
         file.display()
     );
     let (out, err, code) = run(&line.split(' ').collect::<Vec<_>>(), "");
-    assert!(
-        code == 0 && out.contains("Successfully started"),
-        "{out}{err}"
-    );
+    assert!(code == 0 && out.contains("Successfully started"), "{out}{err}");
     assert!(err.contains("throttles of broker 2 are unchanged"), "{err}");
 }
 
@@ -178,10 +170,7 @@ fn a_partition_without_a_leader_does_not_hold_up_the_others() {
         let begun = Instant::now();
         let line = format!("{line} -b {}", first.address);
         let (out, err, code) = run(&line.split(' ').collect::<Vec<_>>(), input);
-        assert!(
-            code == 0 && begun.elapsed().as_secs() < 30,
-            "{line}: {out}{err}"
-        );
+        assert!(code == 0 && begun.elapsed().as_secs() < 30, "{line}: {out}{err}");
         out
     };
     let mut second = first.join(&[]);
@@ -192,25 +181,15 @@ fn a_partition_without_a_leader_does_not_hold_up_the_others() {
     assert_eq!(tool(read, ""), "a\n");
 
     let mut second = first.rejoin(second, 2);
-    tool(
-        "groups --group g --topic t --reset-offsets --to-earliest --execute",
-        "",
-    );
+    tool("groups --group g --topic t --reset-offsets --to-earliest --execute", "");
     second.stop();
     let described = tool("groups --group g --describe", "");
-    assert_eq!(
-        described.lines().filter(|it| it.starts_with("g ")).count(),
-        3,
-        "{described}"
-    );
+    assert_eq!(described.lines().filter(|it| it.starts_with("g ")).count(), 3, "{described}");
 
     let file = first.dir.path().join("delete.json");
     let json = r#"{"partitions":[{"topic":"t","partition":0,"offset":0}]}"#;
     std::fs::write(&file, json).expect("a file written");
-    let deleted = tool(
-        &format!("delete-records --offset-json-file {}", file.display()),
-        "",
-    );
+    let deleted = tool(&format!("delete-records --offset-json-file {}", file.display()), "");
     assert!(deleted.contains("LeaderNotAvailable"), "{deleted}");
 }
 
@@ -230,12 +209,7 @@ fn moves_that_are_under_way_are_listed_and_cancelled() {
         let json = format!(r#"{{"version":1,"partitions":[{partition}]}}"#);
         std::fs::write(&file, json).expect("a file written");
         let file = file.to_str().expect("a path in Unicode");
-        let words = [
-            "reassign-partitions",
-            "--bootstrap-server",
-            &address,
-            action,
-        ];
+        let words = ["reassign-partitions", "--bootstrap-server", &address, action];
         let file = match action {
             "--list" => vec![],
             _ => vec!["--reassignment-json-file", file],
@@ -281,14 +255,7 @@ fn limits_are_taken_off_when_all_moves_are_done() {
         assert_eq!((err.as_str(), code), ("", 0), "{out}");
         out
     };
-    run(&[
-        "topics",
-        "--create",
-        "--topic",
-        "orders",
-        "--replica-assignment",
-        "1",
-    ]);
+    run(&["topics", "--create", "--topic", "orders", "--replica-assignment", "1"]);
     let reassign = |more: &[&str]| {
         let words = ["reassign-partitions", "--reassignment-json-file", file];
         run(&[&words[..], more].concat())
@@ -320,10 +287,7 @@ fn what_is_wrong_is_said_with_the_address() {
     let refused = format!("cannot connect to {address}: Connection refused");
     let (out, err, code) = run(&list, "");
     assert_eq!((err.as_str(), code), ("", 1));
-    assert!(
-        out.starts_with(&format!("Error while executing topic command : {refused}")),
-        "{out}"
-    );
+    assert!(out.starts_with(&format!("Error while executing topic command : {refused}")), "{out}");
 
     let dir = tempfile::tempdir().expect("a directory");
     let with = |properties: &str, more: &[&str]| {
@@ -333,18 +297,12 @@ fn what_is_wrong_is_said_with_the_address() {
         run(&[&list[..], &["--command-config", file], more].concat(), "")
     };
     let (out, err, code) = with("default.api.timeout.ms=1000\n", &["--wait"]);
-    assert!(
-        err.starts_with(&refused) && err.ends_with("Trying again for 1000 ms.\n"),
-        "{err}"
-    );
+    assert!(err.starts_with(&refused) && err.ends_with("Trying again for 1000 ms.\n"), "{err}");
     assert!(out.contains(&refused), "{out}");
     assert_eq!(code, 1);
 
     let (out, _, code) = with("security.protocol=TLS\n", &[]);
-    assert!(
-        out.contains("Invalid value TLS for configuration security.protocol"),
-        "{out}"
-    );
+    assert!(out.contains("Invalid value TLS for configuration security.protocol"), "{out}");
     assert_eq!(code, 1);
 }
 
@@ -371,10 +329,7 @@ fn who_reads_and_writes_for_long_outlives_a_restart_of_the_broker() {
     broker.stop();
     writer.types("while nobody is there");
     let said = writer.says();
-    assert!(
-        said.starts_with("Trying again: ") && said.contains(&address),
-        "{said}"
-    );
+    assert!(said.starts_with("Trying again: ") && said.contains(&address), "{said}");
     let listeners = format!("PLAINTEXT://{address}");
     let again = [&SETTINGS[..], &[("listeners", &listeners)]].concat();
     let broker = broker.restart(&again);
@@ -474,10 +429,8 @@ fn files_and_input_are_read_however_they_were_saved() {
         run(&[words, &[option, file], &at].concat(), "")
     };
     broker.client().create_topic("t", 1);
-    let (_, err, code) = run(
-        &[&["produce", "--topic", "t"], &at[..]].concat(),
-        "one\rtwo\r\nthree\n",
-    );
+    let (_, err, code) =
+        run(&[&["produce", "--topic", "t"], &at[..]].concat(), "one\rtwo\r\nthree\n");
     assert_eq!((err.as_str(), code), ("", 0));
     let read = ["consume", "--topic", "t", "--from-beginning"];
     let read = [&read[..], &["--max-messages", "3"]].concat();
@@ -491,19 +444,9 @@ fn files_and_input_are_read_however_they_were_saved() {
     assert!(out.contains("t-0\tlow_watermark: 1"), "{out}{err}");
     let elect = ["leader-election", "--election-type", "preferred"];
     let (out, err, _) = on(&elect, "--path-to-json-file", marked.as_bytes());
-    assert!(
-        out.contains("already elected for partitions t-0"),
-        "{out}{err}"
-    );
+    assert!(out.contains("already elected for partitions t-0"), "{out}{err}");
 
-    let reset = [
-        "groups",
-        "--reset-offsets",
-        "--dry-run",
-        "--export",
-        "--group",
-        "g",
-    ];
+    let reset = ["groups", "--reset-offsets", "--dry-run", "--export", "--group", "g"];
     let (out, err, _) = on(&reset, "--from-file", "\u{feff}t;0;2\r".as_bytes());
     assert_eq!(out, "t,0,2\n\n", "{err}");
 
@@ -516,10 +459,7 @@ fn files_and_input_are_read_however_they_were_saved() {
     ] {
         let (out, err, code) = on(words, option, &utf16);
         let said = out + &err;
-        assert!(
-            said.contains("looks like UTF-16: save it as UTF-8"),
-            "{said}"
-        );
+        assert!(said.contains("looks like UTF-16: save it as UTF-8"), "{said}");
         assert!(said.contains("/file"), "{said}");
         assert_eq!(code, 1, "{words:?}");
     }
@@ -585,23 +525,14 @@ fn a_directory_is_formatted_once_for_the_cluster_that_was_named() {
     ]);
     assert_eq!((err.as_str(), code), ("", 0));
     let (_, err, code) = run(&format, "");
-    assert!(
-        err.contains("is already formatted. Use --ignore-formatted"),
-        "{err}"
-    );
+    assert!(err.contains("is already formatted. Use --ignore-formatted"), "{err}");
     assert_eq!(code, 1);
     let (out, _, code) = run(&[&format[..], &["--ignore-formatted"]].concat(), "");
-    assert_eq!(
-        (out.as_str(), code),
-        ("All of the log directories are already formatted.\n", 0)
-    );
+    assert_eq!((out.as_str(), code), ("All of the log directories are already formatted.\n", 0));
 
     let broker = TestBroker::start_in(dir, &[]);
     let address = broker.address.to_string();
-    let (out, _, _) = run(
-        &["cluster", "cluster-id", "--bootstrap-server", &address],
-        "",
-    );
+    let (out, _, _) = run(&["cluster", "cluster-id", "--bootstrap-server", &address], "");
     assert_eq!(out, format!("Cluster ID: {id}\n"));
 }
 
@@ -621,10 +552,7 @@ fn a_group_of_the_newer_protocol_is_shown_with_its_epochs() {
     let list = ["groups", "--list", "--type", "--state"];
     let at = ["--bootstrap-server", &address];
     // Whoever asks about a group makes the broker create the topic that keeps groups, and the tool waits for that.
-    let (out, _, _) = run(
-        &[&["groups", "--describe", "--group", "new"][..], &at].concat(),
-        "",
-    );
+    let (out, _, _) = run(&[&["groups", "--describe", "--group", "new"][..], &at].concat(), "");
     assert!(out.contains("GroupIdNotFoundException"), "{out}");
 
     let since = Instant::now();
@@ -663,35 +591,14 @@ fn a_group_of_the_newer_protocol_is_shown_with_its_epochs() {
     };
     let members = words(&describe(&["--members", "--verbose"]));
     let epoch = epoch.to_string();
-    let expected = [
-        "new",
-        MEMBER,
-        "/127.0.0.1",
-        "test",
-        "2",
-        &epoch,
-        "orders:0,1",
-        &epoch,
-        "orders:0,1",
-    ];
+    let expected =
+        ["new", MEMBER, "/127.0.0.1", "test", "2", &epoch, "orders:0,1", &epoch, "orders:0,1"];
     assert_eq!(members, expected);
     let state = words(&describe(&["--state", "--verbose"]));
-    let expected = [
-        "new", "ADDRESS", "(1)", "uniform", "Stable", &epoch, &epoch, "1",
-    ];
+    let expected = ["new", "ADDRESS", "(1)", "uniform", "Stable", &epoch, &epoch, "1"];
     assert_eq!(state, expected);
     let offsets = words(&describe(&[]));
-    let expected = [
-        "new",
-        "orders",
-        "0",
-        "-",
-        "0",
-        "-",
-        MEMBER,
-        "/127.0.0.1",
-        "test",
-    ];
+    let expected = ["new", "orders", "0", "-", "0", "-", MEMBER, "/127.0.0.1", "test"];
     assert_eq!(offsets, expected);
 }
 
@@ -739,23 +646,14 @@ fn the_images_scripts_run_the_tools_that_health_checks_look_for() {
     let listed = run("kafka-topics.sh", &[&at[..], &["--list"]].concat());
     assert!(listed.contains("orders"), "{listed}");
     run("kafka-topics.sh", &["--version"]);
-    run(
-        "kafka-topics.sh",
-        &[&at[..], &["--list", "--wait"]].concat(),
-    );
+    run("kafka-topics.sh", &[&at[..], &["--list", "--wait"]].concat());
     run("kafka-features.sh", &["--wait", at[0], at[1], "describe"]);
     let versions = run("kafka-broker-api-versions.sh", &at);
     assert!(versions.contains("Metadata(3)"), "{versions}");
     run("kafka-cluster.sh", &["cluster-id", at[0], at[1]]);
     run("kafka-features.sh", &[at[0], at[1], "describe"]);
-    run(
-        "kafka-metadata-quorum.sh",
-        &[at[0], at[1], "describe", "--status"],
-    );
-    run(
-        "kafka-configs.sh",
-        &[at[0], at[1], "--describe", "--entity-type", "brokers"],
-    );
+    run("kafka-metadata-quorum.sh", &[at[0], at[1], "describe", "--status"]);
+    run("kafka-configs.sh", &[at[0], at[1], "--describe", "--entity-type", "brokers"]);
     run("kafka-consumer-groups.sh", &[at[0], at[1], "--list"]);
 }
 
@@ -793,9 +691,7 @@ impl Asked {
     }
 
     fn of(brokers: Vec<TestBroker>) -> Asked {
-        let mut data = brokers
-            .iter()
-            .map(|it| it.dir.path().join("data").display().to_string());
+        let mut data = brokers.iter().map(|it| it.dir.path().join("data").display().to_string());
         Asked {
             address: brokers[0].address.to_string(),
             data: data.next().unwrap_or_default(),
@@ -840,9 +736,7 @@ fn check(file: &str) {
 
 #[track_caller]
 fn check_with(file: &str, asked: Asked) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/transcripts")
-        .join(file);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts").join(file);
     let expected = std::fs::read_to_string(&path).expect("a transcript");
     // Files that the commands name are in their own directory.
     let dir = tempfile::tempdir().expect("a directory");
@@ -923,9 +817,7 @@ impl Beside {
 
 fn terminate(child: &Child) {
     // It may have ended by itself.
-    let _ = Command::new("sh")
-        .args(["-c", &format!("kill -TERM {}", child.id())])
-        .status();
+    let _ = Command::new("sh").args(["-c", &format!("kill -TERM {}", child.id())]).status();
 }
 
 impl Drop for Beside {
@@ -963,11 +855,7 @@ fn outcome(command: &str, input: &str, asked: &Asked, dir: &Path) -> String {
         writeln!(text, "= {code}").expect("memory");
     }
     let port = address.rsplit(':').next().unwrap_or_default();
-    assert_eq!(
-        port.len(),
-        5,
-        "tables are as wide as with a port of five digits"
-    );
+    assert_eq!(port.len(), 5, "tables are as wide as with a port of five digits");
     let text = asked
         .without_token(without_epochs(&without_durations(&text)))
         .replace(port, "PPPPP")
@@ -1000,11 +888,8 @@ fn without_epochs(text: &str) -> String {
 
 /// In a table with tabs, the numbers that depend on the clock become N.
 fn without_durations(text: &str) -> String {
-    const TIMED: [&str; 3] = [
-        "CurrentTransactionStartTimeMs",
-        "TransactionDurationMs",
-        "Duration(min)",
-    ];
+    const TIMED: [&str; 3] =
+        ["CurrentTransactionStartTimeMs", "TransactionDurationMs", "Duration(min)"];
     let headings = text.lines().next().unwrap_or_default().split('\t');
     let headings: Vec<&str> = headings.collect();
     let mut lines = String::new();
@@ -1068,32 +953,17 @@ pub(super) fn run(words: &[impl AsRef<OsStr>], input: &str) -> (String, String, 
     drop(stdin);
     let output = child.wait_with_output().expect("it ends");
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-    (
-        text(output.stdout),
-        text(output.stderr),
-        output.status.code().unwrap_or(-1),
-    )
+    (text(output.stdout), text(output.stderr), output.status.code().unwrap_or(-1))
 }
 
 /// The lines around the first one that differs.
 fn difference(expected: &str, got: &str) -> String {
     let (expected, got): (Vec<&str>, Vec<&str>) =
         (expected.lines().collect(), got.lines().collect());
-    let same = expected
-        .iter()
-        .zip(&got)
-        .take_while(|(a, b)| a == b)
-        .count();
+    let same = expected.iter().zip(&got).take_while(|(a, b)| a == b).count();
     let show = |lines: &[&str]| {
         let lines = lines.iter().skip(same.saturating_sub(3)).take(8);
-        lines
-            .map(|line| format!("    {line}\n"))
-            .collect::<String>()
+        lines.map(|line| format!("    {line}\n")).collect::<String>()
     };
-    format!(
-        "line {}, expected:\n{}but it is:\n{}",
-        same + 1,
-        show(&expected),
-        show(&got)
-    )
+    format!("line {}, expected:\n{}but it is:\n{}", same + 1, show(&expected), show(&got))
 }

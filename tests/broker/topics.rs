@@ -49,9 +49,7 @@ fn configured(name: &str, configs: &[(&str, Option<&str>)]) -> CreatableTopic {
 }
 
 fn create(client: &mut Client, topics: Vec<CreatableTopic>) -> Vec<CreatableTopicResult> {
-    let request = CreateTopicsRequest::default()
-        .with_topics(topics)
-        .with_timeout_ms(10_000);
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(10_000);
     client.call(7, &request).topics
 }
 
@@ -60,11 +58,7 @@ fn outcomes(results: &[CreatableTopicResult]) -> Vec<(&str, i16, &str)> {
     results
         .iter()
         .map(|result| {
-            (
-                &*result.name.0,
-                result.error_code,
-                result.error_message.as_deref().unwrap_or(""),
-            )
+            (&*result.name.0, result.error_code, result.error_message.as_deref().unwrap_or(""))
         })
         .collect()
 }
@@ -106,25 +100,14 @@ fn a_topic_can_be_created_in_every_version_and_used_at_once() {
             .with_topics(vec![topic(&name, 2, 1)])
             .with_timeout_ms(10_000);
         let result = client.call(version, &request).topics.remove(0);
-        assert_eq!(
-            (result.error_code, result.error_message),
-            (0, None),
-            "v{version}"
-        );
+        assert_eq!((result.error_code, result.error_message), (0, None), "v{version}");
         if 5 <= version {
             assert_eq!((result.num_partitions, result.replication_factor), (2, 1));
-            assert_eq!(
-                result.configs.expect("configs").len(),
-                37,
-                "as many as a topic has"
-            );
+            assert_eq!(result.configs.expect("configs").len(), 37, "as many as a topic has");
         }
         assert_eq!(result.topic_id.is_nil(), version < 7);
         let produced = client.produce(&name, 1, batch(&["now"]));
-        assert_eq!(
-            produced.responses[0].partition_responses[0].error_code, 0,
-            "v{version}"
-        );
+        assert_eq!(produced.responses[0].partition_responses[0].error_code, 0, "v{version}");
     }
 }
 
@@ -133,10 +116,7 @@ fn what_is_left_open_is_the_brokers_default() {
     let broker = TestBroker::start_with(&[("num.partitions", "3")]);
     let mut client = broker.client();
     let results = create(&mut client, vec![topic("t", -1, -1)]);
-    assert_eq!(
-        (results[0].num_partitions, results[0].replication_factor),
-        (3, 1)
-    );
+    assert_eq!((results[0].num_partitions, results[0].replication_factor), (3, 1));
 }
 
 #[test]
@@ -158,25 +138,14 @@ fn one_refusal_does_not_fail_its_neighbours() {
         outcomes(&results),
         [
             ("a", 0, ""),
-            (
-                "none",
-                37,
-                "Number of partitions was set to an invalid non-positive value."
-            ),
+            ("none", 37, "Number of partitions was set to an invalid non-positive value."),
             ("b", 0, ""),
             ("there", 36, "Topic 'there' already exists."),
-            (
-                "",
-                17,
-                "Topic name is invalid: the empty string is not allowed"
-            ),
+            ("", 17, "Topic name is invalid: the empty string is not allowed"),
         ]
     );
     let refused = &results[1];
-    assert_eq!(
-        (refused.num_partitions, refused.replication_factor),
-        (-1, -1)
-    );
+    assert_eq!((refused.num_partitions, refused.replication_factor), (-1, -1));
     assert!(refused.topic_id.is_nil());
 }
 
@@ -184,14 +153,8 @@ fn one_refusal_does_not_fail_its_neighbours() {
 fn a_name_given_twice_is_refused_once_and_last() {
     let broker = TestBroker::start();
     let mut client = broker.client();
-    let results = create(
-        &mut client,
-        vec![topic("t", 1, 1), topic("ok", 1, 1), topic("t", 2, 1)],
-    );
-    assert_eq!(
-        outcomes(&results),
-        [("ok", 0, ""), ("t", 42, "Duplicate topic name.")]
-    );
+    let results = create(&mut client, vec![topic("t", 1, 1), topic("ok", 1, 1), topic("t", 2, 1)]);
+    assert_eq!(outcomes(&results), [("ok", 0, ""), ("t", 42, "Duplicate topic name.")]);
     assert_eq!(partition_count(&mut client, "t"), None);
 }
 
@@ -201,22 +164,12 @@ fn names_that_cannot_be_are_refused() {
     let mut client = broker.client();
     let long = "x".repeat(250);
     for name in [".", "..", "a b", "a/b", "é", &long] {
-        assert_eq!(
-            create(&mut client, vec![topic(name, 1, 1)])[0].error_code,
-            17,
-            "{name}"
-        );
+        assert_eq!(create(&mut client, vec![topic(name, 1, 1)])[0].error_code, 17, "{name}");
     }
     let longest = "x".repeat(249);
-    assert_eq!(
-        create(&mut client, vec![topic(&longest, 1, 1)])[0].error_code,
-        0
-    );
+    assert_eq!(create(&mut client, vec![topic(&longest, 1, 1)])[0].error_code, 0);
     client.create_topic("a.b", 1);
-    let results = create(
-        &mut client,
-        vec![topic("a_b", 1, 1), topic("__cluster_metadata", 1, 1)],
-    );
+    let results = create(&mut client, vec![topic("a_b", 1, 1), topic("__cluster_metadata", 1, 1)]);
     assert_eq!(
         outcomes(&results),
         [
@@ -266,14 +219,8 @@ fn replicas_can_be_assigned_by_hand() {
     ] {
         assert_eq!(refused(assigned("u", wrong)), 39, "{wrong:?}");
     }
-    assert_eq!(
-        refused(assigned("u", &[(0, &[1])]).with_num_partitions(1)),
-        42
-    );
-    assert_eq!(
-        refused(assigned("u", &[(0, &[1])]).with_replication_factor(1)),
-        42
-    );
+    assert_eq!(refused(assigned("u", &[(0, &[1])]).with_num_partitions(1)), 42);
+    assert_eq!(refused(assigned("u", &[(0, &[1])]).with_replication_factor(1)), 42);
 }
 
 #[test]
@@ -287,11 +234,7 @@ fn configs_are_checked_before_the_topic_is_made() {
             Some("abc"),
             "Invalid value abc for configuration retention.ms: Not a number of type LONG",
         ),
-        (
-            "retention.ms",
-            None,
-            "Null value not supported for topic configs: retention.ms",
-        ),
+        ("retention.ms", None, "Null value not supported for topic configs: retention.ms"),
         (
             "cleanup.policy",
             Some("x"),
@@ -307,22 +250,11 @@ fn configs_are_checked_before_the_topic_is_made() {
         assert_eq!(outcomes(&results), [("t", 40, why)]);
     }
     assert_eq!(partition_count(&mut client, "t"), None);
-    let results = create(
-        &mut client,
-        vec![configured(
-            "t",
-            &[("cleanup.policy", Some("compact, delete"))],
-        )],
-    );
+    let results =
+        create(&mut client, vec![configured("t", &[("cleanup.policy", Some("compact, delete"))])]);
     let configs = results[0].configs.as_ref().expect("configs");
-    let policy = configs
-        .iter()
-        .find(|config| &*config.name == "cleanup.policy")
-        .expect("a policy");
-    assert_eq!(
-        (policy.value.as_deref(), policy.config_source),
-        (Some("compact,delete"), 1)
-    );
+    let policy = configs.iter().find(|config| &*config.name == "cleanup.policy").expect("a policy");
+    assert_eq!((policy.value.as_deref(), policy.config_source), (Some("compact,delete"), 1));
 }
 
 #[test]
@@ -343,9 +275,8 @@ fn validating_only_creates_nothing() {
 fn no_time_means_not_done() {
     let broker = TestBroker::start();
     let mut client = broker.client();
-    let request = CreateTopicsRequest::default()
-        .with_topics(vec![topic("t", 1, 1)])
-        .with_timeout_ms(0);
+    let request =
+        CreateTopicsRequest::default().with_topics(vec![topic("t", 1, 1)]).with_timeout_ms(0);
     assert_eq!(client.call(7, &request).topics[0].error_code, 7);
     assert_eq!(partition_count(&mut client, "t"), None);
 }
@@ -366,21 +297,11 @@ fn a_topic_is_deleted_by_name_or_by_id() {
         assert_eq!(partition_count(&mut client, "t"), None, "v{version}");
     }
     let id = create(&mut client, vec![topic("t", 1, 1)])[0].topic_id;
-    let by_id = DeleteTopicState::default()
-        .with_name(None)
-        .with_topic_id(id);
-    let request = DeleteTopicsRequest::default()
-        .with_topics(vec![by_id])
-        .with_timeout_ms(10_000);
+    let by_id = DeleteTopicState::default().with_name(None).with_topic_id(id);
+    let request = DeleteTopicsRequest::default().with_topics(vec![by_id]).with_timeout_ms(10_000);
     let deleted = client.call(6, &request).responses.remove(0);
-    assert_eq!(
-        (deleted.error_code, deleted.name),
-        (0, Some(topic_name("t")))
-    );
-    assert_eq!(
-        client.call(6, &request).responses[0].error_code,
-        ErrorCode::UnknownTopicId.code()
-    );
+    assert_eq!((deleted.error_code, deleted.name), (0, Some(topic_name("t"))));
+    assert_eq!(client.call(6, &request).responses[0].error_code, ErrorCode::UnknownTopicId.code());
 }
 
 #[test]
@@ -404,33 +325,17 @@ fn a_topic_named_twice_stays() {
     let mut client = broker.client();
     let id = create(&mut client, vec![topic("t", 1, 1)])[0].topic_id;
     let named = |name: Option<&str>, id| {
-        DeleteTopicState::default()
-            .with_name(name.map(topic_name))
-            .with_topic_id(id)
+        DeleteTopicState::default().with_name(name.map(topic_name)).with_topic_id(id)
     };
     let (by_name, by_id) = (named(Some("t"), Uuid::nil()), named(None, id));
     for (asked, why) in [
-        (
-            vec![by_name.clone(), by_name.clone()],
-            "Duplicate topic name.",
-        ),
+        (vec![by_name.clone(), by_name.clone()], "Duplicate topic name."),
         (vec![by_id.clone(), by_id.clone()], "Duplicate topic id."),
-        (
-            vec![by_name, by_id],
-            "The provided topic name maps to an ID that was already supplied.",
-        ),
-        (
-            vec![named(Some("t"), id)],
-            "You may not specify both topic name and topic id.",
-        ),
-        (
-            vec![named(None, Uuid::nil())],
-            "Neither topic name nor id were specified.",
-        ),
+        (vec![by_name, by_id], "The provided topic name maps to an ID that was already supplied."),
+        (vec![named(Some("t"), id)], "You may not specify both topic name and topic id."),
+        (vec![named(None, Uuid::nil())], "Neither topic name nor id were specified."),
     ] {
-        let request = DeleteTopicsRequest::default()
-            .with_topics(asked)
-            .with_timeout_ms(10_000);
+        let request = DeleteTopicsRequest::default().with_topics(asked).with_timeout_ms(10_000);
         let results = client.call(6, &request).responses;
         let told: Vec<_> = results
             .iter()
@@ -478,36 +383,21 @@ fn partitions_are_added_and_never_taken_away() {
             .with_timeout_ms(10_000);
         let results = client.call(version, &request).results;
         let told = results.into_iter().map(|result| {
-            (
-                result.error_code,
-                result.error_message.as_deref().unwrap_or("").to_owned(),
-            )
+            (result.error_code, result.error_message.as_deref().unwrap_or("").to_owned())
         });
         told.collect::<Vec<_>>()
     };
     for version in 0..=3 {
-        assert_eq!(
-            grow(version, vec![("t", 3 + i32::from(version), None)]),
-            [(0, String::new())]
-        );
+        assert_eq!(grow(version, vec![("t", 3 + i32::from(version), None)]), [(0, String::new())]);
     }
     let told = |code, why: &str| [(code, why.to_owned())];
-    assert_eq!(
-        grow(3, vec![("t", 6, None)]),
-        told(37, "Topic already has 6 partition(s).")
-    );
+    assert_eq!(grow(3, vec![("t", 6, None)]), told(37, "Topic already has 6 partition(s)."));
     assert_eq!(
         grow(3, vec![("t", 5, None)]),
-        told(
-            37,
-            "The topic t currently has 6 partition(s); 5 would not be an increase."
-        )
+        told(37, "The topic t currently has 6 partition(s); 5 would not be an increase.")
     );
     assert_eq!(grow(3, vec![("nope", 5, None)]), told(3, ""));
-    assert_eq!(
-        grow(3, vec![("t", 7, None), ("t", 8, None)]),
-        told(42, "Duplicate topic name.")
-    );
+    assert_eq!(grow(3, vec![("t", 7, None), ("t", 8, None)]), told(42, "Duplicate topic name."));
     assert_eq!(grow(3, vec![("t", 7, Some(&[]))])[0].0, 39);
     assert_eq!(grow(3, vec![("t", 7, Some(&[&[2]]))])[0].0, 39);
     assert_eq!(grow(3, vec![("t", 20_000, None)])[0].0, 44);
@@ -524,21 +414,14 @@ fn the_start_of_a_partition_moves_and_does_not_move_back() {
     client.create_topic_with("compacted", 1, &[("cleanup.policy", "compact")]);
     client.produce("t", 0, batch(&["0", "1", "2", "3", "4"]));
     let mut cut = |version, topic: &str, index, offset| {
-        let partition = DeleteRecordsPartition::default()
-            .with_partition_index(index)
-            .with_offset(offset);
+        let partition =
+            DeleteRecordsPartition::default().with_partition_index(index).with_offset(offset);
         let topic = DeleteRecordsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![partition]);
-        let request = DeleteRecordsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(10_000);
-        let result = client
-            .call(version, &request)
-            .topics
-            .remove(0)
-            .partitions
-            .remove(0);
+        let request =
+            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
+        let result = client.call(version, &request).topics.remove(0).partitions.remove(0);
         (result.error_code, result.low_watermark)
     };
     assert_eq!(cut(0, "t", 0, 1), (0, 1));
@@ -552,10 +435,7 @@ fn the_start_of_a_partition_moves_and_does_not_move_back() {
     assert_eq!(cut(2, "nope", 0, 0), (3, -1));
     assert_eq!(cut(2, "compacted", 0, 0), (44, -1));
     let fetched = client.fetch("t", 0, 4);
-    assert_eq!(
-        fetched.responses[0].partitions[0].error_code, 1,
-        "what was cut is gone"
-    );
+    assert_eq!(fetched.responses[0].partitions[0].error_code, 1, "what was cut is gone");
 }
 
 #[test]
@@ -567,13 +447,9 @@ fn topics_are_described_a_page_at_a_time() {
     }
     let mut page = |names: &[&str], limit, cursor: Option<(&str, i32)>| {
         let cursor = cursor.map(|(topic, index)| {
-            Cursor::default()
-                .with_topic_name(topic_name(topic))
-                .with_partition_index(index)
+            Cursor::default().with_topic_name(topic_name(topic)).with_partition_index(index)
         });
-        let topics = names
-            .iter()
-            .map(|name| TopicRequest::default().with_name(topic_name(name)));
+        let topics = names.iter().map(|name| TopicRequest::default().with_name(topic_name(name)));
         let request = DescribeTopicPartitionsRequest::default()
             .with_topics(topics.collect())
             .with_response_partition_limit(limit)
@@ -584,17 +460,13 @@ fn topics_are_described_a_page_at_a_time() {
             .into_iter()
             .map(|topic| {
                 let name = topic.name.map(|name| name.to_string()).unwrap_or_default();
-                let indexes: Vec<i32> = topic
-                    .partitions
-                    .iter()
-                    .map(|partition| partition.partition_index)
-                    .collect();
+                let indexes: Vec<i32> =
+                    topic.partitions.iter().map(|partition| partition.partition_index).collect();
                 (name, topic.error_code, indexes)
             })
             .collect();
-        let next = response
-            .next_cursor
-            .map(|next| (next.topic_name.to_string(), next.partition_index));
+        let next =
+            response.next_cursor.map(|next| (next.topic_name.to_string(), next.partition_index));
         (topics, next)
     };
     let whole = |name: &str| (name.to_owned(), 0, vec![0, 1, 2]);
@@ -609,21 +481,12 @@ fn topics_are_described_a_page_at_a_time() {
         page(&["a", "b"], 4, None),
         (vec![whole("a"), ("b".to_owned(), 0, vec![0])], next("b", 1))
     );
-    assert_eq!(
-        page(&["a", "b"], 4, Some(("b", 1))),
-        (vec![("b".to_owned(), 0, vec![1, 2])], None)
-    );
+    assert_eq!(page(&["a", "b"], 4, Some(("b", 1))), (vec![("b".to_owned(), 0, vec![1, 2])], None));
     assert_eq!(page(&["a", "b"], 3, None), (vec![whole("a")], next("b", 0)));
-    assert_eq!(
-        page(&["a", "b"], 0, None),
-        (vec![("a".to_owned(), 0, vec![0])], next("a", 1))
-    );
+    assert_eq!(page(&["a", "b"], 0, None), (vec![("a".to_owned(), 0, vec![0])], next("a", 1)));
     assert_eq!(
         page(&[], 2, Some(("a", 2))),
-        (
-            vec![("a".to_owned(), 0, vec![2]), ("b".to_owned(), 0, vec![0])],
-            next("b", 1)
-        )
+        (vec![("a".to_owned(), 0, vec![2]), ("b".to_owned(), 0, vec![0])], next("b", 1))
     );
     for cursor in [("a", -1), ("zzz", 0)] {
         let (topics, next) = page(&["a", "b"], 9, Some(cursor));
@@ -653,11 +516,9 @@ fn what_is_not_to_be_created_by_asking_is_not() {
     };
     let broker = TestBroker::start_with(&[("auto.create.topics.enable", "false")]);
     let client = &mut broker.client();
-    for (name, is_internal) in [
-        ("__consumer_offsets", true),
-        ("__transaction_state", true),
-        ("t", false),
-    ] {
+    for (name, is_internal) in
+        [("__consumer_offsets", true), ("__transaction_state", true), ("t", false)]
+    {
         let expected = (UNKNOWN_TOPIC_OR_PARTITION, is_internal);
         assert_eq!(asked(client, name, true), expected, "{name}");
     }

@@ -62,10 +62,8 @@ fn find_coordinators(client: &mut Client) {
     until(|| committed_offset(client, false).1 == 0);
     for id in ["probe-1", "probe-2", "probe-3", "probe-4"] {
         until(|| {
-            let loading = [
-                ErrorCode::NotCoordinator.code(),
-                ErrorCode::CoordinatorLoadInProgress.code(),
-            ];
+            let loading =
+                [ErrorCode::NotCoordinator.code(), ErrorCode::CoordinatorLoadInProgress.code()];
             !loading.contains(&describe(client, id).error_code)
         });
     }
@@ -103,11 +101,7 @@ impl Producer {
             .with_producer_epoch(before.map_or(-1, |before| before.epoch));
         let answer = client.call(4, &request);
         match answer.error_code {
-            0 => Ok(Self {
-                name,
-                id: answer.producer_id.0,
-                epoch: answer.producer_epoch,
-            }),
+            0 => Ok(Self { name, id: answer.producer_id.0, epoch: answer.producer_epoch }),
             code => Err(code),
         }
     }
@@ -118,9 +112,7 @@ impl Producer {
     }
 
     fn batch_of(&self, time: i64, sequence: i32, values: &[&str]) -> Bytes {
-        let mut batch = Builder::new()
-            .producer(self.id, self.epoch, sequence)
-            .transactional();
+        let mut batch = Builder::new().producer(self.id, self.epoch, sequence).transactional();
         for value in values {
             batch.push(time, None, Some(value.as_bytes()), &[]);
         }
@@ -139,9 +131,7 @@ impl Producer {
         let answer = client.call(3, &request);
         let results = answer.results_by_topic_v3_and_below;
         let partitions = results.iter().flat_map(|topic| &topic.results_by_partition);
-        partitions
-            .map(|result| result.partition_error_code)
-            .collect()
+        partitions.map(|result| result.partition_error_code).collect()
     }
 
     fn verify(&self, client: &mut Client, topic: &str, indexes: &[i32]) -> Vec<i16> {
@@ -158,9 +148,7 @@ impl Producer {
         let answer = client.call(5, &request);
         let topics = answer.results_by_transaction[0].topic_results.iter();
         let partitions = topics.flat_map(|topic| &topic.results_by_partition);
-        partitions
-            .map(|result| result.partition_error_code)
-            .collect()
+        partitions.map(|result| result.partition_error_code).collect()
     }
 
     /// Returns code and base offset.
@@ -189,11 +177,9 @@ impl Producer {
         let answer = client.call(version, &request);
         match answer.error_code {
             0 if version < BUMPS => Ok(self.clone()),
-            0 => Ok(Self {
-                name: self.name,
-                id: answer.producer_id.0,
-                epoch: answer.producer_epoch,
-            }),
+            0 => {
+                Ok(Self { name: self.name, id: answer.producer_id.0, epoch: answer.producer_epoch })
+            }
             code => Err(code),
         }
     }
@@ -274,24 +260,15 @@ fn list(client: &mut Client, states: &[&'static str]) -> Vec<String> {
     let answer = client.call(2, &request);
     assert_eq!(answer.error_code, 0);
     let ids = answer.transaction_states.iter();
-    let mut ids: Vec<String> = ids
-        .map(|state| state.transactional_id.to_string())
-        .collect();
+    let mut ids: Vec<String> = ids.map(|state| state.transactional_id.to_string()).collect();
     ids.sort();
     ids
 }
 
 /// What a `read_committed` consumer makes of a partition: the values it shows, and the last stable offset.
 fn read_committed(client: &mut Client, topic: &str, index: i32) -> (Vec<String>, i64) {
-    let request = fetch_request(topic, index, 0)
-        .with_isolation_level(1)
-        .with_max_wait_ms(0);
-    let partition = client
-        .call(12, &request)
-        .responses
-        .remove(0)
-        .partitions
-        .remove(0);
+    let request = fetch_request(topic, index, 0).with_isolation_level(1).with_max_wait_ms(0);
+    let partition = client.call(12, &request).responses.remove(0).partitions.remove(0);
     assert_eq!(partition.error_code, 0);
     let (shown, _) = common::read_committed(&partition);
     let shown = shown.into_iter().map(|(_, value)| value).collect();
@@ -315,14 +292,8 @@ fn a_reader_sees_whole_transactions_only_whatever_the_generation() {
             }
         };
         adds(&producer, &mut client);
-        assert_eq!(
-            producer.produce(&mut client, version, (topic, 0), 0, "a"),
-            (0, 0)
-        );
-        assert_eq!(
-            producer.produce(&mut client, version, (topic, 0), 1, "b"),
-            (0, 1)
-        );
+        assert_eq!(producer.produce(&mut client, version, (topic, 0), 0, "a"), (0, 0));
+        assert_eq!(producer.produce(&mut client, version, (topic, 0), 1, "b"), (0, 1));
         assert_eq!(read_committed(&mut client, topic, 0), (vec![], 0));
         producer = producer.end(&mut client, end, true).expect("a commit");
         assert_eq!(settled(&mut client, (topic, 0), 3), ["a", "b"]);
@@ -330,10 +301,7 @@ fn a_reader_sees_whole_transactions_only_whatever_the_generation() {
         let next = if end < BUMPS { 2 } else { 0 };
         until(|| state(&mut client, "p") == "CompleteCommit");
         adds(&producer, &mut client);
-        assert_eq!(
-            producer.produce(&mut client, version, (topic, 0), next, "no"),
-            (0, 3)
-        );
+        assert_eq!(producer.produce(&mut client, version, (topic, 0), next, "no"), (0, 3));
         assert_eq!(read_committed(&mut client, topic, 0).1, 3);
         producer.end(&mut client, end, false).expect("an abort");
         assert_eq!(settled(&mut client, (topic, 0), 5), ["a", "b"]);
@@ -382,10 +350,8 @@ fn a_partition_that_was_not_added_is_not_written_to() {
     let (_broker, mut client) = started();
     let producer = Producer::new(&mut client, "p");
     assert_eq!(producer.add(&mut client, "t", &[0]), [0]);
-    let refused = [
-        (9, ErrorCode::InvalidTxnState),
-        (KNOWS_ABORTABLE, ErrorCode::TransactionAbortable),
-    ];
+    let refused =
+        [(9, ErrorCode::InvalidTxnState), (KNOWS_ABORTABLE, ErrorCode::TransactionAbortable)];
     for (version, code) in refused {
         let produced = producer.produce(&mut client, version, ("t", 1), 0, "x");
         assert_eq!(produced, (code.code(), -1), "v{version}");
@@ -468,14 +434,8 @@ fn the_next_instance_fences_the_one_before() {
     assert_eq!((new.id, new.epoch), (old.id, old.epoch + 2));
     assert_eq!(settled(&mut client, ("t", 0), 2), [""; 0]);
     let fenced = ErrorCode::InvalidProducerEpoch.code();
-    assert_eq!(
-        old.produce(&mut client, ADDS, ("t", 0), 1, "x"),
-        (fenced, -1)
-    );
-    assert_eq!(
-        old.produce(&mut client, ADDS, ("t", 1), 0, "x"),
-        (fenced, -1)
-    );
+    assert_eq!(old.produce(&mut client, ADDS, ("t", 0), 1, "x"), (fenced, -1));
+    assert_eq!(old.produce(&mut client, ADDS, ("t", 1), 0, "x"), (fenced, -1));
     let fenced = ErrorCode::ProducerFenced.code();
     assert_eq!(old.end(&mut client, BUMPS, true), Err(fenced));
     assert_eq!(old.add(&mut client, "t", &[2]), [fenced]);
@@ -520,10 +480,7 @@ fn what_takes_too_long_is_aborted() {
     assert_eq!(produced, (0, 0));
     assert_eq!(settled(&mut client, ("t", 0), 2), [""; 0]);
     // The epoch is that of a producer which has ended a transaction, but this one was not committed.
-    assert_eq!(
-        producer.end(&mut client, BUMPS, true),
-        Err(ErrorCode::InvalidTxnState.code())
-    );
+    assert_eq!(producer.end(&mut client, BUMPS, true), Err(ErrorCode::InvalidTxnState.code()));
     let added = producer.add(&mut client, "t", &[0]);
     assert_eq!(added, [ErrorCode::ProducerFenced.code()]);
 }
@@ -545,10 +502,7 @@ fn transactions_go_on_after_a_restart() {
     assert_eq!(state(&mut client, "one"), "Ongoing");
     until(|| state(&mut client, "two") == "CompleteAbort");
     assert_eq!(read_committed(&mut client, "t", 0), (vec![], 0));
-    assert_eq!(
-        committed_offset(&mut client, true),
-        (-1, ErrorCode::UnstableOffsetCommit.code())
-    );
+    assert_eq!(committed_offset(&mut client, true), (-1, ErrorCode::UnstableOffsetCommit.code()));
     // The broker may have stopped before it had noted that the marker was written: then there are two.
     let (code, offset) = one.produce(&mut client, ADDS, ("t", 0), 1, "b");
     assert_eq!(code, 0);
@@ -568,18 +522,12 @@ fn transactions_are_described_and_listed() {
     assert_eq!(one.add(&mut client, "t", &[2, 0]), [0, 0]);
     Producer::new(&mut client, "two");
     let described = describe(&mut client, "one");
-    assert_eq!(
-        (&*described.transaction_state, described.producer_id.0),
-        ("Ongoing", one.id)
-    );
+    assert_eq!((&*described.transaction_state, described.producer_id.0), ("Ongoing", one.id));
     assert_eq!(described.topics.len(), 1);
     assert_eq!(described.topics[0].partitions, [0, 2]);
     assert!(described.transaction_start_time_ms > 0);
     let unknown = describe(&mut client, "three");
-    assert_eq!(
-        unknown.error_code,
-        ErrorCode::TransactionalIdNotFound.code()
-    );
+    assert_eq!(unknown.error_code, ErrorCode::TransactionalIdNotFound.code());
     assert_eq!(&**unknown.transactional_id, "three");
     assert_eq!(list(&mut client, &[]), ["one", "two"]);
     assert_eq!(list(&mut client, &["Ongoing", "Dead"]), ["one"]);
@@ -593,14 +541,8 @@ fn transactions_are_described_and_listed() {
     };
     let all = ListTransactionsRequest::default;
     let only = |id: &str| (0, Vec::new(), vec![id.to_owned()]);
-    assert_eq!(
-        with(all().with_transactional_id_pattern(Some("t.*".into()))),
-        only("two")
-    );
-    assert_eq!(
-        with(all().with_producer_id_filters(vec![ProducerId(one.id)])),
-        only("one")
-    );
+    assert_eq!(with(all().with_transactional_id_pattern(Some("t.*".into()))), only("two"));
+    assert_eq!(with(all().with_producer_id_filters(vec![ProducerId(one.id)])), only("one"));
     // What has never begun is older than anything.
     assert_eq!(with(all().with_duration_filter(1_000_000)), only("two"));
     assert_eq!(
@@ -651,11 +593,7 @@ fn a_partition_whose_transaction_nobody_will_end_is_counted() {
     // transaction.max.timeout.ms is a quarter of an hour, and Kafka adds five minutes.
     let almost = now() - 19 * 60_000;
     let before = now() - 21 * 60_000;
-    let producers = [
-        ("p", ("t", 0), almost),
-        ("q", ("t", 1), before),
-        ("r", ("u", 0), before),
-    ];
+    let producers = [("p", ("t", 0), almost), ("q", ("t", 1), before), ("r", ("u", 0), before)];
     let producers = producers.map(|(name, at, time)| {
         let producer = Producer::new(&mut client, name);
         let request = produce_request(at.0, at.1, producer.batch_of(time, 0, &["x"]))
@@ -677,10 +615,8 @@ fn a_partition_whose_transaction_nobody_will_end_is_counted() {
 /// Comparing each with each takes minutes.
 #[test]
 fn an_idle_producer_expires_at_the_next_check_unless_its_transaction_is_open() {
-    let expiration = [
-        ("producer.id.expiration.ms", "100"),
-        ("producer.id.expiration.check.interval.ms", "10"),
-    ];
+    let expiration =
+        [("producer.id.expiration.ms", "100"), ("producer.id.expiration.check.interval.ms", "10")];
     let broker = TestBroker::start_with(&[&SETTINGS[..], &expiration].concat());
     let mut client = broker.client();
     client.create_topic("u", 1);
@@ -691,9 +627,7 @@ fn an_idle_producer_expires_at_the_next_check_unless_its_transaction_is_open() {
         producer
     });
     idle.end(&mut client, BUMPS, true).expect("a commit");
-    let topic = TopicRequest::default()
-        .with_name(topic_name("u"))
-        .with_partition_indexes(vec![0]);
+    let topic = TopicRequest::default().with_name(topic_name("u")).with_partition_indexes(vec![0]);
     let describe = DescribeProducersRequest::default().with_topics(vec![topic]);
     until(|| {
         let described = client.call(0, &describe);
@@ -712,9 +646,7 @@ fn a_great_many_markers_are_refused_in_no_time() {
             .with_partition_indexes(indexes)
     };
     let marker = |producer_id: i64, topics| {
-        WritableTxnMarker::default()
-            .with_producer_id(ProducerId(producer_id))
-            .with_topics(topics)
+        WritableTxnMarker::default().with_producer_id(ProducerId(producer_id)).with_topics(topics)
     };
     let names: Vec<String> = (0..COUNT).map(|at| format!("nope-{at}")).collect();
     let topics = names.iter().map(|name| topic(name, vec![0]));
@@ -743,19 +675,13 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
     assert_eq!(producer.end(&mut client, FIRST, true), Err(code));
     assert_eq!(producer.end(&mut client, FIRST, false), Err(code));
     assert_eq!(producer.end(&mut client, BUMPS, true), Err(code));
-    let stranger = Producer {
-        id: producer.id + 1000,
-        ..producer.clone()
-    };
+    let stranger = Producer { id: producer.id + 1000, ..producer.clone() };
     let code = ErrorCode::InvalidProducerIdMapping.code();
     assert_eq!(stranger.add(&mut client, "t", &[0]), [code]);
     assert_eq!(stranger.end(&mut client, BUMPS, true), Err(code));
     let produced = stranger.produce(&mut client, ADDS, ("t", 0), 0, "x");
     assert_eq!(produced, (code, -1));
-    let nobody = Producer {
-        name: "nobody",
-        ..producer.clone()
-    };
+    let nobody = Producer { name: "nobody", ..producer.clone() };
     assert_eq!(nobody.add(&mut client, "t", &[0]), [code]);
     assert_eq!(nobody.end(&mut client, FIRST, false), Err(code));
     assert_eq!(nobody.add_offsets(&mut client), code);
@@ -780,10 +706,8 @@ fn clients_are_told_that_epochs_are_bumped() {
         .with_client_software_name("test".into())
         .with_client_software_version("1".into());
     let answer = broker.client().call(4, &request);
-    let feature = answer
-        .finalized_features
-        .iter()
-        .find(|feature| &*feature.name == "transaction.version");
+    let feature =
+        answer.finalized_features.iter().find(|feature| &*feature.name == "transaction.version");
     assert_eq!(feature.map(|feature| feature.max_version_level), Some(2));
 }
 
@@ -799,9 +723,7 @@ fn one_transaction_follows_another() {
         for index in 0..3 {
             let mut code = -1;
             until(|| {
-                code = producer
-                    .produce(&mut client, ADDS, ("t", index), 0, &value)
-                    .0;
+                code = producer.produce(&mut client, ADDS, ("t", index), 0, &value).0;
                 code != ErrorCode::NotEnoughReplicas.code()
             });
             assert_eq!(code, 0, "round {round}");
@@ -821,9 +743,7 @@ fn one_transaction_follows_another() {
 #[test]
 fn offsets_are_committed_by_topic_id() {
     let (_broker, mut client) = started();
-    let topics = client
-        .call(12, &MetadataRequest::default().with_topics(None))
-        .topics;
+    let topics = client.call(12, &MetadataRequest::default().with_topics(None)).topics;
     let id_of = |name: &str| {
         let name = Some(topic_name(name));
         let topic = topics.iter().find(|topic| topic.name == name);
@@ -867,21 +787,13 @@ fn offsets_are_committed_by_topic_id() {
         topics.collect::<Vec<(Uuid, Vec<(i32, i16)>)>>()
     };
     assert_eq!(commit(&producer, "g", -1, &[]), []);
-    assert_eq!(
-        commit(&producer, "g", -1, &[(nobody, &[0][..])]),
-        [(nobody, vec![(0, 100)])]
-    );
+    assert_eq!(commit(&producer, "g", -1, &[(nobody, &[0][..])]), [(nobody, vec![(0, 100)])]);
     assert_eq!(
         commit(
             &producer,
             "g",
             -1,
-            &[
-                (t, &[0, 9][..]),
-                (nobody, &[0][..]),
-                (u, &[0][..]),
-                (nil, &[0][..])
-            ]
+            &[(t, &[0, 9][..]), (nobody, &[0][..]), (u, &[0][..]), (nil, &[0][..])]
         ),
         [
             (t, vec![(9, 3), (0, 0)]),
@@ -891,40 +803,18 @@ fn offsets_are_committed_by_topic_id() {
         ]
     );
     assert_eq!(
-        commit(
-            &producer,
-            "g",
-            -1,
-            &[(t, &[0][..]), (u, &[0][..]), (t, &[1][..])]
-        ),
+        commit(&producer, "g", -1, &[(t, &[0][..]), (u, &[0][..]), (t, &[1][..])]),
         [(t, vec![(0, 0)]), (u, vec![(0, 0)]), (t, vec![(1, 0)])]
     );
     assert_eq!(
-        commit(
-            &producer,
-            "g",
-            -1,
-            &[(t, &[0][..]), (nobody, &[0][..]), (t, &[1, 7][..])]
-        ),
+        commit(&producer, "g", -1, &[(t, &[0][..]), (nobody, &[0][..]), (t, &[1, 7][..])]),
         [(nobody, vec![(0, 100)]), (t, vec![(7, 3), (0, 0), (1, 0)])]
     );
-    let later = Producer {
-        epoch: producer.epoch + 1,
-        ..producer.clone()
-    };
-    assert_eq!(
-        commit(&later, "g", -1, &[(t, &[0][..])]),
-        [(t, vec![(0, 47)])]
-    );
-    assert_eq!(
-        commit(&producer, "", -1, &[(t, &[0][..])]),
-        [(t, vec![(0, 24)])]
-    );
+    let later = Producer { epoch: producer.epoch + 1, ..producer.clone() };
+    assert_eq!(commit(&later, "g", -1, &[(t, &[0][..])]), [(t, vec![(0, 47)])]);
+    assert_eq!(commit(&producer, "", -1, &[(t, &[0][..])]), [(t, vec![(0, 24)])]);
     // Before version 6 this is an illegal generation.
-    assert_eq!(
-        commit(&producer, "new", 3, &[(t, &[0][..])]),
-        [(t, vec![(0, 69)])]
-    );
+    assert_eq!(commit(&producer, "new", 3, &[(t, &[0][..])]), [(t, vec![(0, 69)])]);
     producer.end(&mut client, BUMPS, true).expect("a commit");
     until(|| committed_offset(&mut client, true) == (7, 0));
 }
@@ -980,18 +870,10 @@ fn a_transaction_spans_brokers_whoever_coordinates_it() {
                 == ErrorCode::TransactionalIdNotFound.code()
         });
         let producer = Producer::new(&mut coordinator(), name);
-        assert_eq!(
-            producer.produce(&mut one, ADDS, ("t", 0), 0, name),
-            (0, expected)
-        );
-        assert_eq!(
-            producer.produce(&mut two, ADDS, ("t", 1), 0, name),
-            (0, expected)
-        );
+        assert_eq!(producer.produce(&mut one, ADDS, ("t", 0), 0, name), (0, expected));
+        assert_eq!(producer.produce(&mut two, ADDS, ("t", 1), 0, name), (0, expected));
         assert_eq!(producer.commit_offset(&mut one, 5, expected + 7), 0);
-        producer
-            .end(&mut coordinator(), BUMPS, true)
-            .expect("a commit");
+        producer.end(&mut coordinator(), BUMPS, true).expect("a commit");
         expected += 2;
         let shown = settled(&mut one, ("t", 0), expected);
         assert_eq!(shown.last().map(String::as_str), Some(name));
@@ -1003,10 +885,7 @@ fn a_transaction_spans_brokers_whoever_coordinates_it() {
     let refused = stray.produce(&mut two, KNOWS_ABORTABLE, ("t", 1), 0, "x").0;
     assert_eq!(refused, ErrorCode::TransactionAbortable.code());
     assert_eq!(stray.add(&mut one, "t", &[1]), [0]);
-    assert_eq!(
-        stray.produce(&mut two, KNOWS_ABORTABLE, ("t", 1), 0, "x").0,
-        0
-    );
+    assert_eq!(stray.produce(&mut two, KNOWS_ABORTABLE, ("t", 1), 0, "x").0, 0);
     stray.end(&mut one, FIRST, false).expect("an abort");
     assert_eq!(settled(&mut two, ("t", 1), expected + 2), ["p", "q"]);
 }

@@ -48,11 +48,7 @@ fn a_topic_comes_back_with_its_id_settings_and_offsets_but_without_its_deleted_r
     for is_restarted in [false, true] {
         let mut broker = TestBroker::start_with(&[KEPT]);
         let mut client = broker.client();
-        client.create_topic_with(
-            "t",
-            2,
-            &[("retention.ms", "-1"), ("file.delete.delay.ms", "0")],
-        );
+        client.create_topic_with("t", 2, &[("retention.ms", "-1"), ("file.delete.delay.ms", "0")]);
         write(&mut client, 0, &["a", "b", "c"]);
         write(&mut client, 1, &["x"]);
         client.delete_records("t", 2);
@@ -83,10 +79,7 @@ fn a_topic_comes_back_with_its_id_settings_and_offsets_but_without_its_deleted_r
             client.fetch("t", 0, 1).responses[0].partitions[0].error_code,
             ErrorCode::OffsetOutOfRange.code()
         );
-        assert_eq!(
-            entries(&broker.dir.path().join("data"), ".sordini_note_"),
-            [] as [PathBuf; 0]
-        );
+        assert_eq!(entries(&broker.dir.path().join("data"), ".sordini_note_"), [] as [PathBuf; 0]);
 
         delete(broker.address, "t");
         undelete(broker.address, "t");
@@ -105,20 +98,11 @@ fn a_name_that_a_client_has_taken_is_freed_and_the_id_chooses() {
     let request = MetadataRequest::default().with_topics(Some(vec![wanted]));
     until(|| client.call(12, &request).topics[0].error_code == 0);
     assert_refused(broker.address, "The name is taken");
-    assert_eq!(
-        listed(broker.address)[0][6..10],
-        ["no:", "The", "name", "is"]
-    );
+    assert_eq!(listed(broker.address)[0][6..10], ["no:", "The", "name", "is"]);
 
     delete(broker.address, "t");
-    let ids: Vec<String> = listed(broker.address)
-        .into_iter()
-        .map(|row| row[1].clone())
-        .collect();
-    assert_refused(
-        broker.address,
-        &format!("oldest first: {}, {}", ids[0], ids[1]),
-    );
+    let ids: Vec<String> = listed(broker.address).into_iter().map(|row| row[1].clone()).collect();
+    assert_refused(broker.address, &format!("oldest first: {}, {}", ids[0], ids[1]));
     undelete(broker.address, &format!("t --topic-id={}", ids[0]));
     assert_eq!(read(&mut client, 0, 0), ["a"]);
 }
@@ -131,21 +115,12 @@ fn a_log_that_has_lost_anything_is_refused() {
         |_, segments| fs::remove_file(&segments[0]),
         |_, segments| fs::remove_file(&segments[1]),
         |_, segments| fs::remove_file(&segments[2]),
-        |_, segments| {
-            fs::File::options()
-                .write(true)
-                .open(&segments[2])?
-                .set_len(100)
-        },
+        |_, segments| fs::File::options().write(true).open(&segments[2])?.set_len(100),
     ];
     for (damage, is_restarted) in damages.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let mut broker = TestBroker::start_with(&[KEPT]);
         let mut client = broker.client();
-        client.create_topic_with(
-            "t",
-            2,
-            &[("segment.bytes", "1048576"), ("retention.ms", "-1")],
-        );
+        client.create_topic_with("t", 2, &[("segment.bytes", "1048576"), ("retention.ms", "-1")]);
         (0..3).for_each(|_| write(&mut client, 1, &[&"x".repeat(600_000)]));
         delete(broker.address, "t");
         let folder = &entries(&broker.dir.path().join("data"), "t-1.")[0];
@@ -153,10 +128,7 @@ fn a_log_that_has_lost_anything_is_refused() {
         if is_restarted {
             broker = broker.restart(&[KEPT]);
         }
-        assert_refused(
-            broker.address,
-            "Partition 1 has no complete copy: the copy on broker 1 ",
-        );
+        assert_refused(broker.address, "Partition 1 has no complete copy: the copy on broker 1 ");
         assert_eq!(listed(broker.address)[0][6], "no:");
         assert_eq!(topics(broker.address, "--list"), Ok("\n".to_owned()));
         broker.client().create_topic("the-directory-works", 1);
@@ -169,15 +141,7 @@ fn the_retention_in_force_counts_for_earlier_deletions_too() {
     let set = |ms: &str| {
         let (address, setting) = (broker.address.to_string(), format!("{}={ms}", KEPT.0));
         let (_, err, code) = run(
-            &[
-                "configs",
-                "-b",
-                &address,
-                "--broker-defaults",
-                "--alter",
-                "--add-config",
-                &setting,
-            ],
+            &["configs", "-b", &address, "--broker-defaults", "--alter", "--add-config", &setting],
             "",
         );
         assert_eq!(code, 0, "{err}");
@@ -277,14 +241,9 @@ fn write(client: &mut Client, index: i32, texts: &[&str]) {
 
 /// The values from `offset` on. Empty after an error.
 fn read(client: &mut Client, index: i32, offset: i64) -> Vec<String> {
-    let records = client.fetch("t", index, offset).responses[0].partitions[0]
-        .records
-        .clone();
+    let records = client.fetch("t", index, offset).responses[0].partitions[0].records.clone();
     let records = values(records.unwrap_or_default()).into_iter();
-    records
-        .filter(|(at, _)| offset <= *at)
-        .map(|(_, value)| value)
-        .collect()
+    records.filter(|(at, _)| offset <= *at).map(|(_, value)| value).collect()
 }
 
 fn strings(texts: &[&str]) -> Vec<String> {

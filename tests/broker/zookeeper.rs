@@ -30,14 +30,7 @@ const OTHER_CLUSTER: &str = "belong to another cluster";
 #[test]
 fn three_brokers_form_one_cluster_in_any_order_and_outlive_the_first() {
     let Some(mut site) = Site::new() else { return };
-    for order in [
-        [1, 2, 3],
-        [1, 3, 2],
-        [2, 1, 3],
-        [2, 3, 1],
-        [3, 1, 2],
-        [3, 2, 1],
-    ] {
+    for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
         site.nodes = nodes();
         site.chroot = format!("/orders/{}{}", order[0], order[1]);
         for count in 1..=3 {
@@ -55,9 +48,7 @@ fn three_brokers_form_one_cluster_in_any_order_and_outlive_the_first() {
 fn brokers_wait_for_zookeeper_and_none_serves_before_the_others_have_joined() {
     let Some(mut site) = Site::new() else { return };
     site.zookeeper.stop();
-    site.nodes
-        .environment
-        .push(("KAFKA_CREATE_TOPICS", "first:1:3"));
+    site.nodes.environment.push(("KAFKA_CREATE_TOPICS", "first:1:3"));
     site.start(&ALL, &[]);
     site.until_all_log(&ALL, "looking for the other brokers");
     site.zookeeper.start();
@@ -67,16 +58,9 @@ fn brokers_wait_for_zookeeper_and_none_serves_before_the_others_have_joined() {
     assert_eq!(brokers(&mut site.nodes.client(first)), ALL);
     site.nodes.until("both topics exist", first, |client| {
         client.call(3, &FindCoordinatorRequest::default().with_key("g".into()));
-        let topics = client
-            .call(9, &MetadataRequest::default().with_topics(None))
-            .topics;
+        let topics = client.call(9, &MetadataRequest::default().with_topics(None)).topics;
         for topic in &topics {
-            assert_eq!(
-                topic.partitions[0].replica_nodes.len(),
-                3,
-                "{:?}",
-                topic.name
-            );
+            assert_eq!(topic.partitions[0].replica_nodes.len(), 3, "{:?}", topic.name);
         }
         topics.len() == 2
     });
@@ -93,13 +77,7 @@ fn a_cluster_restarts_without_zookeeper_and_fills_an_empty_one() {
     assert_eq!(site.read(1), ["0"]);
 
     site.zookeeper.start_empty();
-    until(|| {
-        site.zookeeper
-            .read("/sordini")
-            .matches("incarnation")
-            .count()
-            == 3
-    });
+    until(|| site.zookeeper.read("/sordini").matches("incarnation").count() == 3);
     site.start(&[4], &[]);
     site.until_cluster(&[1, 2, 3, 4]);
 }
@@ -118,9 +96,7 @@ fn a_cluster_restarts_although_all_its_addresses_have_changed() {
     // The quorum records the new addresses.
     site.nodes.until("all have moved", 1, |client| {
         let voters = client.call(2, &quorum_request()).nodes;
-        let mut hosts = voters
-            .iter()
-            .map(|it| (it.node_id.0, it.listeners[0].host.parse()));
+        let mut hosts = voters.iter().map(|it| (it.node_id.0, it.listeners[0].host.parse()));
         voters.len() == 3
             && hosts.all(|(id, host)| host == Ok(site.host(id)))
             && have_voters_caught_up(client)
@@ -142,10 +118,7 @@ fn the_first_broker_returns_empty_and_waits_for_those_with_metadata() {
     site.kill(&ALL);
     site.nodes.lose_metadata(first[0]);
     site.start(&first, &[SHORT_TIMEOUT]);
-    site.until_all_log(
-        &first,
-        &format!("waits for one of the brokers {{{}:", others[0]),
-    );
+    site.until_all_log(&first, &format!("waits for one of the brokers {{{}:", others[0]));
     site.start(&others, &[]);
     site.until_cluster(&ALL);
     assert_eq!(site.cluster_id(first[0]), cluster);
@@ -215,13 +188,9 @@ fn volumes_that_were_clusters_of_their_own_stay_apart_and_a_new_broker_joins_one
     site.until_all_log(&[1, 2], OTHER_CLUSTER);
     assert_eq!(site.cluster_id(1), site.cluster_id(2));
     site.start(&[3], &[]);
-    for (id, topic, cluster) in [
-        (1, "of-1", &[1, 3][..]),
-        (2, "of-2", &[2]),
-        (3, "of-1", &[1, 3]),
-    ] {
-        site.nodes
-            .until("its brokers serve", id, |it| brokers(it) == cluster);
+    for (id, topic, cluster) in [(1, "of-1", &[1, 3][..]), (2, "of-2", &[2]), (3, "of-1", &[1, 3])]
+    {
+        site.nodes.until("its brokers serve", id, |it| brokers(it) == cluster);
         let all = MetadataRequest::default().with_topics(None);
         let topics = site.nodes.client(id).call(9, &all).topics;
         let names = Vec::from_iter(topics.iter().flat_map(|it| &it.name).map(|it| it.as_str()));
@@ -240,8 +209,7 @@ fn brokers_without_ids_get_them_from_1001_and_keep_them() {
     site.nodes.has_ids = false;
     for settings in [&[][..], &["broker.id=-1"]] {
         site.start(&ALL, settings);
-        site.nodes
-            .until("all serve", 1, |it| brokers(it) == [1001, 1002, 1003]);
+        site.nodes.until("all serve", 1, |it| brokers(it) == [1001, 1002, 1003]);
         site.kill(&ALL);
         site.zookeeper.start_empty();
     }
@@ -252,11 +220,9 @@ fn a_single_broker_without_id_or_volume_starts_again_with_its_old_zookeeper() {
     let Some(mut site) = Site::new() else { return };
     site.nodes.has_ids = false;
     // With another address it cannot be told from a second broker, so it waits for the timeout.
-    for (offset, settings, id) in [
-        (0, &[][..], 1001),
-        (0, &[], 1001),
-        (100, &[SHORT_TIMEOUT], 1002),
-    ] {
+    for (offset, settings, id) in
+        [(0, &[][..], 1001), (0, &[], 1001), (100, &[SHORT_TIMEOUT], 1002)]
+    {
         site.address_offset = offset;
         site.start(&[1], settings);
         assert_eq!(brokers(&mut site.nodes.client(1)), [id]);
@@ -296,12 +262,7 @@ fn two_brokers_on_one_host_get_two_ports_and_warn_that_neither_may_fail() {
     let host = site.host(1);
     for (id, port) in [(1, 9099), (2, 9098)] {
         let [clients, _] = site.nodes.addresses(id);
-        site.start(
-            &[id],
-            &[&format!(
-                "listeners=PLAINTEXT://{clients},INTERNAL://{host}:{port}"
-            )],
-        );
+        site.start(&[id], &[&format!("listeners=PLAINTEXT://{clients},INTERNAL://{host}:{port}")]);
         site.nodes.client(id);
     }
     site.until_all_log(&[1], &format!("its controller at {host}:9100"));
@@ -314,14 +275,8 @@ fn the_controllers_have_the_security_of_the_inter_broker_listener() {
     let Some(mut site) = Site::new() else { return };
     let settings = [
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:SASL_SSL",
-        &format!(
-            "listener.name.internal.ssl.keystore.location={}",
-            store("server-all.pem")
-        ),
-        &format!(
-            "listener.name.internal.ssl.truststore.location={}",
-            store("ca.pem")
-        ),
+        &format!("listener.name.internal.ssl.keystore.location={}", store("server-all.pem")),
+        &format!("listener.name.internal.ssl.truststore.location={}", store("ca.pem")),
         "ssl.endpoint.identification.algorithm=",
         "sasl.mechanism.inter.broker.protocol=SCRAM-SHA-256",
         "listener.name.internal.sasl.enabled.mechanisms=SCRAM-SHA-256",
@@ -332,10 +287,7 @@ fn the_controllers_have_the_security_of_the_inter_broker_listener() {
              username=\"node\" password=\"{password}\";"
         )
     };
-    let accounts = [
-        ("KAFKA_CLIENT_USERS", "node"),
-        ("KAFKA_CLIENT_PASSWORDS", "right"),
-    ];
+    let accounts = [("KAFKA_CLIENT_USERS", "node"), ("KAFKA_CLIENT_PASSWORDS", "right")];
     site.nodes.environment.extend(accounts);
     site.start(&ALL, &[&settings[..], &[&login("right")]].concat());
     site.until_cluster(&ALL);
@@ -372,33 +324,18 @@ fn without_a_usable_zookeeper_one_broker_starts_alone_and_one_of_several_exits()
         assert_ne!(site.cluster_id(1), IMAGE_CLUSTER_ID);
         assert_eq!(site.nodes.ended(2), 3);
         site.until_all_log(&[1, 2], why);
-        assert!(
-            !site.nodes.log(1).contains("waits for ZooKeeper"),
-            "{settings:?}"
-        );
+        assert!(!site.nodes.log(1).contains("waits for ZooKeeper"), "{settings:?}");
     };
-    check(
-        &mut site,
-        &["zookeeper.ssl.client.enable=true", UNREPLICATED],
-        "ask for TLS",
-    );
+    check(&mut site, &["zookeeper.ssl.client.enable=true", UNREPLICATED], "ask for TLS");
     // The resolver refuses this name without a query.
-    check(
-        &mut site,
-        &["zookeeper.connect=no..name:2181"],
-        "cannot be used",
-    );
+    check(&mut site, &["zookeeper.connect=no..name:2181"], "cannot be used");
 
     site.zookeeper.create("/sordini", "{\"brokers\":");
     check(&mut site, &[UNREPLICATED], "is not a list of brokers");
 
     site.zookeeper.require_sasl();
     check(&mut site, &[UNREPLICATED], "it requires authentication");
-    let wrong = [
-        UNREPLICATED,
-        "zookeeper.user=kafka",
-        "zookeeper.password=wrong",
-    ];
+    let wrong = [UNREPLICATED, "zookeeper.user=kafka", "zookeeper.password=wrong"];
     check(&mut site, &wrong, "it requires authentication");
 }
 
@@ -427,9 +364,7 @@ fn brokers_authenticate_at_a_zookeeper_that_requires_sasl_or_does_not_know_them(
     site.nodes = nodes();
     site.zookeeper.require_sasl();
     site.chroot = "/private".to_owned();
-    site.nodes
-        .environment
-        .push(("KAFKA_OPTS", site.zookeeper.jaas_option().leak()));
+    site.nodes.environment.push(("KAFKA_OPTS", site.zookeeper.jaas_option().leak()));
     site.start(&ALL, &[UNREPLICATED, "zookeeper.set.acl=true"]);
     site.until_cluster(&ALL);
 }
@@ -441,13 +376,7 @@ fn brokers_of_two_clusters_are_not_ready_while_both_run() {
     site.zookeeper.stop();
     let probes = [1, 2].map(|id| {
         let address = site.nodes.free_address(id);
-        site.start(
-            &[id],
-            &[
-                SHORT_TIMEOUT,
-                &format!("sordini.metrics.listener={address}"),
-            ],
-        );
+        site.start(&[id], &[SHORT_TIMEOUT, &format!("sordini.metrics.listener={address}")]);
         move || Http::new(address).get("/health/ready").status
     });
     assert_ne!(site.cluster_id(1), site.cluster_id(2));
@@ -497,15 +426,9 @@ impl Site {
         for &id in ids {
             let ([clients, internal], host) = (self.nodes.addresses(id), self.host(id));
             let common = [
-                &format!(
-                    "zookeeper.connect={}{}",
-                    self.zookeeper.address, self.chroot
-                ),
+                &format!("zookeeper.connect={}{}", self.zookeeper.address, self.chroot),
                 "zookeeper.connection.timeout.ms=3600000",
-                &format!(
-                    "listeners=PLAINTEXT://{clients},INTERNAL://{host}:{}",
-                    internal.port()
-                ),
+                &format!("listeners=PLAINTEXT://{clients},INTERNAL://{host}:{}", internal.port()),
                 "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,INTERNAL:PLAINTEXT",
                 "sordini.metrics.listener=",
                 "sordini.console.listener=",
@@ -549,17 +472,12 @@ impl Site {
     }
 
     fn cluster_id(&self, id: i32) -> String {
-        let cluster = self
-            .nodes
-            .client(id)
-            .call(2, &DescribeClusterRequest::default());
+        let cluster = self.nodes.client(id).call(2, &DescribeClusterRequest::default());
         cluster.cluster_id.to_string()
     }
 
     fn write_first_record(&self) -> Producer {
-        self.nodes
-            .client(1)
-            .create_topic_replicated(TOPIC, &ALL, &[]);
+        self.nodes.client(1).create_topic_replicated(TOPIC, &ALL, &[]);
         let mut producer = Producer::new(&self.nodes.bootstrap(), TOPIC);
         producer.write();
         self.nodes.until("all replicas have it", 1, are_in_sync);
@@ -576,10 +494,8 @@ impl Site {
 /// As in containers: they have the image's cluster id, and a variable ends the defaults of a node without settings.
 fn nodes() -> Nodes {
     let mut nodes = Nodes::new();
-    nodes.environment = vec![
-        ("CLUSTER_ID", IMAGE_CLUSTER_ID),
-        ("KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "1"),
-    ];
+    nodes.environment =
+        vec![("CLUSTER_ID", IMAGE_CLUSTER_ID), ("KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS", "1")];
     nodes
 }
 
@@ -607,10 +523,7 @@ impl ZooKeeper {
 
     fn start(&mut self) {
         let mut command = Command::new(SCRIPT);
-        command
-            .arg("run")
-            .arg(self.dir.path())
-            .arg(self.address.port().to_string());
+        command.arg("run").arg(self.dir.path()).arg(self.address.port().to_string());
         if self.dir.path().join("jaas.conf").exists() {
             command.env("JAVA_TOOL_OPTIONS", self.jaas_option());
         }
@@ -632,10 +545,7 @@ impl ZooKeeper {
     }
 
     fn jaas_option(&self) -> String {
-        format!(
-            "-Djava.security.auth.login.config={}/jaas.conf",
-            self.dir.path().display()
-        )
+        format!("-Djava.security.auth.login.config={}/jaas.conf", self.dir.path().display())
     }
 
     fn start_empty(&mut self) {

@@ -112,8 +112,7 @@ impl Response {
             body: body.to_owned(),
         };
         let size = response.header("Content-Length");
-        size.is_none_or(|size| size == body.len().to_string())
-            .then_some(response)
+        size.is_none_or(|size| size == body.len().to_string()).then_some(response)
     }
 
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
@@ -133,12 +132,7 @@ impl Response {
         let text = inline.replace_all(&self.body, "");
         let text = regex!(r"(<[^>]*>|\s)+").replace_all(&text, " ");
         let text = text.into_owned();
-        let entities = [
-            ("&lt;", "<"),
-            ("&gt;", ">"),
-            ("&quot;", "\""),
-            ("&amp;", "&"),
-        ];
+        let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&amp;", "&")];
         (entities.iter()).fold(text, |text, (entity, c)| text.replace(entity, c))
     }
 

@@ -53,10 +53,7 @@ pub(crate) const NOW: i64 = 1_700_000_000_000;
 
 /// What gives a node's controller a listener.
 pub(crate) const CONTROLLER: [(&str, &str); 2] = [
-    (
-        "listeners",
-        "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0",
-    ),
+    ("listeners", "PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:0"),
     ("controller.listener.names", "CONTROLLER"),
 ];
 
@@ -75,10 +72,7 @@ impl TestBroker {
 
     /// Starts with more properties than a test's broker has anyway.
     pub(crate) fn start_with(properties: &[(&str, &str)]) -> TestBroker {
-        Self::start_in(
-            tempfile::tempdir().expect("a temporary directory"),
-            properties,
-        )
+        Self::start_in(tempfile::tempdir().expect("a temporary directory"), properties)
     }
 
     /// The same, with a listener for its controller.
@@ -156,12 +150,7 @@ impl TestBroker {
             .address("PLAINTEXT")
             .or(running.address("CONTROLLER"))
             .expect("the listener is bound");
-        Ok(TestBroker {
-            running: Some(running),
-            address,
-            dir,
-            runtime,
-        })
+        Ok(TestBroker { running: Some(running), address, dir, runtime })
     }
 
     pub(crate) fn client(&self) -> Client {
@@ -222,9 +211,7 @@ impl Client {
         let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None);
         let socket = socket.expect("a socket");
         let own = SocketAddr::new(own, 0);
-        socket
-            .bind(&own.into())
-            .expect("an address of this machine");
+        socket.bind(&own.into()).expect("an address of this machine");
         socket.connect(&address.into()).expect("the broker listens");
         Self::of(socket.into()).expect("a connection")
     }
@@ -237,11 +224,7 @@ impl Client {
     pub(crate) fn of(socket: TcpStream) -> io::Result<Client> {
         socket.set_read_timeout(Some(Duration::from_secs(20)))?;
         socket.set_nodelay(true)?;
-        Ok(Client {
-            socket,
-            id: "test",
-            correlation_id: 0,
-        })
+        Ok(Client { socket, id: "test", correlation_id: 0 })
     }
 
     /// How long an answer may take. Then the connection is of no use any more.
@@ -306,19 +289,13 @@ impl Client {
             .with_correlation_id(self.correlation_id)
             .with_client_id(Some(self.id.into()));
         let mut body = BytesMut::new();
-        header
-            .encode(&mut body, R::header_version(version))
-            .expect("a header encodes");
-        request
-            .encode(&mut body, version)
-            .expect("the request encodes");
+        header.encode(&mut body, R::header_version(version)).expect("a header encodes");
+        request.encode(&mut body, version).expect("the request encodes");
         body
     }
 
     pub(crate) fn send_frame(&mut self, frame: &[u8]) {
-        self.socket
-            .write_all(&framed(frame))
-            .expect("the broker reads");
+        self.socket.write_all(&framed(frame)).expect("the broker reads");
     }
 
     pub(crate) fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
@@ -385,11 +362,7 @@ impl Client {
         let request = Self::new_topic(name, partitions, configs);
         let response: CreateTopicsResponse = self.call(7, &request);
         let topic = &response.topics[0];
-        assert_eq!(
-            (topic.error_code, &topic.error_message),
-            (0, &None),
-            "{name} is created"
-        );
+        assert_eq!((topic.error_code, &topic.error_message), (0, &None), "{name} is created");
     }
 
     /// Creates a topic with one replica of each partition, on these brokers.
@@ -440,9 +413,7 @@ impl Client {
             .with_num_partitions(partitions)
             .with_replication_factor(1)
             .with_configs(configs.iter().map(config).collect());
-        CreateTopicsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(10_000)
+        CreateTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000)
     }
 
     /// Begins to move the first `count` partitions of a topic to these brokers.
@@ -490,9 +461,8 @@ impl Client {
         let topic = DeleteRecordsTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![DeleteRecordsPartition::default().with_offset(offset)]);
-        let request = DeleteRecordsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(30_000);
+        let request =
+            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(30_000);
         assert_eq!(self.call(2, &request).topics[0].partitions[0].error_code, 0);
     }
 
@@ -529,11 +499,7 @@ fn decode<R: Request>(mut frame: Bytes, version: i16) -> R::Response {
     let version_of_header = R::Response::header_version(version);
     ResponseHeader::decode(&mut frame, version_of_header).expect("a response header");
     let response = R::Response::decode(&mut frame, version).expect("the response decodes");
-    assert!(
-        frame.is_empty(),
-        "{} bytes follow the response",
-        frame.len()
-    );
+    assert!(frame.is_empty(), "{} bytes follow the response", frame.len());
     response
 }
 
@@ -546,11 +512,7 @@ pub(crate) fn receive_of<T: Decodable>(
     let mut frame = client.receive_frame().expect("the broker answers");
     ResponseHeader::decode(&mut frame, header_version).expect("a response header");
     let response = T::decode(&mut frame, version).expect("the response decodes");
-    assert!(
-        frame.is_empty(),
-        "{} bytes follow the response",
-        frame.len()
-    );
+    assert!(frame.is_empty(), "{} bytes follow the response", frame.len());
     response
 }
 
@@ -559,16 +521,10 @@ pub(crate) fn topic_name(name: &str) -> TopicName {
 }
 
 pub(crate) fn produce_request(topic: &str, index: i32, records: Bytes) -> ProduceRequest {
-    let data = PartitionProduceData::default()
-        .with_index(index)
-        .with_records(Some(records));
-    let topic = TopicProduceData::default()
-        .with_name(topic_name(topic))
-        .with_partition_data(vec![data]);
-    ProduceRequest::default()
-        .with_acks(-1)
-        .with_timeout_ms(10_000)
-        .with_topic_data(vec![topic])
+    let data = PartitionProduceData::default().with_index(index).with_records(Some(records));
+    let topic =
+        TopicProduceData::default().with_name(topic_name(topic)).with_partition_data(vec![data]);
+    ProduceRequest::default().with_acks(-1).with_timeout_ms(10_000).with_topic_data(vec![topic])
 }
 
 pub(crate) fn fetch_request(topic: &str, index: i32, offset: i64) -> FetchRequest {
@@ -576,9 +532,8 @@ pub(crate) fn fetch_request(topic: &str, index: i32, offset: i64) -> FetchReques
         .with_partition(index)
         .with_fetch_offset(offset)
         .with_partition_max_bytes(1 << 20);
-    let topic = FetchTopic::default()
-        .with_topic(topic_name(topic))
-        .with_partitions(vec![partition]);
+    let topic =
+        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
     FetchRequest::default()
         .with_max_wait_ms(10_000)
         .with_min_bytes(1)
@@ -593,19 +548,13 @@ pub(crate) fn batch(values: &[&str]) -> Bytes {
     for value in values {
         builder.push(1_700_000_000_000, None, Some(value.as_bytes()), &[]);
     }
-    builder
-        .build()
-        .expect("records make a batch")
-        .bytes()
-        .clone()
+    builder.build().expect("records make a batch").bytes().clone()
 }
 
 /// The values of all records in a fetch answer, with their offsets.
 pub(crate) fn values(records: Bytes) -> Vec<(i64, String)> {
     let batches = Batch::split(records).expect("whole batches");
-    let records = batches
-        .iter()
-        .flat_map(|batch| batch.records(1 << 20).expect("records"));
+    let records = batches.iter().flat_map(|batch| batch.records(1 << 20).expect("records"));
     records
         .map(|record| record.expect("a record"))
         .map(|record| {
@@ -650,10 +599,6 @@ pub(crate) fn read_committed(partition: &PartitionData) -> (Vec<(i64, String)>, 
 /// Memory of this process (the brokers run in it) as the kernel counts it.
 pub(crate) fn resident_bytes() -> u64 {
     let statm = std::fs::read_to_string("/proc/self/statm").expect("Linux tells");
-    let pages: u64 = statm
-        .split(' ')
-        .nth(1)
-        .and_then(|n| n.parse().ok())
-        .expect("a number");
+    let pages: u64 = statm.split(' ').nth(1).and_then(|n| n.parse().ok()).expect("a number");
     pages * 4096
 }

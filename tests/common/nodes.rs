@@ -43,10 +43,8 @@ use super::{
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Nobody waits for the end of a time-out: they are longer than the test.
-const TIMEOUTS: &[&str] = &[
-    "broker.session.timeout.ms=3600000",
-    "controller.quorum.fetch.timeout.ms=3600000",
-];
+const TIMEOUTS: &[&str] =
+    &["broker.session.timeout.ms=3600000", "controller.quorum.fetch.timeout.ms=3600000"];
 
 const SETTINGS: &[&str] = &[
     "controller.listener.names=CONTROLLER",
@@ -122,12 +120,8 @@ impl Nodes {
         // The ports stay free while a node is down, because no other test uses these hosts.
         let free = |id: i32| {
             let [.., process] = std::process::id().to_be_bytes();
-            let host = Ipv4Addr::new(
-                127,
-                process | 1,
-                network,
-                u8::try_from(id).expect("few nodes"),
-            );
+            let host =
+                Ipv4Addr::new(127, process | 1, network, u8::try_from(id).expect("few nodes"));
             (id, [host; 2].map(free_address))
         };
         let dir = |id| (id, tempfile::tempdir().expect("a directory"));
@@ -215,10 +209,8 @@ impl Nodes {
     /// Starts a node with other settings.
     pub(crate) fn start_but(&mut self, id: i32, changes: &[&str]) {
         let [clients, controllers] = self.addresses[&id];
-        let (clients, controllers) = (
-            format!("PLAINTEXT://{clients}"),
-            format!("CONTROLLER://{controllers}"),
-        );
+        let (clients, controllers) =
+            (format!("PLAINTEXT://{clients}"), format!("CONTROLLER://{controllers}"));
         let (roles, listeners) = match self.has_broker_alone {
             _ if id == BROKER => ("broker", clients),
             false => ("broker,controller", format!("{clients},{controllers}")),
@@ -237,16 +229,8 @@ impl Nodes {
             true => mutual_tls(),
             false => Vec::new(),
         };
-        let timeouts = if self.has_default_timeouts {
-            &[]
-        } else {
-            TIMEOUTS
-        };
-        let settings = timeouts
-            .iter()
-            .chain(SETTINGS)
-            .chain(changes)
-            .map(|it| (*it).to_owned());
+        let timeouts = if self.has_default_timeouts { &[] } else { TIMEOUTS };
+        let settings = timeouts.iter().chain(SETTINGS).chain(changes).map(|it| (*it).to_owned());
         let settings = encrypted.into_iter().chain(settings);
         self.start_with(id, own.into_iter().chain(settings));
     }
@@ -274,17 +258,10 @@ impl Nodes {
         for setting in node_id.into_iter().chain([log_dirs]).chain(settings) {
             command.args(["--override", &setting]);
         }
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(dir.join("log"));
-        let child = command
-            .stdin(Stdio::null())
-            .stdout(log.expect("a file"))
-            .stderr(Stdio::null())
-            .spawn();
-        self.nodes
-            .insert(id, Process(child.expect("the program runs")));
+        let log = File::options().create(true).append(true).open(dir.join("log"));
+        let child =
+            command.stdin(Stdio::null()).stdout(log.expect("a file")).stderr(Stdio::null()).spawn();
+        self.nodes.insert(id, Process(child.expect("the program runs")));
     }
 
     pub(crate) fn kill(&mut self, id: i32) {
@@ -309,28 +286,16 @@ impl Nodes {
         // `waitid` has no timeout, so another thread calls it. `WNOWAIT` leaves the exit status for `wait`.
         let (sender, changed) = mpsc::channel();
         thread::spawn(move || sender.send(waitid(Id::Pid(pid), states | WaitPidFlag::WNOWAIT)));
-        assert!(
-            matches!(changed.recv_timeout(PATIENCE), Ok(Ok(_))),
-            "it runs:\n{}",
-            self.log(id)
-        );
+        assert!(matches!(changed.recv_timeout(PATIENCE), Ok(Ok(_))), "it runs:\n{}", self.log(id));
     }
 
     /// From now on the node cannot write to any file.
     pub(crate) fn fill_disk(&self, id: i32) {
         let pid = self.pid_of(id).as_raw();
-        let none = libc::rlimit {
-            rlim_cur: 0,
-            rlim_max: 0,
-        };
+        let none = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
         // SAFETY: the kernel reads `none` during the call, and writes nothing.
         let done = unsafe {
-            libc::prlimit(
-                pid,
-                libc::RLIMIT_FSIZE,
-                &raw const none,
-                std::ptr::null_mut(),
-            )
+            libc::prlimit(pid, libc::RLIMIT_FSIZE, &raw const none, std::ptr::null_mut())
         };
         assert_eq!(done, 0);
     }
@@ -429,11 +394,7 @@ impl Nodes {
     #[track_caller]
     pub(crate) fn until(&self, what: &str, id: i32, mut is_so: impl FnMut(&mut Client) -> bool) {
         let mut client = self.client(id);
-        assert!(
-            becomes_true(PATIENCE, || is_so(&mut client)),
-            "not so: {what}\n{}",
-            self.log(id)
-        );
+        assert!(becomes_true(PATIENCE, || is_so(&mut client)), "not so: {what}\n{}", self.log(id));
     }
 }
 

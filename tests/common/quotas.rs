@@ -20,13 +20,9 @@ pub(crate) fn limit_request(
 ) -> AlterClientQuotasRequest {
     let parts = entity.iter().map(|(kind, name)| {
         let name = (*name != "*").then(|| (*name).to_owned().into());
-        EntityData::default()
-            .with_entity_type((*kind).to_owned().into())
-            .with_entity_name(name)
+        EntityData::default().with_entity_type((*kind).to_owned().into()).with_entity_name(name)
     });
     let op = OpData::default().with_key(key.into()).with_value(value);
-    let entry = EntryData::default()
-        .with_entity(parts.collect())
-        .with_ops(vec![op]);
+    let entry = EntryData::default().with_entity(parts.collect()).with_ops(vec![op]);
     AlterClientQuotasRequest::default().with_entries(vec![entry])
 }

@@ -152,12 +152,7 @@ fn write_fields(
         let width = if !is_array && kind == "string" { 2 } else { 4 };
         if is_array {
             let count = random.below(3);
-            put_size(
-                out,
-                if is_null { None } else { Some(count) },
-                width,
-                is_flexible,
-            );
+            put_size(out, if is_null { None } else { Some(count) }, width, is_flexible);
             for _ in 0..if is_null { 0 } else { count } {
                 write_value(out, field, kind, version, is_flexible, random);
             }

@@ -48,11 +48,7 @@ pub(crate) struct Link {
 
 impl Link {
     pub(crate) fn new(bootstrap: &Bootstrap, wanted: Wanted) -> Self {
-        Self {
-            bootstrap: bootstrap.clone(),
-            wanted,
-            client: None,
-        }
+        Self { bootstrap: bootstrap.clone(), wanted, client: None }
     }
 
     /// Sends a request until it is done. An error that the client's user would see fails the test.
@@ -173,13 +169,7 @@ impl Producer {
         let mut link = Link::new(bootstrap, Wanted::Leader(topic, 0));
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let given = link.call(4, &request, |answer| answer.error_code);
-        Self {
-            link,
-            topic,
-            id: given.producer_id.0,
-            epoch: given.producer_epoch,
-            next: 0,
-        }
+        Self { link, topic, id: given.producer_id.0, epoch: given.producer_epoch, next: 0 }
     }
 
     pub(crate) fn write(&mut self) {
@@ -225,12 +215,10 @@ impl Reader {
 
     /// Reads on, and returns whether there was anything.
     pub(crate) fn read(&mut self) -> bool {
-        let request = fetch_request(self.topic, 0, self.offset)
-            .with_isolation_level(1)
-            .with_max_wait_ms(0);
-        let fetched = self.link.call(12, &request, |answer| {
-            answer.responses[0].partitions[0].error_code
-        });
+        let request =
+            fetch_request(self.topic, 0, self.offset).with_isolation_level(1).with_max_wait_ms(0);
+        let fetched =
+            self.link.call(12, &request, |answer| answer.responses[0].partitions[0].error_code);
         let (records, next) = read_committed(&fetched.responses[0].partitions[0]);
         // A batch comes whole.
         let new = records.into_iter().filter(|(at, _)| self.offset <= *at);
@@ -299,17 +287,14 @@ impl Transactions {
     pub(crate) fn write_record(&mut self) {
         let transactional_id = TransactionalId(self.transactional_id.into());
         let value = self.next.to_string();
-        let mut batch = Builder::new()
-            .producer(self.id.0, self.epoch, 0)
-            .transactional();
+        let mut batch = Builder::new().producer(self.id.0, self.epoch, 0).transactional();
         batch.push(now(), Some(value.as_bytes()), Some(value.as_bytes()), &[]);
         let batch = batch.build().expect("a record").bytes().clone();
         let request =
             produce_request(self.topic, 0, batch).with_transactional_id(Some(transactional_id));
         // This version adds the partition to the transaction (KIP-890).
-        self.leader.call(12, &request, |answer| {
-            answer.responses[0].partition_responses[0].error_code
-        });
+        self.leader
+            .call(12, &request, |answer| answer.responses[0].partition_responses[0].error_code);
     }
 
     fn write_offset(&mut self) {
@@ -325,9 +310,7 @@ impl Transactions {
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch)
             .with_topics(vec![read]);
-        self.group.call(5, &request, |answer| {
-            answer.topics[0].partitions[0].error_code
-        });
+        self.group.call(5, &request, |answer| answer.topics[0].partitions[0].error_code);
     }
 
     /// Aborts the first transaction and each fifth after it, and commits the others.
@@ -338,9 +321,7 @@ impl Transactions {
             .with_producer_id(self.id)
             .with_producer_epoch(self.epoch)
             .with_committed(commits);
-        let ended = self
-            .coordinator
-            .call(5, &request, |answer| answer.error_code);
+        let ended = self.coordinator.call(5, &request, |answer| answer.error_code);
         (self.id, self.epoch) = (ended.producer_id, ended.producer_epoch);
         if commits {
             self.committed.push(self.next.to_string());

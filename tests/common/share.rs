@@ -75,11 +75,7 @@ impl Member {
             if !assignment.topic_partitions.is_empty() {
                 break;
             }
-            assert!(
-                Instant::now() < deadline,
-                "no partitions: {}",
-                answer.error_code
-            );
+            assert!(Instant::now() < deadline, "no partitions: {}", answer.error_code);
         }
         member
     }
@@ -88,10 +84,7 @@ impl Member {
     pub(crate) fn fetch(&mut self, max_wait_ms: i32, answers: &[(i64, i64, i8)]) -> PartitionData {
         let answer = self.fetch_whole(max_wait_ms, answers);
         assert_eq!(answer.error_code, 0);
-        let mut partitions = answer
-            .responses
-            .into_iter()
-            .flat_map(|topic| topic.partitions);
+        let mut partitions = answer.responses.into_iter().flat_map(|topic| topic.partitions);
         partitions.next().unwrap_or_default()
     }
 
@@ -142,10 +135,7 @@ impl Member {
             partition_index: *index,
             acknowledgement_batches: Vec::new(),
         });
-        let topic = v2::FetchTopic {
-            topic_id: self.topic_id,
-            partitions: partitions.collect(),
-        };
+        let topic = v2::FetchTopic { topic_id: self.topic_id, partitions: partitions.collect() };
         let mut request = v2::ShareFetchRequest {
             group_id: Some(group().0),
             member_id: Some(self.id.clone()),
@@ -187,10 +177,7 @@ impl Member {
             partition_index: index,
             acknowledgement_batches: answers.iter().map(batch).collect(),
         };
-        let topic = v2::FetchTopic {
-            topic_id: self.topic_id,
-            partitions: vec![partition],
-        };
+        let topic = v2::FetchTopic { topic_id: self.topic_id, partitions: vec![partition] };
         let request = v2::ShareAcknowledgeRequest {
             group_id: Some(group().0),
             member_id: Some(self.id.clone()),

@@ -66,17 +66,13 @@ impl SmallDisk {
     }
 
     pub(crate) fn with(file_system: FileSystem, size_bytes: u64) -> Option<Self> {
-        Self::create(file_system, size_bytes)
-            .map_err(super::skip)
-            .ok()
+        Self::create(file_system, size_bytes).map_err(super::skip).ok()
     }
 
     fn create(file_system: FileSystem, size_bytes: u64) -> Result<Self, String> {
         if fs::metadata("/proc/self").is_ok_and(|it| it.uid() != 0) {
-            return Err(
-                "power cuts, full disks and hung disks need root, to mount a file system"
-                    .to_owned(),
-            );
+            return Err("power cuts, full disks and hung disks need root, to mount a file system"
+                .to_owned());
         }
         let home = tempfile::tempdir().expect("a directory");
         let (image, path) = (home.path().join(IMAGE), home.path().join("disk"));
@@ -100,12 +96,7 @@ impl SmallDisk {
             .process_group(0)
             .spawn()
             .map_err(|err| format!("sh: {err}"))?;
-        let disk = Self {
-            file_system,
-            path,
-            guard,
-            home,
-        };
+        let disk = Self { file_system, path, guard, home };
         let without_paths = |why: String| why.replace(&*disk.home.path().to_string_lossy(), "");
         disk.mount().map_err(without_paths)?;
         let foreign = File::create(disk.path.join(FOREIGN));
@@ -126,10 +117,8 @@ impl SmallDisk {
     /// XFS first takes back what it has preallocated, as it does before it refuses a write.
     pub(crate) fn usable_bytes(&self) -> u64 {
         if self.file_system == FileSystem::Xfs {
-            run(Command::new("xfs_spaceman")
-                .args(["-c", "prealloc -s"])
-                .arg(&self.path))
-            .expect("it is mounted");
+            run(Command::new("xfs_spaceman").args(["-c", "prealloc -s"]).arg(&self.path))
+                .expect("it is mounted");
         }
         let stat = statvfs(&self.path).expect("it is mounted");
         stat.blocks_available() * stat.fragment_size()
@@ -233,9 +222,7 @@ impl SmallDisk {
             FileSystem::Xfs => ["-t", "xfs", "-o", "loop,nouuid"],
         };
         let image = self.home.path().join(IMAGE);
-        run(Command::new("mount")
-            .args(options)
-            .args([&image, &self.path]))
+        run(Command::new("mount").args(options).args([&image, &self.path]))
     }
 
     /// Does nothing unless the file system is frozen.
@@ -274,10 +261,7 @@ fn run(command: &mut Command) -> Result<(), String> {
     let program = command.get_program().display().to_string();
     match command.stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => Ok(()),
-        Ok(output) => Err(format!(
-            "{program}: {}",
-            String::from_utf8_lossy(&output.stderr).trim()
-        )),
+        Ok(output) => Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim())),
         Err(err) => Err(format!("{program}: {err}")),
     }
 }

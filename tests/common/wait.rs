@@ -18,10 +18,7 @@ pub(crate) fn until(condition: impl FnMut() -> bool) {
 
 #[track_caller]
 pub(crate) fn until_within(timeout: Duration, what: &str, condition: impl FnMut() -> bool) {
-    assert!(
-        becomes_true(timeout, condition),
-        "not true within {timeout:?}: {what}"
-    );
+    assert!(becomes_true(timeout, condition), "not true within {timeout:?}: {what}");
 }
 
 #[track_caller]

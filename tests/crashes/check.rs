@@ -189,9 +189,8 @@ fn check_transactions(journal: &[Transaction], world: &World, faults: &mut BTree
                     faults.insert(Fault::Doubled { value });
                 }
             }
-            let positions = values
-                .iter()
-                .filter_map(|value| sent.iter().position(|it| it == value));
+            let positions =
+                values.iter().filter_map(|value| sent.iter().position(|it| it == value));
             if !positions.is_sorted() {
                 let (transaction, place) = (name.clone(), (*place).clone());
                 faults.insert(Fault::Disordered { transaction, place });
@@ -243,11 +242,7 @@ fn check_chain(
 ) {
     let group = || chain.group.clone();
     let mut written = BTreeSet::new();
-    for (_, reading) in world
-        .partitions
-        .iter()
-        .filter(|((topic, _), _)| *topic == chain.output)
-    {
+    for (_, reading) in world.partitions.iter().filter(|((topic, _), _)| *topic == chain.output) {
         for (_, value) in &reading.records {
             if !input_of(value).is_some_and(|input| written.insert(input)) {
                 let (group, value) = (group(), value.clone());
@@ -272,11 +267,7 @@ fn check_chain(
             && committed < acknowledged
         {
             let group = group();
-            faults.insert(Fault::LostOffset {
-                group,
-                index,
-                acknowledged,
-            });
+            faults.insert(Fault::LostOffset { group, index, acknowledged });
         }
         for (offset, _) in &reading.records {
             let input = (*index, *offset);
@@ -326,10 +317,7 @@ mod tests {
 
     fn reading(records: &[(i64, &str)], end: i64) -> Reading {
         Reading {
-            records: records
-                .iter()
-                .map(|(offset, value)| (*offset, (*value).to_owned()))
-                .collect(),
+            records: records.iter().map(|(offset, value)| (*offset, (*value).to_owned())).collect(),
             last_stable_offset: end,
             high_watermark: end,
         }
@@ -338,10 +326,8 @@ mod tests {
     /// Two producers' transactions and one of a chain which has read the first partition; all as it should be.
     fn right() -> (Vec<Transaction>, Vec<Chain>, World) {
         let mut copied = transaction("c1", Outcome::Committed, &[]);
-        copied.records = vec![
-            (place("out", 0), "c1 0:0".to_owned()),
-            (place("out", 0), "c1 0:1".to_owned()),
-        ];
+        copied.records =
+            vec![(place("out", 0), "c1 0:0".to_owned()), (place("out", 0), "c1 0:1".to_owned())];
         copied.offsets = vec![("g".to_owned(), 0, 2)];
         let journal = vec![
             transaction("a1", Outcome::Committed, &[("in", 0), ("in", 0), ("in", 1)]),
@@ -350,17 +336,11 @@ mod tests {
             transaction("b2", Outcome::Unknown, &[("in", 1)]),
             copied,
         ];
-        let chain = Chain {
-            group: "g".to_owned(),
-            input: "in".to_owned(),
-            output: "out".to_owned(),
-        };
+        let chain =
+            Chain { group: "g".to_owned(), input: "in".to_owned(), output: "out".to_owned() };
         let world = World {
             partitions: BTreeMap::from([
-                (
-                    place("in", 0),
-                    reading(&[(0, "a1 0"), (1, "a1 1"), (7, "b1 0")], 9),
-                ),
+                (place("in", 0), reading(&[(0, "a1 0"), (1, "a1 1"), (7, "b1 0")], 9)),
                 (place("in", 1), reading(&[(0, "a1 2"), (3, "b1 1")], 5)),
                 (place("out", 0), reading(&[(0, "c1 0:0"), (1, "c1 0:1")], 3)),
             ]),
@@ -382,10 +362,7 @@ mod tests {
     }
 
     fn at<'a>(world: &'a mut World, topic: &str, index: i32) -> &'a mut Reading {
-        world
-            .partitions
-            .get_mut(&place(topic, index))
-            .expect("it is there")
+        world.partitions.get_mut(&place(topic, index)).expect("it is there")
     }
 
     #[test]
@@ -395,16 +372,9 @@ mod tests {
 
     #[test]
     fn a_lost_record_is_found_and_a_lost_transaction() {
-        let torn = Fault::Torn {
-            transaction: "a1".to_owned(),
-        };
-        check(
-            |_, world| drop(at(world, "in", 1).records.remove(0)),
-            &[torn],
-        );
-        let lost = Fault::Lost {
-            transaction: "d1".to_owned(),
-        };
+        let torn = Fault::Torn { transaction: "a1".to_owned() };
+        check(|_, world| drop(at(world, "in", 1).records.remove(0)), &[torn]);
+        let lost = Fault::Lost { transaction: "d1".to_owned() };
         let add = |journal: &mut Vec<Transaction>, _: &mut World| {
             journal.push(transaction("d1", Outcome::Committed, &[("in", 1)]));
         };
@@ -413,69 +383,42 @@ mod tests {
 
     #[test]
     fn a_doubled_record_is_found() {
-        let doubled = Fault::Doubled {
-            value: "b1 1".to_owned(),
-        };
+        let doubled = Fault::Doubled { value: "b1 1".to_owned() };
         let twice = (4, "b1 1".to_owned());
-        check(
-            |_, world| at(world, "in", 1).records.push(twice),
-            &[doubled],
-        );
+        check(|_, world| at(world, "in", 1).records.push(twice), &[doubled]);
     }
 
     #[test]
     fn a_torn_transaction_is_found_though_nobody_knows_how_it_ended() {
-        let torn = Fault::Torn {
-            transaction: "b1".to_owned(),
-        };
+        let torn = Fault::Torn { transaction: "b1".to_owned() };
         check(|_, world| drop(at(world, "in", 1).records.pop()), &[torn]);
     }
 
     #[test]
     fn a_visible_aborted_record_is_found() {
-        let visible = Fault::AbortedIsVisible {
-            transaction: "a2".to_owned(),
-        };
+        let visible = Fault::AbortedIsVisible { transaction: "a2".to_owned() };
         let aborted = (4, "a2 1".to_owned());
-        check(
-            |_, world| at(world, "in", 1).records.push(aborted),
-            &[visible],
-        );
+        check(|_, world| at(world, "in", 1).records.push(aborted), &[visible]);
     }
 
     #[test]
     fn records_in_another_order_are_found_and_those_that_nobody_sent() {
         let place = place("in", 0);
-        let disordered = Fault::Disordered {
-            transaction: "a1".to_owned(),
-            place,
-        };
+        let disordered = Fault::Disordered { transaction: "a1".to_owned(), place };
         let swap = |_: &mut Vec<Transaction>, world: &mut World| {
             let records = &mut at(world, "in", 0).records;
-            *records = vec![
-                (0, "a1 1".to_owned()),
-                (1, "a1 0".to_owned()),
-                (7, "b1 0".to_owned()),
-            ];
+            *records = vec![(0, "a1 1".to_owned()), (1, "a1 0".to_owned()), (7, "b1 0".to_owned())];
         };
         check(swap, &[disordered]);
-        let unheard = Fault::Unheard {
-            value: "x 1".to_owned(),
-        };
+        let unheard = Fault::Unheard { value: "x 1".to_owned() };
         let stranger = (4, "x 1".to_owned());
-        check(
-            |_, world| at(world, "in", 1).records.push(stranger),
-            &[unheard],
-        );
+        check(|_, world| at(world, "in", 1).records.push(stranger), &[unheard]);
     }
 
     #[test]
     fn transactions_of_a_client_in_another_order_are_found() {
         let place = place("in", 1);
-        let disordered = Fault::Disordered {
-            transaction: "d/1".to_owned(),
-            place,
-        };
+        let disordered = Fault::Disordered { transaction: "d/1".to_owned(), place };
         let swap = |journal: &mut Vec<Transaction>, world: &mut World| {
             for (offset, name) in [(5, "d/2"), (7, "d/1")] {
                 journal.insert(0, transaction(name, Outcome::Committed, &[("in", 1)]));
@@ -494,36 +437,15 @@ mod tests {
             }
         };
         let group = || "g".to_owned();
-        check(
-            set(8),
-            &[Fault::OffsetAhead {
-                group: group(),
-                input: (0, 7),
-            }],
-        );
-        let lost = Fault::LostOffset {
-            group: group(),
-            index: 0,
-            acknowledged: 2,
-        };
-        check(
-            set(1),
-            &[
-                Fault::OffsetBehind {
-                    group: group(),
-                    input: (0, 1),
-                },
-                lost,
-            ],
-        );
+        check(set(8), &[Fault::OffsetAhead { group: group(), input: (0, 7) }]);
+        let lost = Fault::LostOffset { group: group(), index: 0, acknowledged: 2 };
+        check(set(1), &[Fault::OffsetBehind { group: group(), input: (0, 1) }, lost]);
     }
 
     #[test]
     fn an_output_of_nothing_is_found_and_one_that_is_there_twice() {
-        let wrong = |value: &str| Fault::WrongOutput {
-            group: "g".to_owned(),
-            value: value.to_owned(),
-        };
+        let wrong =
+            |value: &str| Fault::WrongOutput { group: "g".to_owned(), value: value.to_owned() };
         let unread = |journal: &mut Vec<Transaction>, world: &mut World| {
             let value = "c1 0:5".to_owned();
             journal[4].records.push((place("out", 0), value.clone()));
@@ -541,13 +463,8 @@ mod tests {
 
     #[test]
     fn a_last_stable_offset_that_is_stuck_is_found_and_offsets_that_are() {
-        let stuck = Fault::Stuck {
-            place: place("in", 1),
-        };
-        check(
-            |_, world| at(world, "in", 1).last_stable_offset = 3,
-            &[stuck],
-        );
+        let stuck = Fault::Stuck { place: place("in", 1) };
+        check(|_, world| at(world, "in", 1).last_stable_offset = 3, &[stuck]);
         let undecided = |_: &mut Vec<Transaction>, world: &mut World| {
             world.committed.insert(("g".to_owned(), 1), None);
         };

@@ -93,10 +93,7 @@ impl<'a> Producer<'a> {
                 )
                 .with_producer_id(ProducerId(before.0))
                 .with_producer_epoch(before.1);
-            match self
-                .link
-                .ask(&self.coordinator, 4, &request, |answer| answer.error_code)
-            {
+            match self.link.ask(&self.coordinator, 4, &request, |answer| answer.error_code) {
                 Ok(answer) => {
                     self.id = answer.producer_id.0;
                     self.epoch = answer.producer_epoch;
@@ -143,9 +140,7 @@ impl<'a> Producer<'a> {
     }
 
     fn batch(&self, sequence: i32, values: &[String]) -> Bytes {
-        let mut batch = Builder::new()
-            .producer(self.id, self.epoch, sequence)
-            .transactional();
+        let mut batch = Builder::new().producer(self.id, self.epoch, sequence).transactional();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let now = now.expect("a time after 1970").as_millis();
         for value in values {
@@ -165,8 +160,7 @@ impl<'a> Producer<'a> {
                     .with_producer_id(ProducerId(self.id))
                     .with_producer_epoch(self.epoch)
                     .with_group_id(group.clone());
-                self.link
-                    .ask(&self.coordinator, 3, &request, |answer| answer.error_code)?;
+                self.link.ask(&self.coordinator, 3, &request, |answer| answer.error_code)?;
                 3
             }
         };
@@ -185,11 +179,9 @@ impl<'a> Producer<'a> {
             .with_generation_id(member.epoch)
             .with_member_id(text(&member.id))
             .with_topics(vec![topic]);
-        let asked = self
-            .link
-            .ask(&member.coordinator(), version, &request, |answer| {
-                answer.topics[0].partitions[0].error_code
-            });
+        let asked = self.link.ask(&member.coordinator(), version, &request, |answer| {
+            answer.topics[0].partitions[0].error_code
+        });
         asked.map(|_| ())
     }
 
@@ -209,8 +201,7 @@ impl<'a> Producer<'a> {
             2 => {
                 shared.note(at, |noted| noted.outcome = Outcome::Unknown);
                 let (version, request) = self.end_request(true);
-                self.link
-                    .send_and_leave(&self.coordinator, version, &request);
+                self.link.send_and_leave(&self.coordinator, version, &request);
                 self.init(false)?;
                 return Ok(false);
             }
@@ -221,11 +212,8 @@ impl<'a> Producer<'a> {
             shared.note(at, |noted| noted.outcome = Outcome::Unknown);
         }
         let (version, request) = self.end_request(commit);
-        let answer = self
-            .link
-            .ask(&self.coordinator, version, &request, |answer| {
-                answer.error_code
-            })?;
+        let answer =
+            self.link.ask(&self.coordinator, version, &request, |answer| answer.error_code)?;
         if commit {
             shared.note_committed(at);
         }
@@ -329,9 +317,7 @@ impl Member {
                 .with_rebalance_timeout_ms(SESSION_TIMEOUT_MS)
                 .with_member_id(text(&self.id))
                 .with_protocol_type(text("copies"))
-                .with_protocols(vec![
-                    JoinGroupRequestProtocol::default().with_name(text("even")),
-                ]);
+                .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(text("even"))]);
             let answer = link.call(&self.coordinator(), 5, &request)?;
             match ErrorCode::try_from_code(answer.error_code) {
                 None => break answer,
@@ -364,9 +350,7 @@ impl Member {
         let answer = link.ask(&self.coordinator(), 3, &request, |answer| answer.error_code)?;
         let assigned = String::from_utf8(answer.assignment.to_vec()).expect("text");
         let indexes = assigned.split(',').filter(|index| !index.is_empty());
-        self.assigned = indexes
-            .map(|index| index.parse().expect("an index"))
-            .collect();
+        self.assigned = indexes.map(|index| index.parse().expect("an index")).collect();
         Ok(())
     }
 
@@ -520,10 +504,8 @@ impl Copier<'_> {
                 continue;
             };
             // A batch is fetched whole, wherever in it one begins.
-            let mut records: Vec<(i64, String)> = records
-                .into_iter()
-                .filter(|(offset, _)| position <= *offset)
-                .collect();
+            let mut records: Vec<(i64, String)> =
+                records.into_iter().filter(|(offset, _)| position <= *offset).collect();
             let taken = 1 + random.below(8);
             let next_offset = match records.get(taken) {
                 Some((offset, _)) => *offset,

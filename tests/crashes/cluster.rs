@@ -161,11 +161,7 @@ fn nothing_is_lost_when_nodes_and_the_network_fail() {
 #[test]
 fn nothing_is_lost_when_disks_are_full_or_hang() {
     let mut faults = Vec::from_iter(FAULTS.into_iter().filter(Fault::needs_own_disk));
-    faults.extend([
-        Fault::Kill(Victim::Leader),
-        Fault::Isolate(Victim::Leader),
-        Fault::KillAll,
-    ]);
+    faults.extend([Fault::Kill(Victim::Leader), Fault::Isolate(Victim::Leader), Fault::KillAll]);
     check(Nodes::new(Network::Proxy(Proxy::new())), &faults);
 }
 
@@ -175,12 +171,8 @@ fn nothing_is_lost_when_all_nodes_lose_power_and_every_write_is_synced() {
     use {Fault::PowerCutAll, Victim::Leader};
     let mut nodes = Nodes::new(Network::Proxy(Proxy::new()));
     nodes.settings = &["log.flush.interval.messages=1"];
-    let others = [
-        Fault::Kill(Leader),
-        Fault::Isolate(Leader),
-        Fault::Fill(Leader),
-        Fault::Hang(Leader),
-    ];
+    let others =
+        [Fault::Kill(Leader), Fault::Isolate(Leader), Fault::Fill(Leader), Fault::Hang(Leader)];
     check(nodes, &[others, [PowerCutAll; 4]].concat());
 }
 
@@ -198,12 +190,8 @@ fn a_lost_heartbeat_is_repeated_on_a_new_connection() {
     kernel::with_network(name, |kernel| {
         let mut nodes = Nodes::new(Network::Kernel(kernel));
         // The session must end before the heartbeat times out. An election would end the wait too.
-        let settings = [
-            &SETTINGS[..],
-            FENCING,
-            &["controller.quorum.fetch.timeout.ms=3600000"],
-        ]
-        .concat();
+        let settings =
+            [&SETTINGS[..], FENCING, &["controller.quorum.fetch.timeout.ms=3600000"]].concat();
         for id in IDS {
             nodes.start(id, &settings);
         }
@@ -237,9 +225,7 @@ fn check(mut nodes: Nodes, faults: &[Fault]) {
     let shared = Shared::new(nodes.addresses(), ANSWER_MAX);
     // Nothing has happened yet, so that everything is answered.
     let calm = Shared::new(nodes.addresses(), PATIENCE);
-    wait("three brokers serve", || {
-        broker_count(&calm, 1) == Some(IDS.len())
-    });
+    wait("three brokers serve", || broker_count(&calm, 1) == Some(IDS.len()));
     let mut client = calm.try_client(1).expect("it serves");
     let workload = Workload::prepare(&mut client);
     workload::create(&mut client, plain::TOPIC, plain::PARTITIONS);
@@ -248,11 +234,8 @@ fn check(mut nodes: Nodes, faults: &[Fault]) {
     let mut places = workload.places();
     places.extend((0..plain::PARTITIONS).map(|index| (plain::TOPIC.to_owned(), index)));
     // Compaction changes the others.
-    let kept: Vec<Place> = places
-        .iter()
-        .filter(|place| !place.0.starts_with("__"))
-        .cloned()
-        .collect();
+    let kept: Vec<Place> =
+        places.iter().filter(|place| !place.0.starts_with("__")).cloned().collect();
 
     let shown = thread::scope(|scope| {
         // Whatever happens here, nobody is waited for who waits for a broker.
@@ -360,10 +343,7 @@ impl Cluster<'_> {
                 IDS[self.random.below(IDS.len())]
             }
         };
-        eprintln!(
-            "{fault:?}: node {victim}, after {:?}",
-            self.started.elapsed()
-        );
+        eprintln!("{fault:?}: node {victim}, after {:?}", self.started.elapsed());
         let others = IDS.into_iter().filter(|id| *id != victim);
         let next = 1 + victim % 3;
         let network = &self.nodes.network;
@@ -378,12 +358,12 @@ impl Cluster<'_> {
                 network.set(victim, other, Way::Cut);
                 network.set(other, victim, Way::Cut);
             }),
-            Fault::Mute(_) => others
-                .chain([CLIENTS])
-                .for_each(|to| network.set(victim, to, Way::Cut)),
-            Fault::Deafen(_) => others
-                .chain([CLIENTS])
-                .for_each(|from| network.set(from, victim, Way::Cut)),
+            Fault::Mute(_) => {
+                others.chain([CLIENTS]).for_each(|to| network.set(victim, to, Way::Cut))
+            }
+            Fault::Deafen(_) => {
+                others.chain([CLIENTS]).for_each(|from| network.set(from, victim, Way::Cut))
+            }
             Fault::Part(_) => {
                 network.set(victim, next, Way::Cut);
                 network.set(next, victim, Way::Cut);
@@ -411,8 +391,7 @@ impl Cluster<'_> {
             self.nodes.kill(*id);
         }
         if fault == Fault::PowerCutAll {
-            IDS.into_iter()
-                .for_each(|id| self.nodes.lose_page_cache(id));
+            IDS.into_iter().for_each(|id| self.nodes.lose_page_cache(id));
         }
         if !is_whole {
             self.pause();
@@ -464,11 +443,7 @@ impl Cluster<'_> {
             self.nodes.start(id, &SETTINGS);
         }
         self.until_clients_go_on();
-        eprintln!(
-            "  {:?} until clients went on, {:?} in all",
-            went_on,
-            started.elapsed()
-        );
+        eprintln!("  {:?} until clients went on, {:?} in all", went_on, started.elapsed());
     }
 
     /// Time must pass: the length of a fault is a random input of the test.
@@ -532,9 +507,7 @@ fn is_in_sync(partition: &MetadataResponsePartition) -> bool {
 }
 
 fn until_all_replicas_are_in_sync(shared: &Shared) {
-    wait("all replicas are in sync", || {
-        are_all(shared, &[], is_in_sync) == Some(true)
-    });
+    wait("all replicas are in sync", || are_all(shared, &[], is_in_sync) == Some(true));
 }
 
 /// Whether it is so for all partitions, as each node but these knows them; nothing if one of them does not answer.

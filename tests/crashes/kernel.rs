@@ -88,10 +88,7 @@ impl Kernel {
         self.create_namespace(node);
         self.lay_cable(node);
         let own = [24092, 24093].map(|port| SocketAddr::from((host(node), port)));
-        Addresses {
-            own,
-            advertised: own,
-        }
+        Addresses { own, advertised: own }
     }
 
     /// Takes a node's machine away. No connection is closed. The router says "no route to host", about once a second.
@@ -125,15 +122,9 @@ impl Kernel {
     /// Cuts the connections that one party has made to another so far, as a firewall that has forgotten them. Works once.
     pub(crate) fn cut_old_connections(&self, from: i32, to: i32) {
         // The ports of the old connections are 32768 and above.
-        self.run(
-            from,
-            "echo 24100 24999 > /proc/sys/net/ipv4/ip_local_port_range",
-        );
+        self.run(from, "echo 24100 24999 > /proc/sys/net/ipv4/ip_local_port_range");
         let filter = filter(from, to);
-        self.run(
-            ROUTER,
-            &format!("{filter} match ip sport 32768 0x8000 flowid {LOST}"),
-        );
+        self.run(ROUTER, &format!("{filter} match ip sport 32768 0x8000 flowid {LOST}"));
     }
 
     pub(crate) fn heal(&self) {

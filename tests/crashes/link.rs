@@ -81,9 +81,7 @@ impl Shared {
         let open = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(Into::into);
         let request = ListTransactionsRequest::default().with_state_filters(open.into());
         self.addresses.keys().all(|id| {
-            let answer = self
-                .try_client(*id)
-                .and_then(|mut it| it.try_call(0, &request).ok());
+            let answer = self.try_client(*id).and_then(|mut it| it.try_call(0, &request).ok());
             answer.is_some_and(|it| it.error_code == 0 && it.transaction_states.is_empty())
         })
     }
@@ -105,9 +103,7 @@ impl Shared {
     /// Returns when so many more requests were answered, or when a client has failed.
     pub(crate) fn wait_for_answers(&self, count: u64) {
         let until = self.request_count() + count;
-        wait("requests are answered", || {
-            until <= self.request_count() || self.is_stopped()
-        });
+        wait("requests are answered", || until <= self.request_count() || self.is_stopped());
     }
 
     /// How many transactions each kind of client has committed: `producer` stands for `producer-0` and all others.
@@ -150,10 +146,7 @@ impl Shared {
             name.unwrap_or_default().clone_into(&mut kind);
         });
         let counts = self.commit_counts.lock();
-        *counts
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(kind)
-            .or_default() += 1;
+        *counts.unwrap_or_else(PoisonError::into_inner).entry(kind).or_default() += 1;
     }
 }
 

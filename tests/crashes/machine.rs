@@ -30,11 +30,7 @@ impl Machine {
     /// One with a right clock and a disk that works. `state` is the file by which it is changed.
     pub(crate) fn new(library: &Path, state: PathBuf) -> Self {
         let file = File::create(&state).expect("a file");
-        let machine = Self {
-            library: library.to_owned(),
-            state,
-            file,
-        };
+        let machine = Self { library: library.to_owned(), state, file };
         machine.set_clock(0);
         machine.break_disk(false);
         machine

@@ -73,10 +73,7 @@ impl Run {
         let kills = number_of("KILLS")
             .map(|kills| usize::try_from(kills).expect("a count"))
             .unwrap_or(kills);
-        let run = Self {
-            kills,
-            seed: number_of("SEED").unwrap_or(1),
-        };
+        let run = Self { kills, seed: number_of("SEED").unwrap_or(1) };
         eprintln!("{run}");
         run
     }
@@ -90,11 +87,7 @@ impl fmt::Display for Run {
 
 fn number_of(name: &str) -> Option<u64> {
     let value = env::var(name).ok()?;
-    Some(
-        value
-            .parse()
-            .unwrap_or_else(|err| panic!("{name}={value}: {err}")),
-    )
+    Some(value.parse().unwrap_or_else(|err| panic!("{name}={value}: {err}")))
 }
 
 #[track_caller]

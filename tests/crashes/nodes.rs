@@ -35,10 +35,8 @@ const FULL: &str = "the disk is full: producers are refused";
 const HANGS: &str = "the log directory hangs";
 
 /// Time-outs are short, so that the test can wait for the end of many.
-pub(crate) const FENCING: &[&str] = &[
-    "broker.session.timeout.ms=2000",
-    "broker.heartbeat.interval.ms=300",
-];
+pub(crate) const FENCING: &[&str] =
+    &["broker.session.timeout.ms=2000", "broker.heartbeat.interval.ms=300"];
 
 const SETTINGS: &[&str] = &[
     "replica.lag.time.max.ms=2000",
@@ -81,9 +79,7 @@ impl Nodes {
 
     /// Gives each node a file system of its own, before its first start. Returns whether the machine allows that.
     pub(crate) fn mount_disks(&mut self) -> bool {
-        let disks = IDS
-            .into_iter()
-            .map(|id| Some((id, SmallDisk::new(DISK_BYTES)?)));
+        let disks = IDS.into_iter().map(|id| Some((id, SmallDisk::new(DISK_BYTES)?)));
         self.disks = disks.collect::<Option<_>>().unwrap_or_default();
         for (id, disk) in &self.disks {
             let data = disk.path().join("data");
@@ -104,9 +100,7 @@ impl Nodes {
         self.until_ballast(id);
         let before = self.times_full(id);
         self.disk(id).fill();
-        wait("the node finds its disk full", || {
-            before < self.times_full(id)
-        });
+        wait("the node finds its disk full", || before < self.times_full(id));
     }
 
     /// Kills a node, and starts it on a full disk. Returns when it serves.
@@ -116,9 +110,7 @@ impl Nodes {
         let before = self.times_full(id);
         self.disk(id).fill();
         self.start(id, settings);
-        wait("the node finds its disk full", || {
-            before < self.times_full(id)
-        });
+        wait("the node finds its disk full", || before < self.times_full(id));
     }
 
     /// The disk of a node that was killed loses what was not synced.
@@ -129,9 +121,7 @@ impl Nodes {
 
     fn until_ballast(&self, id: i32) {
         let path = self.dir_of(id).join("data/.sordini_ballast");
-        wait("the node has ballast", || {
-            path.metadata().is_ok_and(|it| 4 << 20 <= it.len())
-        });
+        wait("the node has ballast", || path.metadata().is_ok_and(|it| 4 << 20 <= it.len()));
     }
 
     fn times_full(&self, id: i32) -> usize {
@@ -163,9 +153,8 @@ impl Nodes {
 
     pub(crate) fn start(&mut self, id: i32, settings: &[&str]) {
         let voters = self.addresses.iter();
-        let voters: Vec<String> = voters
-            .map(|(id, it)| format!("{id}@{}", it.advertised[1]))
-            .collect();
+        let voters: Vec<String> =
+            voters.map(|(id, it)| format!("{id}@{}", it.advertised[1])).collect();
         let listeners = |[clients, controllers]: [SocketAddr; 2]| {
             format!("PLAINTEXT://{clients},CONTROLLER://{controllers}")
         };
@@ -201,9 +190,7 @@ impl Nodes {
     pub(crate) fn terminate(&mut self, id: i32) {
         let mut process = self.processes.remove(&id).expect("it was started");
         send(&process, Signal::SIGTERM);
-        wait("it ends", || {
-            process.try_wait().expect("its state").is_some()
-        });
+        wait("it ends", || process.try_wait().expect("its state").is_some());
         let ended = process.wait().expect("its end");
         assert!(ended.success(), "node {id}: {ended}");
     }
@@ -214,16 +201,11 @@ impl Nodes {
         const DIRECTORY: i32 = 4;
         self.machines[&id].break_disk(true);
         let mut process = self.processes.remove(&id).expect("it was started");
-        wait("it ends", || {
-            process.try_wait().expect("its state").is_some()
-        });
+        wait("it ends", || process.try_wait().expect("its state").is_some());
         let ended = process.wait().expect("its end");
         assert_eq!(ended.code(), Some(DIRECTORY), "node {id}");
         // What it says of its disk is no fault.
-        let (log, broken) = (
-            self.dir_of(id).join("log"),
-            self.dir_of(id).join("log.broken"),
-        );
+        let (log, broken) = (self.dir_of(id).join("log"), self.dir_of(id).join("log.broken"));
         fs::rename(log, broken).expect("there is a log");
     }
 
@@ -248,15 +230,11 @@ impl Nodes {
     pub(crate) fn log_of(&self, id: i32, (topic, index): &Place) -> Vec<u8> {
         let partition = format!("{topic}-{index}");
         let dir = self.dir_of(id).join("data").join(partition);
-        let files = fs::read_dir(&dir)
-            .expect("a log")
-            .map(|file| file.expect("a file").path());
+        let files = fs::read_dir(&dir).expect("a log").map(|file| file.expect("a file").path());
         let is_segment = |path: &PathBuf| path.extension().is_some_and(|it| it == "log");
         let mut segments: Vec<PathBuf> = files.filter(is_segment).collect();
         segments.sort();
-        let segments = segments
-            .iter()
-            .map(|path| fs::read(path).expect("a segment"));
+        let segments = segments.iter().map(|path| fs::read(path).expect("a segment"));
         segments.flatten().collect()
     }
 
@@ -288,11 +266,8 @@ impl Drop for Nodes {
         if thread::panicking() {
             for (id, disk) in &self.disks {
                 let copy = self.dir_of(*id).join("data.copy");
-                let _ = Command::new("cp")
-                    .arg("-r")
-                    .arg(disk.path().join("data"))
-                    .arg(copy)
-                    .status();
+                let _ =
+                    Command::new("cp").arg("-r").arg(disk.path().join("data")).arg(copy).status();
             }
             self.dir.disable_cleanup(true);
             eprintln!("logs and data: {}", self.dir.path().display());

@@ -29,10 +29,7 @@ fn exactly_once_whenever_it_is_killed() {
     let run = Run::new(KILLS);
     let mut random = Random::new(run.seed);
     let dir = tempfile::tempdir().expect("a directory");
-    let broker = Broker {
-        dir: dir.path(),
-        address: free_address([127, 0, 0, 1]),
-    };
+    let broker = Broker { dir: dir.path(), address: free_address([127, 0, 0, 1]) };
     let mut process = broker.start();
     let workload = Workload::prepare(&mut broker.client());
     let addresses = BTreeMap::from([(1, broker.address)]);

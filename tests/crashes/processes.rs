@@ -27,11 +27,7 @@ pub(crate) fn run_in<'a>(
         command.args(["--override", setting]);
     }
     let errors = log.try_clone().expect("a file");
-    let child = command
-        .stdin(Stdio::null())
-        .stdout(log)
-        .stderr(errors)
-        .spawn();
+    let child = command.stdin(Stdio::null()).stdout(log).stderr(errors).spawn();
     child.expect("the program runs")
 }
 

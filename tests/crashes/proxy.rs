@@ -58,10 +58,8 @@ pub(crate) struct Proxy {
 impl Proxy {
     pub(crate) fn new() -> Self {
         static COUNT: AtomicU8 = AtomicU8::new(0);
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build();
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         Self {
             number: COUNT.fetch_add(1, Relaxed),
             runtime: runtime.expect("a runtime"),
@@ -112,8 +110,7 @@ impl Proxy {
 
     /// All connections of a node end. What was on its way is lost.
     pub(crate) fn reset(&self, node: i32) {
-        self.ways
-            .send_modify(|ways| *ways.resets.entry(node).or_default() += 1);
+        self.ways.send_modify(|ways| *ways.resets.entry(node).or_default() += 1);
     }
 
     pub(crate) fn heal(&self) {

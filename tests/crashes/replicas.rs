@@ -28,11 +28,7 @@ pub(crate) struct Shown {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fault {
     /// From this offset on the logs of these two nodes are not equal.
-    Different {
-        place: Place,
-        nodes: (i32, i32),
-        offset: i64,
-    },
+    Different { place: Place, nodes: (i32, i32), offset: i64 },
     /// A consumer has read a batch that is not there any more, or another one.
     Vanished { place: Place, offset: i64 },
 }
@@ -57,18 +53,10 @@ pub(crate) fn faults(
             }
         }
     }
-    for Shown {
-        place,
-        offset,
-        checksum,
-    } in shown
-    {
+    for Shown { place, offset, checksum } in shown {
         let (_, logs) = &logs[place];
         if !logs.values().all(|log| log.get(offset) == Some(checksum)) {
-            faults.insert(Fault::Vanished {
-                place: place.clone(),
-                offset: *offset,
-            });
+            faults.insert(Fault::Vanished { place: place.clone(), offset: *offset });
         }
     }
     faults
@@ -83,11 +71,7 @@ fn first_difference<'a>(
             (None, None) => return None,
             (one, other) if one == other => (),
             (one, other) => {
-                return one
-                    .into_iter()
-                    .chain(other)
-                    .map(|(offset, _)| *offset)
-                    .min();
+                return one.into_iter().chain(other).map(|(offset, _)| *offset).min();
             }
         }
     }
@@ -100,9 +84,7 @@ pub(crate) fn log(bytes: Vec<u8>) -> Log {
         false => Batch::whole(Bytes::from(bytes)).expect("batches"),
     };
     let batches = batches.iter();
-    batches
-        .map(|batch| (batch.header().base_offset, checksum(batch.bytes())))
-        .collect()
+    batches.map(|batch| (batch.header().base_offset, checksum(batch.bytes()))).collect()
 }
 
 pub(crate) fn checksum(bytes: &[u8]) -> u64 {
@@ -130,10 +112,8 @@ mod tests {
     /// and expects exactly these faults.
     #[track_caller]
     fn check(spoil: impl FnOnce(&mut Vec<Vec<u8>>), expected: &[Fault]) {
-        let right: Vec<Vec<u8>> = (0..)
-            .zip(["a", "b", "c"])
-            .map(|(at, it)| batch(at, it))
-            .collect();
+        let right: Vec<Vec<u8>> =
+            (0..).zip(["a", "b", "c"]).map(|(at, it)| batch(at, it)).collect();
         let mut spoilt = right.clone();
         spoil(&mut spoilt);
         let right = log(right.concat());
@@ -151,18 +131,8 @@ mod tests {
 
     fn wrong_at(offset: i64) -> [Fault; 2] {
         let (place, nodes) = (place(), (1, 2));
-        let vanished = Fault::Vanished {
-            place: place.clone(),
-            offset,
-        };
-        [
-            vanished,
-            Fault::Different {
-                place,
-                nodes,
-                offset,
-            },
-        ]
+        let vanished = Fault::Vanished { place: place.clone(), offset };
+        [vanished, Fault::Different { place, nodes, offset }]
     }
 
     #[test]

@@ -43,10 +43,7 @@ impl Workload {
         let request = MetadataRequest::default().with_topics(None);
         let mut topics = client.call(12, &request).topics.into_iter();
         let input = topics.find(|topic| topic.name == Some(topic_name(INPUT)));
-        Self {
-            chains,
-            input_id: input.expect("the topic").topic_id,
-        }
+        Self { chains, input_id: input.expect("the topic").topic_id }
     }
 
     /// Clients that go on until they are stopped.
@@ -71,14 +68,8 @@ impl Workload {
         {
             for number in 0..2 {
                 let seed = seed();
-                let copier = Copier {
-                    shared,
-                    chain,
-                    protocol,
-                    generation,
-                    input_id: self.input_id,
-                    number,
-                };
+                let copier =
+                    Copier { shared, chain, protocol, generation, input_id: self.input_id, number };
                 scope.spawn(move || {
                     let _stop = StopAtEnd(shared);
                     copier.run(seed);
@@ -106,14 +97,9 @@ impl Workload {
 
     /// The partitions that clients write to, and those in which coordinators keep what they know.
     pub(crate) fn places(&self) -> Vec<Place> {
-        let outputs = self
-            .chains
-            .iter()
-            .map(|chain| (&*chain.output, OUTPUT_PARTITIONS));
+        let outputs = self.chains.iter().map(|chain| (&*chain.output, OUTPUT_PARTITIONS));
         let coordinators = ["__consumer_offsets", "__transaction_state"].map(|topic| (topic, 2));
-        let topics = outputs
-            .chain([(INPUT, INPUT_PARTITIONS)])
-            .chain(coordinators);
+        let topics = outputs.chain([(INPUT, INPUT_PARTITIONS)]).chain(coordinators);
         topics
             .flat_map(|(topic, count)| (0..count).map(|index| (topic.to_owned(), index)))
             .collect()

@@ -12,11 +12,8 @@ fn a_batch_is_compacted_without_holding_its_records() {
     let _turn = TURN.lock();
     let broker = Broker::with(&["log.cleaner.backoff.ms=10"]);
     let mut client = broker.client();
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("min.cleanable.dirty.ratio", "0"),
-        ("segment.ms", "1"),
-    ];
+    let configs =
+        [("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0"), ("segment.ms", "1")];
     client.create_topic_with("t", 1, &configs);
     let before = broker.peak_bytes();
     let (zeros, small) = (vec![0; 100 * MIB], &b"small"[..]);

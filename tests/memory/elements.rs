@@ -49,10 +49,7 @@ fn a_request_at_the_limit_is_served_within_a_gibibyte() {
     check(12, &FetchRequest::default().with_topics(vec![topic]));
 
     let groups = (0..ELEMENTS_MAX / 100 * 95).map(|at| GroupId(at.to_string().into()));
-    check(
-        6,
-        &DescribeGroupsRequest::default().with_groups(groups.collect()),
-    );
+    check(6, &DescribeGroupsRequest::default().with_groups(groups.collect()));
 }
 
 pub(super) fn produce(partitions: usize) -> ProduceRequest {
@@ -60,9 +57,7 @@ pub(super) fn produce(partitions: usize) -> ProduceRequest {
     let topic = TopicProduceData::default()
         .with_name(topic_name("t"))
         .with_partition_data((0..).take(partitions).map(partition).collect());
-    ProduceRequest::default()
-        .with_acks(1)
-        .with_topic_data(vec![topic])
+    ProduceRequest::default().with_acks(1).with_topic_data(vec![topic])
 }
 
 #[track_caller]

@@ -73,11 +73,7 @@ impl Broker {
             let (_, address) = line.split_once("listener=\"PLAINTEXT\" address=")?;
             address.parse().ok()
         });
-        Broker {
-            process,
-            address: address.expect("it serves"),
-            dir: Some(dir),
-        }
+        Broker { process, address: address.expect("it serves"), dir: Some(dir) }
     }
 
     pub(super) fn client(&self) -> Client {

@@ -72,23 +72,15 @@ fn the_waiting_calls_of_a_multiplexer_are_charged_beyond_the_first_few() {
         let topic = WritableTxnMarkerTopic::default()
             .with_name(topic_name("t"))
             .with_partition_indexes(vec![0]);
-        let marker = WritableTxnMarker::default()
-            .with_producer_id(id.into())
-            .with_topics(vec![topic]);
-        multiplexer.send(
-            1,
-            &WriteTxnMarkersRequest::default().with_markers(vec![marker]),
-        );
+        let marker =
+            WritableTxnMarker::default().with_producer_id(id.into()).with_topics(vec![topic]);
+        multiplexer.send(1, &WriteTxnMarkersRequest::default().with_markers(vec![marker]));
     }
     // The follower does not fetch, so each marker waits.
     until(|| broker.metric(WAITING) == 1.0);
     let end_offset = || broker.metric("kafka_log_log_logendoffset{topic=\"t\"");
     until(|| 65.0 <= end_offset());
-    assert_eq!(
-        end_offset(),
-        65.0,
-        "64 are free, and the budget admits one more"
-    );
+    assert_eq!(end_offset(), 65.0, "64 are free, and the budget admits one more");
 }
 
 #[test]
@@ -97,10 +89,7 @@ fn slow_senders_delay_neither_small_requests_nor_followers() {
     let (broker, mut controller, epoch) = with_follower();
     // It would take minutes to evict them one after the other.
     let sizes = [90_000_000, 1_000_000].repeat(50);
-    let _slow: Vec<_> = sizes
-        .into_iter()
-        .map(|size| stall(&broker, size, 40_000))
-        .collect();
+    let _slow: Vec<_> = sizes.into_iter().map(|size| stall(&broker, size, 40_000)).collect();
     until(|| 90.0 <= broker.metric(WAITING));
 
     let mut producer = broker.client();
@@ -108,18 +97,9 @@ fn slow_senders_delay_neither_small_requests_nor_followers() {
     replicate(&broker, 1);
     let response = producer.receive::<ProduceRequest>(9);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0);
-    assert_eq!(
-        heartbeat(&mut controller, 2, epoch, 1000, |it| it).error_code,
-        0
-    );
-    assert_eq!(
-        producer.call(0, &ApiVersionsRequest::default()).error_code,
-        0
-    );
-    assert!(
-        50.0 < broker.metric(WAITING),
-        "the slow senders are still there"
-    );
+    assert_eq!(heartbeat(&mut controller, 2, epoch, 1000, |it| it).error_code, 0);
+    assert_eq!(producer.call(0, &ApiVersionsRequest::default()).error_code, 0);
+    assert!(50.0 < broker.metric(WAITING), "the slow senders are still there");
 }
 
 #[test]
@@ -260,16 +240,10 @@ fn a_client_that_has_not_authenticated_gets_no_memory() {
     let _turn = TURN.lock();
     let broker = TestBroker::start_with(&[
         BUDGET,
-        (
-            "listeners",
-            "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
-        ),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
     ]);
-    let address = broker
-        .running
-        .as_ref()
-        .and_then(|it| it.address("SASL_PLAINTEXT"));
+    let address = broker.running.as_ref().and_then(|it| it.address("SASL_PLAINTEXT"));
     let mut stranger = Client::connect(address.expect("it is bound"));
     let begun = [&400_000u32.to_be_bytes()[..], &[0; 100_000]].concat();
     let _ = stranger.send_raw(&begun);

@@ -100,11 +100,7 @@ impl Bucket {
     /// Returns when the bucket has got more records.
     pub(crate) fn until_grown(&self) {
         let count = self.records().len();
-        eventually(|| {
-            (count < self.records().len())
-                .then_some(())
-                .ok_or("no segment is copied")
-        });
+        eventually(|| (count < self.records().len()).then_some(()).ok_or("no segment is copied"));
     }
 
     pub(crate) fn run_tools(&self, cluster: &Cluster) {
@@ -128,10 +124,7 @@ impl Bucket {
             let output = tool.arg(&config).output().expect("it runs");
             let said =
                 String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-            assert!(
-                matches!(output.status.code(), Some(0 | 3)),
-                "{command}: {said}"
-            );
+            assert!(matches!(output.status.code(), Some(0 | 3)), "{command}: {said}");
 
             let (restorable, readable) = (self.records(), readable());
             let mut lost = &before.1 - &readable;
@@ -139,17 +132,12 @@ impl Bucket {
                 true => lost.extend(&before.0 - &readable),
                 false => lost.extend(&(&before.0 - &restorable) - &readable),
             }
-            assert!(
-                lost.is_empty(),
-                "after {command}, these are lost: {lost:?}\n{said}"
-            );
+            assert!(lost.is_empty(), "after {command}, these are lost: {lost:?}\n{said}");
             before = (restorable, readable);
         }
         eventually(|| {
             let acknowledged = self.acknowledged.lock().unwrap().len();
-            (0 < acknowledged)
-                .then_some(())
-                .ok_or("the producer does not go on")
+            (0 < acknowledged).then_some(()).ok_or("the producer does not go on")
         });
         self.until_grown();
         let acknowledged = self.acknowledged.lock().unwrap().clone();
@@ -162,13 +150,8 @@ impl Bucket {
 
     /// The records of the segments that have a manifest.
     fn records(&self) -> Records {
-        let entries = |dir: &Path| {
-            fs::read_dir(dir)
-                .into_iter()
-                .flatten()
-                .flatten()
-                .map(|it| it.path())
-        };
+        let entries =
+            |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten().map(|it| it.path());
         let objects = entries(self.dir.path()).flat_map(|topic| entries(&topic.join("0")));
         let manifests = objects.filter(|it| it.extension().is_some_and(|it| it == "rsm-manifest"));
         let logs = manifests.filter_map(|it| fs::read(it.with_extension("log")).ok());
@@ -192,9 +175,7 @@ fn produce_until_error(
     acknowledged: &Mutex<Records>,
     next: &mut impl FnMut() -> Option<u32>,
 ) -> Option<()> {
-    let (name, is_done) = (TransactionalId(TOPIC.into()), |code| {
-        (code == 0).then_some(())
-    });
+    let (name, is_done) = (TransactionalId(TOPIC.into()), |code| (code == 0).then_some(()));
     let mut coordinator = Wanted::Transactions(TOPIC).connect(bootstrap)?;
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(name.clone()))
@@ -206,28 +187,18 @@ fn produce_until_error(
     loop {
         let value = next()?;
         let mut batch = Builder::new().producer(id.0, epoch, 0).transactional();
-        batch.push(
-            network::clock::now(),
-            None,
-            Some(value.to_string().as_bytes()),
-            &[],
-        );
+        batch.push(network::clock::now(), None, Some(value.to_string().as_bytes()), &[]);
         let request = produce_request(TOPIC, 0, batch.build()?.bytes().clone())
             .with_transactional_id(Some(name.clone()));
         let mut response = leader.try_call(12, &request.with_timeout_ms(1000)).ok()?;
         let written = response.responses.remove(0).partition_responses.remove(0);
         is_done(written.error_code)?;
-        acknowledged
-            .lock()
-            .unwrap()
-            .insert((written.base_offset, value.to_string()));
+        acknowledged.lock().unwrap().insert((written.base_offset, value.to_string()));
         let request = EndTxnRequest::default()
             .with_transactional_id(name.clone())
             .with_producer_id(id)
             .with_producer_epoch(epoch);
-        let ended = coordinator
-            .try_call(5, &request.with_committed(value % 3 != 0))
-            .ok()?;
+        let ended = coordinator.try_call(5, &request.with_committed(value % 3 != 0)).ok()?;
         is_done(ended.error_code)?;
         (id, epoch) = (ended.producer_id, ended.producer_epoch);
     }
@@ -235,19 +206,13 @@ fn produce_until_error(
 
 /// All that a consumer gets, if it passes over the offsets that no segment has.
 fn read(bootstrap: &Bootstrap) -> Result<Records, String> {
-    let mut leader = Wanted::Leader(TOPIC, 0)
-        .connect(bootstrap)
-        .ok_or("the tiered topic has no leader")?;
+    let mut leader =
+        Wanted::Leader(TOPIC, 0).connect(bootstrap).ok_or("the tiered topic has no leader")?;
     let (mut records, mut offset, mut end) = (Records::new(), 0, None);
     let mut fetch = |offset| {
         let response = leader.try_call(12, &fetch_request(TOPIC, 0, offset).with_max_wait_ms(500));
         Ok::<_, String>(
-            response
-                .map_err(|err| err.to_string())?
-                .responses
-                .remove(0)
-                .partitions
-                .remove(0),
+            response.map_err(|err| err.to_string())?.responses.remove(0).partitions.remove(0),
         )
     };
     while end.is_none_or(|end| offset < end) {
@@ -256,9 +221,7 @@ fn read(bootstrap: &Bootstrap) -> Result<Records, String> {
             None => end = end.or(Some(data.high_watermark)),
             Some(ErrorCode::OffsetOutOfRange) if offset < 100_000 => offset += 1,
             Some(code) => {
-                return Err(format!(
-                    "the tiered topic gives {code:?} at offset {offset}"
-                ));
+                return Err(format!("the tiered topic gives {code:?} at offset {offset}"));
             }
         }
         let bytes = data.records.unwrap_or_default();

@@ -25,9 +25,7 @@ pub(crate) enum Disk {
 }
 
 /// [`Broken`] is left out, because only the third node gets it.
-const DISKS: [Disk; 8] = [
-    Stopped, Killed, LostPower, Remounted, Empty, Backup, Snapshot, Never,
-];
+const DISKS: [Disk; 8] = [Stopped, Killed, LostPower, Remounted, Empty, Backup, Snapshot, Never];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Case {
@@ -39,17 +37,11 @@ pub(crate) struct Case {
 
 impl Case {
     pub(crate) fn of(disks: &[Disk]) -> Self {
-        Self {
-            disks: disks.to_vec(),
-            behind: None,
-        }
+        Self { disks: disks.to_vec(), behind: None }
     }
 
     pub(crate) fn with_behind(self, id: i32) -> Self {
-        Self {
-            behind: Some(id),
-            ..self
-        }
+        Self { behind: Some(id), ..self }
     }
 
     /// Every case in which a disk with data returns, but only one of those that differ in the nodes' ids alone.
@@ -60,9 +52,8 @@ impl Case {
             for two in DISKS {
                 all.extend((one <= two).then(|| Self::of(&[one, two])));
                 // One node alone can do nothing, so the order matters only if all three return.
-                let thirds = DISKS
-                    .into_iter()
-                    .filter(|it| *it == Never || one != Never && two != Never);
+                let thirds =
+                    DISKS.into_iter().filter(|it| *it == Never || one != Never && two != Never);
                 for three in thirds.chain((one.max(two) <= Remounted).then_some(Broken)) {
                     let case = Self::of(&[one, two, three]);
                     all.push(case.clone().with_behind(1));
@@ -86,8 +77,7 @@ impl Case {
 
     /// The nodes that run in the end.
     pub(crate) fn returning(&self) -> impl Iterator<Item = i32> {
-        self.ids()
-            .filter(|id| !matches!(self.disk(*id), Never | Broken))
+        self.ids().filter(|id| !matches!(self.disk(*id), Never | Broken))
     }
 
     /// Can these nodes elect a controller? A voter without metadata needs all others, and a majority without it is lost.
@@ -104,11 +94,7 @@ impl Case {
             in_sync().filter(|id| running.contains(id) && disks.contains(&self.disk(*id)))
         };
         // Nodes stop in the order of their ids. Nothing is committed after the stop that leaves too few of them.
-        let left_after = |id| {
-            in_sync()
-                .filter(|it| id < *it || self.disk(*it) != Stopped)
-                .count()
-        };
+        let left_after = |id| in_sync().filter(|it| id < *it || self.disk(*it) != Stopped).count();
         0 < with(&[Killed]).count()
             || with(&[Stopped]).any(|id| left_after(id) < min_isr)
             || is_synced && 2 <= with(&[LostPower, Remounted, Snapshot]).count()
@@ -118,11 +104,7 @@ impl Case {
     /// Do the disks of these nodes look as if the last records had never been written? Two restored disks confirm each other where every
     /// write is synced, and old metadata does not know what is newer.
     pub(crate) fn is_misleading(&self, running: &[i32], is_synced: bool) -> bool {
-        let disks = || {
-            running
-                .iter()
-                .map(|id| (self.behind != Some(*id)).then(|| self.disk(*id)))
-        };
+        let disks = || running.iter().map(|id| (self.behind != Some(*id)).then(|| self.disk(*id)));
         is_synced && disks().all(|it| matches!(it, Some(Snapshot | Backup)))
             || disks().all(|it| matches!(it, Some(Backup) | None))
     }
@@ -131,15 +113,7 @@ impl Case {
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = |id| {
-            format!(
-                "{:?}{}",
-                self.disk(id),
-                if self.behind == Some(id) {
-                    "-behind"
-                } else {
-                    ""
-                }
-            )
+            format!("{:?}{}", self.disk(id), if self.behind == Some(id) { "-behind" } else { "" })
         };
         write!(f, "<{}>", Vec::from_iter(self.ids().map(name)).join(" "))
     }

@@ -32,12 +32,8 @@ use crate::{
 };
 
 /// Each topic with its `min.insync.replicas`. It has a partition for each node to lead.
-const TOPICS: [(&str, usize); 4] = [
-    ("synced", 1),
-    ("synced-twice", 2),
-    ("unsynced", 1),
-    ("unsynced-twice", 2),
-];
+const TOPICS: [(&str, usize); 4] =
+    [("synced", 1), ("synced-twice", 2), ("unsynced", 1), ("unsynced-twice", 2)];
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/outages");
 /// An optimized program runs all cases in less than half the time.
@@ -134,17 +130,12 @@ impl Cluster {
         if program == Program::Kafka {
             nodes.has_default_timeouts = true;
             let inherit = |name| Some((name, &*env::var(name).ok()?.leak()));
-            nodes.environment = ["PATH", "HOME", "COMPAT_CACHE"]
-                .into_iter()
-                .filter_map(inherit)
-                .collect();
+            nodes.environment =
+                ["PATH", "HOME", "COMPAT_CACHE"].into_iter().filter_map(inherit).collect();
         }
         let mut disks = BTreeMap::new();
         for id in case.ids().filter(|id| {
-            matches!(
-                case.disk(*id),
-                Disk::LostPower | Disk::Remounted | Disk::Snapshot
-            )
+            matches!(case.disk(*id), Disk::LostPower | Disk::Remounted | Disk::Snapshot)
         }) {
             disks.insert(id, nodes.small_disk(id, METADATA, 64 << 20)?);
         }
@@ -160,19 +151,14 @@ impl Cluster {
             settings,
         };
         case.ids().for_each(|id| cluster.run(id, false));
-        cluster.nodes.until("all brokers serve", 1, |it| {
-            brokers(it).len() == case.disks.len()
-        });
+        cluster.nodes.until("all brokers serve", 1, |it| brokers(it).len() == case.disks.len());
         cluster.create_topics();
         Some(cluster)
     }
 
     pub(crate) fn partitions(&self) -> Vec<Partition> {
         let indexes = || self.case.ids().map(|id| id - 1);
-        TOPICS
-            .iter()
-            .flat_map(|(topic, _)| indexes().map(move |index| (*topic, index)))
-            .collect()
+        TOPICS.iter().flat_map(|(topic, _)| indexes().map(move |index| (*topic, index))).collect()
     }
 
     /// Starts a node after the outage.
@@ -184,16 +170,9 @@ impl Cluster {
     /// Starts the nodes that return together. A broken one registers beside the first, before any log can be compared.
     pub(crate) fn start_together(&mut self, ids: &[i32]) {
         self.start(ids[0]);
-        if let Some(broken) = self
-            .case
-            .ids()
-            .find(|id| self.case.disk(*id) == Disk::Broken)
-        {
-            let folders = Vec::from_iter(
-                self.partitions()
-                    .into_iter()
-                    .map(|it| self.folder(broken, it)),
-            );
+        if let Some(broken) = self.case.ids().find(|id| self.case.disk(*id) == Disk::Broken) {
+            let folders =
+                Vec::from_iter(self.partitions().into_iter().map(|it| self.folder(broken, it)));
             let set_mode = |mode| {
                 folders.iter().for_each(|it| {
                     fs::set_permissions(it, Permissions::from_mode(mode)).expect("a log")
@@ -229,20 +208,14 @@ impl Cluster {
 
     /// The leaders that a node knows.
     pub(crate) fn leaders(&self, client: &mut Client) -> Option<BTreeMap<Partition, i32>> {
-        let described = client
-            .try_call(12, &MetadataRequest::default().with_topics(None))
-            .ok()?;
+        let described = client.try_call(12, &MetadataRequest::default().with_topics(None)).ok()?;
         let leader = |(name, index): Partition| {
             let topic = described
                 .topics
                 .iter()
                 .find(|it| it.name.as_ref().is_some_and(|it| it.as_str() == name))?;
-            let leader = topic
-                .partitions
-                .iter()
-                .find(|it| it.partition_index == index)?
-                .leader_id
-                .0;
+            let leader =
+                topic.partitions.iter().find(|it| it.partition_index == index)?.leader_id.0;
             (0 <= leader).then_some(((name, index), leader))
         };
         Some(self.partitions().into_iter().filter_map(leader).collect())
@@ -258,9 +231,7 @@ impl Cluster {
 
     /// The records that a node has in `.cut` files that its log names.
     pub(crate) fn kept(&self, id: i32, partition: Partition) -> Vec<(i64, String)> {
-        let files = fs::read_dir(self.folder(id, partition))
-            .into_iter()
-            .flatten();
+        let files = fs::read_dir(self.folder(id, partition)).into_iter().flatten();
         let paths = files.map(|it| it.expect("a file").path());
         let log = self.nodes.log(id);
         let kept = paths.filter(|it| {
@@ -273,9 +244,8 @@ impl Cluster {
     pub(crate) fn stored(&self, id: i32, partition: Partition) -> i64 {
         let path = self.folder(id, partition).join(format!("{:020}.log", 0));
         let (bytes, mut position, mut end_offset) = (fs::read(path).unwrap_or_default(), 0, 0);
-        while let Some(header) = Header::parse(&bytes[position..])
-            .ok()
-            .filter(|it| position + it.size <= bytes.len())
+        while let Some(header) =
+            Header::parse(&bytes[position..]).ok().filter(|it| position + it.size <= bytes.len())
         {
             (position, end_offset) = (position + header.size, header.next_offset());
         }
@@ -284,10 +254,7 @@ impl Cluster {
 
     pub(crate) fn voters(&self) -> String {
         let voter = |id| format!("{id}@{}", self.nodes.addresses(id)[1]);
-        format!(
-            "controller.quorum.voters={}",
-            Vec::from_iter(self.case.ids().map(voter)).join(",")
-        )
+        format!("controller.quorum.voters={}", Vec::from_iter(self.case.ids().map(voter)).join(","))
     }
 
     /// Gives each partition two records with `acks=all`. Only the second append to a log goes through the journal.
@@ -296,13 +263,9 @@ impl Cluster {
             let mut link = Link::new(&self.nodes.bootstrap(), Wanted::Leader(topic, index));
             for offset in self.acknowledged..self.acknowledged + 2 {
                 let request = produce_request(topic, index, batch(&[&offset.to_string()]));
-                let mut response = link.call(9, &request, |it| {
-                    it.responses[0].partition_responses[0].error_code
-                });
-                assert_eq!(
-                    response.responses.remove(0).partition_responses[0].base_offset,
-                    offset
-                );
+                let mut response =
+                    link.call(9, &request, |it| it.responses[0].partition_responses[0].error_code);
+                assert_eq!(response.responses.remove(0).partition_responses[0].base_offset, offset);
             }
         }
         self.acknowledged += 2;
@@ -310,13 +273,10 @@ impl Cluster {
 
     /// The nodes that are stopped go first. The others end at one moment, so that no controller sees it.
     fn end(&mut self, ids: &[i32]) {
-        let (stopped, others): (Vec<i32>, Vec<i32>) = ids
-            .iter()
-            .partition(|id| self.case.disk(**id) == Disk::Stopped);
+        let (stopped, others): (Vec<i32>, Vec<i32>) =
+            ids.iter().partition(|id| self.case.disk(**id) == Disk::Stopped);
         stopped.into_iter().for_each(|id| self.stop(id));
-        others
-            .iter()
-            .for_each(|id| self.nodes.signal(*id, Signal::SIGSTOP));
+        others.iter().for_each(|id| self.nodes.signal(*id, Signal::SIGSTOP));
         for id in others {
             if matches!(self.case.disk(id), Disk::LostPower | Disk::Remounted) {
                 self.disks[&id].cut_power();
@@ -333,10 +293,8 @@ impl Cluster {
         };
         // A node with an empty disk waits for the first timeout, and the last node that stops for the second. Setting them keeps a
         // busy machine from fencing a node sooner.
-        let timeouts = fencing(&[
-            "broker.session.timeout.ms=9000",
-            "controller.quorum.fetch.timeout.ms=3000",
-        ]);
+        let timeouts =
+            fencing(&["broker.session.timeout.ms=9000", "controller.quorum.fetch.timeout.ms=3000"]);
         self.nodes.has_default_timeouts = true;
         let voters = self.voters();
         let settings = [&*voters]
@@ -369,13 +327,10 @@ impl Cluster {
         for id in self.case.ids() {
             self.nodes.until("all replicas are in sync", id, |it| {
                 are_in_sync(it)
-                    && self
-                        .leaders(it)
-                        .is_some_and(|it| it.len() == self.partitions().len())
+                    && self.leaders(it).is_some_and(|it| it.len() == self.partitions().len())
             });
         }
-        self.nodes
-            .until("all voters have caught up", 1, have_voters_caught_up);
+        self.nodes.until("all voters have caught up", 1, have_voters_caught_up);
     }
 
     fn back_up(&mut self, id: i32) {
@@ -393,12 +348,9 @@ impl Cluster {
     /// Within a second or so, the other nodes have synced their logs, and the last known ELRs are empty.
     fn until_long_fenced(&self, others: &[i32]) {
         for other in others {
-            self.nodes
-                .until("it is fenced", *other, |it| brokers(it) == others);
+            self.nodes.until("it is fenced", *other, |it| brokers(it) == others);
             self.nodes.until("the logs are synced", *other, |it| {
-                let topics = it
-                    .call(0, &DescribeTopicPartitionsRequest::default())
-                    .topics;
+                let topics = it.call(0, &DescribeTopicPartitionsRequest::default()).topics;
                 let mut partitions = topics.iter().flat_map(|it| &it.partitions);
                 partitions.all(|it| {
                     it.leader_id.0 < 0 || it.last_known_elr.as_ref().is_none_or(Vec::is_empty)
@@ -423,11 +375,7 @@ impl Cluster {
             // The journal has what the segment lacks.
             let is_journaled =
                 is_synced(partition) && matches!(disk, Disk::LostPower | Disk::Remounted);
-            let count = if is_journaled {
-                acknowledged
-            } else {
-                self.stored(id, partition)
-            };
+            let count = if is_journaled { acknowledged } else { self.stored(id, partition) };
             self.held.insert((id, partition), count);
         }
         if disk == Disk::Never {

@@ -98,18 +98,13 @@ pub(crate) fn judge(case: &Case) -> Option<Outcome> {
                 found.extend(case.returning().flat_map(|id| cluster.kept(id, partition)));
             }
             let lost = expected.iter().find(|it| !found.contains(it));
-            lost.map_or(Ok(()), |it| {
-                Err(format!("{partition:?} has {found:?}, and lacks {it:?}"))
-            })
+            lost.map_or(Ok(()), |it| Err(format!("{partition:?} has {found:?}, and lacks {it:?}")))
         });
     }
     if let Some(bucket) = &cluster.bucket {
         bucket.run_tools(&cluster);
     }
-    Some(Outcome {
-        step,
-        has_served_early: !early.is_empty(),
-    })
+    Some(Outcome { step, has_served_early: !early.is_empty() })
 }
 
 /// The partitions that serve without an operator, once the nodes have returned. Each must have all that the nodes hold which were in sync.
@@ -118,13 +113,8 @@ pub(crate) fn served_whole(mut cluster: Cluster) -> BTreeSet<Partition> {
     const KAFKA_TIMEOUT: Duration = Duration::from_secs(60);
     let case = cluster.case.clone();
     cluster.start_together(&returns(&case).concat());
-    let count = |partition| {
-        most(
-            &cluster,
-            case.ids().filter(|id| case.behind != Some(*id)),
-            partition,
-        )
-    };
+    let count =
+        |partition| most(&cluster, case.ids().filter(|id| case.behind != Some(*id)), partition);
     let timeout = match cluster.program {
         Program::Kafka => KAFKA_TIMEOUT,
         Program::Sordini => KAFKA_TIMEOUT / 4,
@@ -132,10 +122,7 @@ pub(crate) fn served_whole(mut cluster: Cluster) -> BTreeSet<Partition> {
     let (partitions, mut whole) = (cluster.partitions(), BTreeSet::new());
     let _ = becomes_true(timeout, || {
         let left = Vec::from_iter(partitions.iter().copied().filter(|it| !whole.contains(it)));
-        whole.extend(
-            left.into_iter()
-                .filter(|it| serves(&cluster, *it, count(*it))),
-        );
+        whole.extend(left.into_iter().filter(|it| serves(&cluster, *it, count(*it))));
         whole.len() == partitions.len()
     });
     whole
@@ -146,18 +133,13 @@ pub(crate) fn served_whole(mut cluster: Cluster) -> BTreeSet<Partition> {
 pub(crate) fn settle(cluster: &Cluster) -> Option<BTreeMap<Partition, i32>> {
     let running = cluster.started();
     eventually(|| {
-        if running
-            .iter()
-            .any(|id| cluster.has_logged(*id, "has gone backwards"))
-        {
+        if running.iter().any(|id| cluster.has_logged(*id, "has gone backwards")) {
             return Ok(None);
         }
         let clients: Option<Vec<_>> = running.iter().map(|id| cluster.client(*id)).collect();
         let mut clients = clients.ok_or("a node has not come up")?;
         let waiting = operator::dry_run(cluster).ok_or("there is no controller")?;
-        let leaders = cluster
-            .leaders(&mut clients[0])
-            .ok_or("a node has exited")?;
+        let leaders = cluster.leaders(&mut clients[0]).ok_or("a node has exited")?;
         for partition in cluster.partitions() {
             let is_settled = match (leaders.get(&partition), waiting.get(&partition)) {
                 (Some(id), None) => running.contains(id),
@@ -213,14 +195,9 @@ fn leader(cluster: &Cluster, partition: Partition) -> Option<Client> {
 /// The nodes that return first, and the last one.
 fn returns(case: &Case) -> Vec<Vec<i32>> {
     let (first, last): (Vec<i32>, _) = case.returning().partition(|id| *id < 3);
-    [first, last]
-        .into_iter()
-        .filter(|it| !it.is_empty())
-        .collect()
+    [first, last].into_iter().filter(|it| !it.is_empty()).collect()
 }
 
 fn most(cluster: &Cluster, ids: impl Iterator<Item = i32>, partition: Partition) -> i64 {
-    ids.map(|id| cluster.held[&(id, partition)])
-        .max()
-        .unwrap_or(0)
+    ids.map(|id| cluster.held[&(id, partition)]).max().unwrap_or(0)
 }

@@ -46,10 +46,7 @@ fn a_replica_that_returns_after_two_snapshots_keeps_its_records_in_files() {
 
 #[test]
 fn no_partition_waits_for_a_node_that_was_behind() {
-    check(
-        Case::of(&[LostPower, Remounted, Broken]).with_behind(3),
-        Step::None,
-    );
+    check(Case::of(&[LostPower, Remounted, Broken]).with_behind(3), Step::None);
 }
 
 #[test]
@@ -70,23 +67,13 @@ fn one_of_two_nodes_returns_empty() {
 #[test]
 #[ignore = "make verify runs it"]
 fn every_outage() {
-    let outcomes = run_all(
-        Case::all(),
-        5 * thread::available_parallelism().map_or(1, usize::from),
-        |case| judge::judge(case).inspect(|outcome| println!("{case}: {outcome:?}")),
-    );
+    let outcomes =
+        run_all(Case::all(), 5 * thread::available_parallelism().map_or(1, usize::from), |case| {
+            judge::judge(case).inspect(|outcome| println!("{case}: {outcome:?}"))
+        });
     let mut counts: BTreeMap<(usize, Step, bool), usize> = BTreeMap::new();
-    for (
-        case,
-        Outcome {
-            step,
-            has_served_early,
-        },
-    ) in outcomes
-    {
-        *counts
-            .entry((case.disks.len(), step, has_served_early))
-            .or_default() += 1;
+    for (case, Outcome { step, has_served_early }) in outcomes {
+        *counts.entry((case.disks.len(), step, has_served_early)).or_default() += 1;
     }
     for ((nodes, step, has_served_early), count) in counts {
         println!(
@@ -155,20 +142,13 @@ fn run_all<T: Send>(
     }
     let wanted = env::var("OUTAGES").unwrap_or_default();
     cases.retain(|it| it.to_string().contains(&wanted));
-    let (todo, done, failed) = (
-        Mutex::new(cases),
-        Mutex::new(Vec::new()),
-        Mutex::new(Vec::new()),
-    );
+    let (todo, done, failed) = (Mutex::new(cases), Mutex::new(Vec::new()), Mutex::new(Vec::new()));
     let next = || todo.lock().unwrap().pop();
     let work = || {
         while let Some(case) = next() {
             let (named, own) = (thread::Builder::new().name(case.to_string()), case.clone());
             match thread::scope(|scope| {
-                named
-                    .spawn_scoped(scope, move || run(&own))
-                    .expect("a thread")
-                    .join()
+                named.spawn_scoped(scope, move || run(&own)).expect("a thread").join()
             }) {
                 Ok(outcome) => done.lock().unwrap().extend(outcome.map(|it| (case, it))),
                 Err(_) => failed.lock().unwrap().push(case.to_string()),

@@ -18,12 +18,7 @@ pub(crate) fn dry_run(cluster: &Cluster) -> Option<BTreeMap<Partition, Descripti
     let known = |(topic, index, it): (String, _, _)| {
         Some((*partitions.iter().find(|it| **it == (&topic, index))?, it))
     };
-    Some(
-        dry_run_of_all(cluster)?
-            .into_iter()
-            .filter_map(known)
-            .collect(),
-    )
+    Some(dry_run_of_all(cluster)?.into_iter().filter_map(known).collect())
 }
 
 /// Includes the tiered topic and the internal ones.
@@ -32,10 +27,7 @@ fn dry_run_of_all(cluster: &Cluster) -> Option<Vec<(String, i32, Description)>> 
         .with_election_type(DRY_RUN)
         .with_topic_partitions(None)
         .with_timeout_ms(1000);
-    let response = cluster
-        .client(cluster.started()[0])?
-        .try_call(2, &request)
-        .ok()?;
+    let response = cluster.client(cluster.started()[0])?.try_call(2, &request).ok()?;
     let all =
         Description::all_in(&response).map(|(topic, index, it)| (topic.to_owned(), index, it));
     (response.error_code == 0).then(|| all.collect())
@@ -71,16 +63,11 @@ pub(crate) fn elect_others(cluster: &Cluster) -> Result<(), String> {
         {
             let address = cluster.nodes.addresses(running[0])[0];
             for id in cluster.case.ids().filter(|id| !running.contains(id)) {
-                sordini(&format!(
-                    "cluster unregister --bootstrap-server {address} --id {id}"
-                ))?;
+                sordini(&format!("cluster unregister --bootstrap-server {address} --id {id}"))?;
             }
         }
     }
-    waiting
-        .is_empty()
-        .then_some(())
-        .ok_or(format!("{waiting:?}"))
+    waiting.is_empty().then_some(()).ok_or(format!("{waiting:?}"))
 }
 
 fn elect_best(
@@ -89,10 +76,8 @@ fn elect_best(
     index: i32,
     description: &Description,
 ) -> Result<String, String> {
-    let choices = description
-        .replicas
-        .iter()
-        .filter_map(|it| Some((it.log?.given_up, it.broker_id)));
+    let choices =
+        description.replicas.iter().filter_map(|it| Some((it.log?.given_up, it.broker_id)));
     let (_, id) = choices.min().ok_or(format!("no choice: {description:?}"))?;
     leader_election(
         cluster,
@@ -102,30 +87,19 @@ fn elect_best(
 
 pub(crate) fn leader_election(cluster: &Cluster, arguments: &str) -> Result<String, String> {
     let address = cluster.nodes.addresses(cluster.started()[0])[0];
-    sordini(&format!(
-        "leader-election --bootstrap-server {address} {arguments}"
-    ))
+    sordini(&format!("leader-election --bootstrap-server {address} {arguments}"))
 }
 
 /// Follows docs/recovery.md as soon as a node's log names it. A node that never returns is replaced.
 pub(crate) fn recover(cluster: &mut Cluster) {
     let started = cluster.started();
-    let is_named = || {
-        started
-            .iter()
-            .any(|id| cluster.has_logged(*id, "docs/recovery.md"))
-    };
-    eventually(|| {
-        is_named()
-            .then_some(())
-            .ok_or("no message names the next step")
-    });
+    let is_named = || started.iter().any(|id| cluster.has_logged(*id, "docs/recovery.md"));
+    eventually(|| is_named().then_some(()).ok_or("no message names the next step"));
     started.into_iter().for_each(|id| cluster.kill(id));
 
     let case = cluster.case.clone();
     let mut with_metadata = Vec::from_iter(
-        case.ids()
-            .filter(|id| !matches!(case.disk(*id), Disk::Empty | Disk::Never)),
+        case.ids().filter(|id| !matches!(case.disk(*id), Disk::Empty | Disk::Never)),
     );
     // Of two histories, the operator wants the one that was not restored.
     with_metadata.sort_by_key(|id| {
@@ -134,15 +108,8 @@ pub(crate) fn recover(cluster: &mut Cluster) {
             matches!(case.disk(*id), Disk::Snapshot | Disk::Stopped),
         )
     });
-    let (own, source) = (
-        cluster.data(with_metadata[0]),
-        cluster.nodes.home(1).join("source"),
-    );
-    let copied = Command::new("cp")
-        .arg("-a")
-        .arg(own.join(FOLDER))
-        .arg(&source)
-        .status();
+    let (own, source) = (cluster.data(with_metadata[0]), cluster.nodes.home(1).join("source"));
+    let copied = Command::new("cp").arg("-a").arg(own.join(FOLDER)).arg(&source).status();
     assert!(copied.expect("cp runs").success());
     let cluster_id = storage::directory::cluster_id(&*storage::disk::real(), &own)
         .expect("it is read")
@@ -154,14 +121,11 @@ pub(crate) fn recover(cluster: &mut Cluster) {
             "storage format --config {config} --cluster-id {cluster_id} --ignore-formatted"
         ))
         .expect("it is formatted");
-        let recover = format!(
-            "metadata recover --config {config} --from {0} --source {0}",
-            source.display()
-        );
+        let recover =
+            format!("metadata recover --config {config} --from {0} --source {0}", source.display());
         let plan = sordini(&recover).expect("a plan");
-        let token = plan
-            .split_once("--confirm ")
-            .and_then(|(_, rest)| rest.split_whitespace().next());
+        let token =
+            plan.split_once("--confirm ").and_then(|(_, rest)| rest.split_whitespace().next());
         sordini(&format!("{recover} --confirm {}", token.expect("a token")))
             .expect("it is recovered");
     }
@@ -170,10 +134,8 @@ pub(crate) fn recover(cluster: &mut Cluster) {
 
 /// Writes a node's `server.properties`, and returns its path.
 pub(crate) fn config(cluster: &Cluster, id: i32, more: &str) -> String {
-    let (path, [clients, controllers]) = (
-        cluster.nodes.home(id).join("server.properties"),
-        cluster.nodes.addresses(id),
-    );
+    let (path, [clients, controllers]) =
+        (cluster.nodes.home(id).join("server.properties"), cluster.nodes.addresses(id));
     let text = format!(
         "node.id={id}\nprocess.roles=broker,controller\nlisteners=PLAINTEXT://{clients},CONTROLLER://{controllers}\n\
          controller.listener.names=CONTROLLER\nlog.dirs={}\n{}\n{more}",
@@ -186,15 +148,8 @@ pub(crate) fn config(cluster: &Cluster, id: i32, more: &str) -> String {
 
 /// Runs a tool, and returns all that it prints.
 pub(crate) fn sordini(arguments: &str) -> Result<String, String> {
-    let output = Command::new(&*SORDINI)
-        .env_clear()
-        .args(arguments.split(' '))
-        .output()
-        .expect("it runs");
+    let output =
+        Command::new(&*SORDINI).env_clear().args(arguments.split(' ')).output().expect("it runs");
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    if output.status.success() {
-        Ok(text)
-    } else {
-        Err(text)
-    }
+    if output.status.success() { Ok(text) } else { Err(text) }
 }

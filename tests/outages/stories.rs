@@ -64,11 +64,9 @@ fn revert_replays_the_journal_of_a_directory_without_metadata() {
 /// The last records are seconds old, so no checkpoint of node 3 calls them committed.
 #[test]
 fn what_is_cut_after_a_forced_election_is_kept() {
-    let Some(mut cluster) = Cluster::after(
-        &Case::of(&[LostPower, LostPower, Killed]),
-        Program::Sordini,
-        None,
-    ) else {
+    let Some(mut cluster) =
+        Cluster::after(&Case::of(&[LostPower, LostPower, Killed]), Program::Sordini, None)
+    else {
         return;
     };
     (1..=2).for_each(|id| cluster.start(id));
@@ -76,12 +74,7 @@ fn what_is_cut_after_a_forced_election_is_kept() {
     let shown =
         leader_election(&cluster, "--dry-run --topic unsynced --partition 0").expect("a table");
     let row = format!("unsynced 0 2 {}", cluster.stored(2, UNSYNCED));
-    assert!(
-        shown
-            .lines()
-            .any(|it| it.split_whitespace().take(4).eq(row.split(' '))),
-        "{shown}"
-    );
+    assert!(shown.lines().any(|it| it.split_whitespace().take(4).eq(row.split(' '))), "{shown}");
     assert!(operator::elect(&cluster));
     cluster.start(3);
     until(|| cluster.client(3).is_some_and(|mut it| are_in_sync(&mut it)));
@@ -111,9 +104,8 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
     request.topics[0].assignments = (0..1000).map(assignment).collect();
     let created = client.call(7, &request.with_timeout_ms(60_000));
     assert_eq!(created.topics[0].error_code, 0);
-    let schemas = ReassignableTopic::default()
-        .with_name(topic_name("_schemas"))
-        .with_partitions(vec![
+    let schemas =
+        ReassignableTopic::default().with_name(topic_name("_schemas")).with_partitions(vec![
             ReassignablePartition::default().with_replicas(Some(replicas.clone())),
         ]);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![schemas]);
@@ -127,9 +119,7 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
     ))
     .expect("it is altered");
     cluster.kill(1);
-    cluster
-        .nodes
-        .until("node 1 is fenced", 2, |it| brokers(it) == [2, 3]);
+    cluster.nodes.until("node 1 is fenced", 2, |it| brokers(it) == [2, 3]);
     cluster.kill(3);
     cluster.start(1);
 
@@ -140,18 +130,13 @@ fn one_command_elects_a_replica_of_a_thousand_partitions_and_of_the_internal_top
         })
     };
     until_shown("Each of 1001 partitions waits for a broker of [3]");
-    let refusal = leader_election(
-        &cluster,
-        "--election-type unclean --topic _schemas --partition 0",
-    )
-    .expect_err("it must not lose records");
+    let refusal =
+        leader_election(&cluster, "--election-type unclean --topic _schemas --partition 0")
+            .expect_err("it must not lose records");
     assert!(refusal.contains("--dry-run"), "{refusal}");
     until(|| {
-        leader_election(
-            &cluster,
-            "--election-type unclean --all-topic-partitions --replica 1",
-        )
-        .is_ok()
+        leader_election(&cluster, "--election-type unclean --all-topic-partitions --replica 1")
+            .is_ok()
     });
     until_shown("No partition waits for a leader.");
 }

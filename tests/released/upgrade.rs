@@ -86,18 +86,12 @@ fn replace_and_go_back(released: PathBuf) {
     });
 
     let written: Vec<_> = (0..producer.next).map(|it| it.to_string()).collect();
-    for (topic, written) in [
-        ("plain", written),
-        ("transactional", transactions.committed),
-    ] {
+    for (topic, written) in [("plain", written), ("transactional", transactions.committed)] {
         let mut reader = Reader::new(&bootstrap, topic);
         reader.read_all(written.len());
         assert_eq!(reader.read, written, "{topic}");
     }
-    let logs: Vec<_> = cluster
-        .ids()
-        .map(|id| cluster.log_of(id, "plain-0"))
-        .collect();
+    let logs: Vec<_> = cluster.ids().map(|id| cluster.log_of(id, "plain-0")).collect();
     assert!(logs[0] == logs[1] && logs[1] == logs[2], "equal logs");
 }
 

@@ -82,9 +82,7 @@ impl Auditor {
             };
             let replicas = world.setup.replicas(name);
             self.expect(world, now() + RECOVERY_MAX, async |client| {
-                let created = client
-                    .create_topic(name, partitions, replicas, configs)
-                    .await;
+                let created = client.create_topic(name, partitions, replicas, configs).await;
                 created.ok_or(format!("{name} is not created"))
             });
         }
@@ -145,10 +143,7 @@ impl Auditor {
             client.refresh().await.ok_or("no metadata".to_owned())
         });
         for &broker in world.setup.roles.brokers {
-            let mut call = Call {
-                topic: topic.to_owned(),
-                begins: true,
-            };
+            let mut call = Call { topic: topic.to_owned(), begins: true };
             self.expect(world, now() + RECOVERY_MAX, async |client| {
                 let mut progress = client.scrub(broker, &call).await;
                 if call.begins && progress.is_some() {
@@ -161,15 +156,14 @@ impl Auditor {
                         && it.replica_nodes.contains(&BrokerId(broker))
                 });
                 let count = replicas.count();
-                call.begins = progress
-                    .as_ref()
-                    .is_none_or(|it| !it.is_running && it.checked_logs < count);
+                call.begins =
+                    progress.as_ref().is_none_or(|it| !it.is_running && it.checked_logs < count);
                 let is_done = progress
                     .as_ref()
                     .is_some_and(|it| !it.is_running && it.damaged.is_empty() && !call.begins);
-                is_done.then_some(()).ok_or(format!(
-                    "node {broker} does not repair {topic}: {progress:?}"
-                ))
+                is_done
+                    .then_some(())
+                    .ok_or(format!("node {broker} does not repair {topic}: {progress:?}"))
             });
         }
     }
@@ -177,12 +171,7 @@ impl Auditor {
     /// Writes an empty value or a tombstone to the compacted topic. Only the comparison of the replicas looks at those.
     pub(crate) fn write_unjudged(&mut self, world: &mut World, key: &str, value: Option<&[u8; 0]>) {
         let mut batch = Builder::new();
-        batch.push(
-            clock::now(),
-            Some(key.as_bytes()),
-            value.map(|it| &it[..]),
-            &[],
-        );
+        batch.push(clock::now(), Some(key.as_bytes()), value.map(|it| &it[..]), &[]);
         let (batch, partition) = (batch.build().unwrap(), Partition::of(&[COMPACTED])[0]);
         self.expect(world, now() + RECOVERY_MAX, async |client| {
             produce(client, partition, batch.bytes().clone())
@@ -210,9 +199,7 @@ impl Auditor {
                     client.judge.count(Exception::OfflineDirectory);
                 } else if write_once(client, partition).await.is_none() {
                     let state = describe(client, &name);
-                    return Err(format!(
-                        "{name} takes no write without node {casualty}: {state}"
-                    ));
+                    return Err(format!("{name} takes no write without node {casualty}: {state}"));
                 }
                 Ok(())
             });
@@ -244,13 +231,9 @@ impl Auditor {
             let start = start.max(world.judge.deleted_below(partition));
             compare(world, &partition.to_string(), &isr, start, Some(end_offset));
         }
-        for internal in Vec::from_iter(
-            self.client
-                .metadata
-                .keys()
-                .filter(|it| is_internal(it))
-                .cloned(),
-        ) {
+        for internal in
+            Vec::from_iter(self.client.metadata.keys().filter(|it| is_internal(it)).cloned())
+        {
             let isr = self.wait_for_isr(world, &internal);
             let rolled = self.rolls.entry(internal.clone()).or_default();
             *rolled = last_roll(&internal, &world.nodes).max(*rolled);
@@ -274,11 +257,7 @@ impl Auditor {
             GroupKind::Classic | GroupKind::Consumer => {
                 let stuck = |it: &World| it.judge.stuck_partition(began);
                 world.run_until(REDELIVERY_MAX, |it| stuck(it).is_none());
-                assert_eq!(
-                    stuck(world),
-                    None,
-                    "unavailable: the members commit nothing here"
-                );
+                assert_eq!(stuck(world), None, "unavailable: the members commit nothing here");
             }
         }
     }
@@ -296,20 +275,14 @@ impl Auditor {
         self.expect(world, deadline, async |client| {
             let written = write_once(client, partition).await;
             written.ok_or_else(|| {
-                format!(
-                    "{partition} takes no write: {}",
-                    describe(client, &partition.to_string())
-                )
+                format!("{partition} takes no write: {}", describe(client, &partition.to_string()))
             })
         })
     }
 
     fn expect_full_isrs(&mut self, world: &mut World, deadline: Duration) {
-        let (brokers, replaced, forces_at) = (
-            world.setup.roles.brokers,
-            world.round.replaced,
-            now() + OPERATOR_DELAY,
-        );
+        let (brokers, replaced, forces_at) =
+            (world.setup.roles.brokers, world.round.replaced, now() + OPERATOR_DELAY);
         let mut forced = BTreeSet::new();
         self.expect(world, deadline, async |client| {
             for (name, it) in client.metadata.clone() {
@@ -325,10 +298,7 @@ impl Auditor {
                 }
             }
             for &broker in brokers {
-                client
-                    .refresh_from(broker)
-                    .await
-                    .ok_or(format!("node {broker} does not serve"))?;
+                client.refresh_from(broker).await.ok_or(format!("node {broker} does not serve"))?;
                 let mut partitions = client.metadata.iter();
                 if let Some((name, _)) = partitions.find(|(_, it)| {
                     it.leader_id.0 < 0 || it.isr_nodes.len() < it.replica_nodes.len()

@@ -179,8 +179,7 @@ impl Client {
     }
 
     async fn call_any<R: Request>(&mut self, version: i16, request: &R) -> Option<R::Response> {
-        self.call(random::one_of(self.brokers), version, request)
-            .await
+        self.call(random::one_of(self.brokers), version, request).await
     }
 
     /// Retries until the request succeeds or fails for good. `code` finds the error in a response.
@@ -214,9 +213,8 @@ impl Client {
             Coordinator::Group(id) => (0, id),
             Coordinator::Transaction(id) => (1, id),
         };
-        let request = FindCoordinatorRequest::default()
-            .with_key_type(key_type)
-            .with_key(key.into());
+        let request =
+            FindCoordinatorRequest::default().with_key_type(key_type).with_key(key.into());
         let response = self.call_any(3, &request).await?;
         (response.error_code == 0).then_some(response.node_id.0)
     }
@@ -228,9 +226,7 @@ impl Client {
 
 async fn connect(broker: i32, timeout: Duration) -> Option<Peer> {
     let (address, caller) = (address(broker).to_string(), Caller::plain(CLIENT_ID));
-    Peer::connect(&address, &caller, timeout.min(Duration::from_secs(10)))
-        .await
-        .ok()
+    Peer::connect(&address, &caller, timeout.min(Duration::from_secs(10))).await.ok()
 }
 
 fn is_retriable(error: ErrorCode) -> bool {

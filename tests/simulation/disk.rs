@@ -117,10 +117,7 @@ impl Volume {
     /// The files of a folder that have this suffix, in the order of their names.
     pub(crate) fn files(&self, folder: &str, suffix: &str) -> Vec<PathBuf> {
         let (content, dir) = (&self.state().content, self.log_dir.join(folder));
-        let names = content
-            .find(&dir)
-            .into_iter()
-            .flat_map(|it| content.data(it).entries.keys());
+        let names = content.find(&dir).into_iter().flat_map(|it| content.data(it).entries.keys());
         names
             .map(|it| dir.join(it))
             .filter(|it| it.extension().is_some_and(|it| it == suffix))
@@ -148,12 +145,8 @@ impl Volume {
     fn checkpointed(&self, file: &str, partition: &str) -> Option<i64> {
         let checkpoint = self.bytes(&self.log_dir.join(file))?;
         let (topic, index) = partition.rsplit_once('-')?;
-        let (text, name) = (
-            String::from_utf8_lossy(&checkpoint),
-            format!("{topic} {index} "),
-        );
-        text.lines()
-            .find_map(|it| it.strip_prefix(&name)?.parse().ok())
+        let (text, name) = (String::from_utf8_lossy(&checkpoint), format!("{topic} {index} "));
+        text.lines().find_map(|it| it.strip_prefix(&name)?.parse().ok())
     }
 
     /// Flips a bit on the device, and takes the file out of the page cache.
@@ -161,9 +154,7 @@ impl Volume {
         let mut state = self.state();
         let file = state.content.find(path).unwrap();
         let byte = state.content.data(file).bytes[position] ^ 1 << bit;
-        state
-            .content
-            .write(file, Change::Write(position, vec![byte]));
+        state.content.write(file, Change::Write(position, vec![byte]));
         state.content.sync(Some(file), now());
         state.evicted.insert(file);
     }
@@ -182,19 +173,14 @@ impl Volume {
     pub(crate) fn overwrite(&self, path: &Path, bytes: &[u8]) {
         self.cut(path, Some(0));
         let content = &mut self.state().content;
-        content.write(
-            content.find(path).unwrap(),
-            Change::Write(0, bytes.to_vec()),
-        );
+        content.write(content.find(path).unwrap(), Change::Write(0, bytes.to_vec()));
         content.sync(None, now());
     }
 
     pub(crate) fn folder_size(&self, folder: &str) -> u64 {
         let content = &self.state().content;
         let dir = content.find(&self.log_dir.join(folder));
-        let files = dir
-            .into_iter()
-            .flat_map(|it| content.data(it).entries.values());
+        let files = dir.into_iter().flat_map(|it| content.data(it).entries.values());
         files.map(|it| content.data(*it).size as u64).sum()
     }
 
@@ -207,14 +193,9 @@ impl Volume {
     /// The metadata log from this byte on. It is empty on a node that has begun with a snapshot of the metadata.
     pub(crate) fn metadata_from(&self, position: usize) -> Vec<u8> {
         let content = &self.state().content;
-        let file = content.find(
-            &self
-                .log_dir
-                .join("__cluster_metadata-0/00000000000000000000.log"),
-        );
-        let bytes = file
-            .into_iter()
-            .find_map(|it| content.data(it).bytes.get(position..));
+        let file =
+            content.find(&self.log_dir.join("__cluster_metadata-0/00000000000000000000.log"));
+        let bytes = file.into_iter().find_map(|it| content.data(it).bytes.get(position..));
         bytes.unwrap_or_default().to_vec()
     }
 

@@ -71,12 +71,7 @@ const fn fault(
     needs: fn(&Setup) -> bool,
     strike: fn(&mut World),
 ) -> Fault {
-    Fault {
-        name,
-        strike,
-        turn,
-        needs,
-    }
+    Fault { name, strike, turn, needs }
 }
 
 impl Fault {
@@ -90,10 +85,7 @@ pub(crate) fn draw_round(kinds: &[&'static Fault]) -> Vec<&'static Fault> {
     match draw() {
         Some(first) if first.turn != Alone => {
             let more = (0..random::within(2..12)).filter_map(|_| draw());
-            [first]
-                .into_iter()
-                .chain(more.filter(|it| it.turn == Any))
-                .collect()
+            [first].into_iter().chain(more.filter(|it| it.turn == Any)).collect()
         }
         only => Vec::from_iter(only),
     }

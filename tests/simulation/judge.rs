@@ -104,11 +104,7 @@ struct Deletion {
 }
 
 pub(crate) fn key_of(record: RecordId) -> usize {
-    if has_own_key(record) {
-        record
-    } else {
-        record % 16
-    }
+    if has_own_key(record) { record } else { record % 16 }
 }
 
 /// Half of the keys are never written again, so that a compaction must keep old records too.
@@ -153,10 +149,7 @@ impl Judge {
     /// A real producer would exit, or write its batches a second time in a new epoch.
     pub(crate) fn fatal_error(&self, partition: Partition, producer: i64, error: ErrorCode) {
         let mut history = self.history();
-        if history
-            .producers_with_loss
-            .contains(&(partition, Some(producer)))
-        {
+        if history.producers_with_loss.contains(&(partition, Some(producer))) {
             return history.count(Exception::EveryDisk);
         }
         let group = history.groups.get(&producer).copied().unwrap_or_default();
@@ -204,11 +197,7 @@ impl Judge {
         let mut history = self.history();
         history.offsets.retain(|(it, _), _| it.topic != topic);
         history.deletions.retain(|it, _| it.topic != topic);
-        for record in history
-            .records
-            .iter_mut()
-            .filter(|it| it.partition.topic == topic)
-        {
+        for record in history.records.iter_mut().filter(|it| it.partition.topic == topic) {
             (record.promised_at, record.is_deleted) = (None, true);
         }
     }
@@ -224,13 +213,8 @@ impl Judge {
             history.promise(id, Some(offset));
             let record = &history.records[id];
             assert_eq!(record.partition, partition, "misplaced: record {id}");
-            let last = record
-                .producer
-                .and_then(|it| last_of_producers.insert(it, id));
-            assert!(
-                last < Some(id),
-                "reordered: record {id} follows {last:?}: {record:?}"
-            );
+            let last = record.producer.and_then(|it| last_of_producers.insert(it, id));
+            assert!(last < Some(id), "reordered: record {id} follows {last:?}: {record:?}");
             if let Some(transaction) = record.transaction {
                 history.see(transaction, &format!("{partition} at {offset}"));
             }
@@ -238,20 +222,15 @@ impl Judge {
         let is_skipped = |id: &RecordId| {
             let record = &history.records[*id];
             let may_be_compacted = partition.is_compacted() && !has_own_key(*id);
-            let is_read = read
-                .records
-                .binary_search_by_key(&record.offset, |(at, _)| Some(*at))
-                .is_ok();
+            let is_read =
+                read.records.binary_search_by_key(&record.offset, |(at, _)| Some(*at)).is_ok();
             history.is_due(record)
                 && record.promised_at < Some(read.began)
                 && !may_be_compacted
                 && !is_read
         };
-        for id in Vec::from_iter(
-            history
-                .placed(partition, read.offsets.clone())
-                .filter(is_skipped),
-        ) {
+        for id in Vec::from_iter(history.placed(partition, read.offsets.clone()).filter(is_skipped))
+        {
             history.miss(id);
         }
     }
@@ -274,17 +253,11 @@ impl Judge {
     /// Whether the group has committed since that time. One that has lost its state may be stuck behind a hanging transaction.
     pub(crate) fn has_gone_on(&self, group: &str, since: Duration) -> bool {
         let mut history = self.history();
-        let mut recent = history
-            .transactions
-            .iter()
-            .rev()
-            .take_while(|it| since <= it.began);
+        let mut recent = history.transactions.iter().rev().take_while(|it| since <= it.began);
         let has_committed = recent.any(|it| it.group == group && it.outcome == Outcome::Committed);
         if group == GROUPS[0] {
             // A plain commit replaces all that was lost.
-            history
-                .groups_with_loss
-                .retain(|it| *it != group || !has_committed);
+            history.groups_with_loss.retain(|it| *it != group || !has_committed);
             return has_committed;
         }
         has_committed || history.groups_with_loss.contains(group)
@@ -319,40 +292,27 @@ impl Judge {
         );
         let hangs = read.offsets.end <= end_offset;
         if hangs {
-            let first = history
-                .placed(partition, read.stable_offset..read.stable_offset + 1)
-                .next();
+            let first =
+                history.placed(partition, read.stable_offset..read.stable_offset + 1).next();
             let producer = first.and_then(|id| history.records[id].producer);
             // A batch that was never acknowledged may be of any group.
-            let group = producer.map_or(history.groups_with_loss.last(), |it| {
-                history.groups.get(&it)
-            });
+            let group =
+                producer.map_or(history.groups_with_loss.last(), |it| history.groups.get(&it));
             let group = group.copied().unwrap_or_default();
             history.break_transaction(
                 group,
-                format!(
-                    "hanging: a transaction stops {partition} at {}",
-                    read.stable_offset
-                ),
+                format!("hanging: a transaction stops {partition} at {}", read.stable_offset),
             );
         }
         let found = BTreeSet::from_iter(read.records.iter().map(|(_, id)| *id));
         let old = found.iter().find(|it| history.records[**it].is_deleted);
-        assert_eq!(
-            old, None,
-            "undeleted: {partition} has a record of the former topic"
-        );
-        let last_of_keys = BTreeMap::from_iter(
-            read.records
-                .iter()
-                .map(|(offset, id)| (key_of(*id), *offset)),
-        );
+        assert_eq!(old, None, "undeleted: {partition} has a record of the former topic");
+        let last_of_keys =
+            BTreeMap::from_iter(read.records.iter().map(|(offset, id)| (key_of(*id), *offset)));
         let has_shrunk = history.has_loss(partition);
         for id in promises.records {
             let record = &mut history.records[id];
-            let offset = record
-                .offset
-                .unwrap_or(if has_shrunk { 0 } else { record.offset_min });
+            let offset = record.offset.unwrap_or(if has_shrunk { 0 } else { record.offset_min });
             let is_compacted =
                 partition.is_compacted() && Some(&offset) < last_of_keys.get(&key_of(id));
             let is_out_of_reach = hangs && record.offset.is_none_or(|it| read.offsets.end <= it);
@@ -377,10 +337,7 @@ impl Judge {
     pub(crate) fn counts(&self) -> Vec<(String, usize)> {
         let history = self.history();
         let promised = history.records.iter().filter(|it| it.promised_at.is_some());
-        let committed = history
-            .transactions
-            .iter()
-            .filter(|it| it.outcome == Outcome::Committed);
+        let committed = history.transactions.iter().filter(|it| it.outcome == Outcome::Committed);
         let uses = |it: Exception| {
             (
                 format!("exception: {}", it.sentence()),
@@ -439,9 +396,7 @@ impl History {
         partition: Partition,
         offsets: Range<i64>,
     ) -> impl DoubleEndedIterator<Item = RecordId> {
-        self.offsets
-            .range((partition, offsets.start)..(partition, offsets.end))
-            .map(|(_, id)| *id)
+        self.offsets.range((partition, offsets.start)..(partition, offsets.end)).map(|(_, id)| *id)
     }
 
     fn is_due(&self, record: &Record) -> bool {
@@ -474,10 +429,8 @@ impl History {
     }
 
     fn see(&mut self, transaction: TransactionId, place: &str) {
-        let before = std::mem::replace(
-            &mut self.transactions[transaction].outcome,
-            Outcome::Committed,
-        );
+        let before =
+            std::mem::replace(&mut self.transactions[transaction].outcome, Outcome::Committed);
         if before == Outcome::NotCommitted {
             self.break_transaction(
                 self.transactions[transaction].group,
@@ -495,9 +448,7 @@ impl History {
 
     /// Whether every disk has lost one of the partition's batches.
     fn has_loss(&self, partition: Partition) -> bool {
-        self.producers_with_loss
-            .iter()
-            .any(|(it, _)| *it == partition)
+        self.producers_with_loss.iter().any(|(it, _)| *it == partition)
     }
 
     fn deletion(&self, partition: Partition) -> Deletion {

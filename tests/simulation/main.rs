@@ -67,8 +67,5 @@ fn new_seeds() {
 #[test]
 #[ignore = "make simulate SEED=n"]
 fn one_seed() {
-    seeds::run_here(
-        seeds::number("SEED").expect("SEED"),
-        &env::var("FAULTS").unwrap_or_default(),
-    );
+    seeds::run_here(seeds::number("SEED").expect("SEED"), &env::var("FAULTS").unwrap_or_default());
 }

@@ -43,10 +43,7 @@ pub(crate) fn controller_address(id: i32) -> SocketAddr {
 
 impl Roles {
     pub(crate) const fn combined(ids: &'static [i32]) -> Self {
-        Self {
-            brokers: ids,
-            controllers: ids,
-        }
+        Self { brokers: ids, controllers: ids }
     }
 
     pub(crate) fn ids(self) -> Vec<i32> {
@@ -59,16 +56,8 @@ impl Node {
     pub(crate) fn new(id: i32, roles: Roles, disk_count: usize) -> Self {
         let disks = Disks::new(disk_count);
         let own = [
-            (
-                roles.brokers,
-                "broker",
-                format!("PLAINTEXT://{}", address(id)),
-            ),
-            (
-                roles.controllers,
-                "controller",
-                format!("CONTROLLER://{}", controller_address(id)),
-            ),
+            (roles.brokers, "broker", format!("PLAINTEXT://{}", address(id))),
+            (roles.controllers, "controller", format!("CONTROLLER://{}", controller_address(id))),
         ];
         let own = own.into_iter().filter(|(ids, ..)| ids.contains(&id));
         let (names, listeners): (Vec<_>, Vec<_>) = own.map(|(_, name, it)| (name, it)).unzip();
@@ -104,11 +93,8 @@ impl Node {
         let settings = Vec::from_iter(self.settings.iter().filter_map(|it| it.split_once('=')));
         let config = Config::single_node(&settings).expect("valid settings");
         self.sigterm = Arc::default();
-        let (disks, sigterm, failure) = (
-            self.disks.clone(),
-            self.sigterm.clone(),
-            self.failure.clone(),
-        );
+        let (disks, sigterm, failure) =
+            (self.disks.clone(), self.sigterm.clone(), self.failure.clone());
         self.process = Some(Process::spawn(host(self.id), move || {
             let runtime = sordini::workers::start().unwrap();
             let outcome = runtime.block_on(run(disks, config, &sigterm));

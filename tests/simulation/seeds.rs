@@ -32,17 +32,13 @@ pub(crate) fn run_here(seed: u64, faults: &str) -> ! {
     let names = Vec::from_iter(faults.split_terminator(','));
     for name in &names {
         assert!(
-            FAULTS
-                .iter()
-                .any(|it| it.name == name.trim_start_matches('-')),
+            FAULTS.iter().any(|it| it.name == name.trim_start_matches('-')),
             "{name} is no fault"
         );
     }
     let allowed = Vec::from_iter(FAULTS.iter().filter(|fault| {
         names.contains(&fault.name)
-            || names
-                .iter()
-                .all(|it| it.strip_prefix('-').is_some_and(|it| it != fault.name))
+            || names.iter().all(|it| it.strip_prefix('-').is_some_and(|it| it != fault.name))
     }));
     setrlimit(Resource::RLIMIT_CPU, CPU_SECONDS_MAX, CPU_SECONDS_MAX).unwrap();
     // A node sizes its cache of open files by this, so it must be the same on each machine.
@@ -95,10 +91,7 @@ pub(crate) fn run_all(
                 continue;
             }
             *time += began.elapsed();
-            let lines = run
-                .trace
-                .lines()
-                .filter_map(|it| it.strip_prefix(COUNT)?.split_once(' '));
+            let lines = run.trace.lines().filter_map(|it| it.strip_prefix(COUNT)?.split_once(' '));
             for (count, what) in lines.chain([("1", "seeds that passed")]) {
                 *counts.entry(what.to_owned()).or_default() += count.parse::<u64>().unwrap();
             }
@@ -118,8 +111,5 @@ pub(crate) fn run_all(
 /// The value of an environment variable, unless it is empty.
 pub(crate) fn number(name: &str) -> Option<u64> {
     let text = env::var(name).ok().filter(|it| !it.is_empty())?;
-    Some(
-        text.parse()
-            .unwrap_or_else(|_| panic!("{name} must be a number")),
-    )
+    Some(text.parse().unwrap_or_else(|_| panic!("{name} must be a number")))
 }

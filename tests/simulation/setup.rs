@@ -85,18 +85,12 @@ impl Setup {
             group_kind: one_of(&[GroupKind::Classic, GroupKind::Consumer, GroupKind::Share]),
             node_delay: millis(1..64) / 8,
             client_delay: millis(1..64),
-            scheduling: Scheduling {
-                preemptions: one_of(&[1, 5, 20]),
-                stall_max: millis(1..64),
-            },
+            scheduling: Scheduling { preemptions: one_of(&[1, 5, 20]), stall_max: millis(1..64) },
         }
     }
 
     pub(crate) fn replicas(&self, topic: &str) -> usize {
-        self.roles
-            .brokers
-            .len()
-            .min(if topic == PAIR { 2 } else { 3 })
+        self.roles.brokers.len().min(if topic == PAIR { 2 } else { 3 })
     }
 
     pub(crate) fn node(&self, id: i32) -> Node {
@@ -105,14 +99,8 @@ impl Setup {
         set("default.replication.factor", self.replicas(PLAIN));
         set("min.insync.replicas", self.min_isr);
         set("offsets.topic.num.partitions", self.internal_partitions);
-        set(
-            "transaction.state.log.num.partitions",
-            self.internal_partitions,
-        );
-        set(
-            "share.coordinator.state.topic.num.partitions",
-            self.internal_partitions,
-        );
+        set("transaction.state.log.num.partitions", self.internal_partitions);
+        set("share.coordinator.state.topic.num.partitions", self.internal_partitions);
         // A lost response uses up a delivery too.
         set("group.share.delivery.count.limit", 10);
         if self.roles.brokers.len() == 2 {
@@ -141,11 +129,7 @@ impl Partition {
     }
 
     pub(crate) fn of(topics: &[&str]) -> Vec<Self> {
-        Vec::from_iter(
-            Self::all()
-                .into_iter()
-                .filter(|it| topics.contains(&it.topic)),
-        )
+        Vec::from_iter(Self::all().into_iter().filter(|it| topics.contains(&it.topic)))
     }
 }
 

@@ -53,10 +53,7 @@ fn simulate(body: fn()) {
     PrometheusBuilder::new().build_recorder();
     simulator::test(move || {
         let lines = tracing_subscriber::fmt().with_ansi(false).without_time();
-        lines
-            .with_env_filter("info,openraft=off")
-            .with_writer(|| Log)
-            .init();
+        lines.with_env_filter("info,openraft=off").with_writer(|| Log).init();
         body();
     });
 }
@@ -64,19 +61,13 @@ fn simulate(body: fn()) {
 /// Returns when one of these nodes has logged the text.
 #[track_caller]
 fn until_logged(ids: &[i32], text: &str) {
-    until_ok(|| {
-        is_logged(ids, text)
-            .then_some(())
-            .ok_or(format!("none of {ids:?} logs {text:?}"))
-    });
+    until_ok(|| is_logged(ids, text).then_some(()).ok_or(format!("none of {ids:?} logs {text:?}")));
 }
 
 fn is_logged(ids: &[i32], text: &str) -> bool {
     let hosts = Vec::from_iter(ids.iter().copied().map(host));
     let lines = LINES.lock().unwrap();
-    lines
-        .iter()
-        .any(|(host, line)| hosts.contains(host) && line.contains(text))
+    lines.iter().any(|(host, line)| hosts.contains(host) && line.contains(text))
 }
 
 #[track_caller]

@@ -42,9 +42,7 @@ pub(crate) fn print_logs() {
     let filter = env::var("SIMULATION_LOG").unwrap_or(FILTER.to_owned());
     let filter: Targets = filter.parse().expect("a filter");
     let lines = layer().with_ansi(false).with_timer(TimeAndHost);
-    let product: Targets = format!("{FILTER},simulation=off")
-        .parse()
-        .expect("a filter");
+    let product: Targets = format!("{FILTER},simulation=off").parse().expect("a filter");
     tracing_subscriber::registry()
         .with(lines.with_filter(filter))
         .with(LineCounter.with_filter(product))

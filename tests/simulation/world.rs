@@ -117,10 +117,7 @@ impl World {
             rush: watch::Sender::default(),
         };
         for from in world.hosts() {
-            world
-                .hosts()
-                .filter(|to| *to != from)
-                .for_each(|to| world.mend_link(from, to));
+            world.hosts().filter(|to| *to != from).for_each(|to| world.mend_link(from, to));
         }
         world
     }
@@ -137,11 +134,7 @@ impl World {
             while let Some(due) = self.repairs.iter().position(|(at, _)| *at <= now()) {
                 self.repairs.remove(due).1(self);
             }
-            for (id, node) in self
-                .nodes
-                .iter_mut()
-                .filter(|(_, it)| it.process().is_none())
-            {
+            for (id, node) in self.nodes.iter_mut().filter(|(_, it)| it.process().is_none()) {
                 let mut delay = random::millis(1..2000);
                 if let Some(why) = node.take_failure() {
                     assert!(
@@ -211,13 +204,7 @@ impl World {
     /// For a fault that may destroy acknowledged records.
     pub(crate) fn damage(&mut self, id: i32, is_snapshot: bool, fault: impl FnOnce()) {
         self.round.may_refetch.insert(id);
-        self.copies.destroy(
-            &self.judge,
-            &self.nodes[&id],
-            &self.nodes,
-            is_snapshot,
-            fault,
-        );
+        self.copies.destroy(&self.judge, &self.nodes[&id], &self.nodes, is_snapshot, fault);
     }
 
     /// Of nodes and clients.

@@ -55,31 +55,17 @@ const NAMING_INTERNAL_TOPICS: [&str; 6] = [
 ];
 
 /// These crates work without a runtime.
-const WITHOUT_TOKIO: [&str; 8] = [
-    "protocol",
-    "security",
-    "cluster",
-    "balancer",
-    "storage",
-    "config",
-    "coordinator",
-    "registry",
-];
+const WITHOUT_TOKIO: [&str; 8] =
+    ["protocol", "security", "cluster", "balancer", "storage", "config", "coordinator", "registry"];
 
 #[test]
 fn crates_use_only_the_crates_below_them() {
     for user in CRATES {
         let manifest = read(&root().join(crate_dir(user)).join("Cargo.toml"));
-        let product = manifest
-            .split("[dev-dependencies]")
-            .next()
-            .expect("a first part");
+        let product = manifest.split("[dev-dependencies]").next().expect("a first part");
         for used in CRATES.into_iter().filter(|it| depends_on(&manifest, it)) {
             let is_for_tests = (user, used) == TESTS_ONLY && !depends_on(product, used);
-            assert!(
-                is_for_tests || leads_to(&CRATE_ARROWS, user, used),
-                "{user} uses {used}"
-            );
+            assert!(is_for_tests || leads_to(&CRATE_ARROWS, user, used), "{user} uses {used}");
         }
         let is_forbidden = |used| match used {
             "tokio" => WITHOUT_TOKIO.contains(&user),
@@ -121,11 +107,8 @@ fn the_modules_of_the_controller_use_only_the_modules_below_them() {
 #[test]
 fn only_the_router_and_the_probes_connect_to_other_nodes() {
     let connects = |path: &PathBuf| code(path).contains("Peer::connect");
-    let found: Vec<String> = sources("src")
-        .into_iter()
-        .filter(connects)
-        .map(|it| name(&it))
-        .collect();
+    let found: Vec<String> =
+        sources("src").into_iter().filter(connects).map(|it| name(&it)).collect();
     assert_eq!(found, CONNECTING);
 }
 
@@ -141,20 +124,14 @@ fn internal_topics_are_named_only_by_their_table_and_their_services() {
         let (text, name) = (code(&path), name(&path));
         let may_name = NAMING_INTERNAL_TOPICS.iter().any(|it| name.starts_with(it));
         let named = names.iter().find(|it| text.contains(*it));
-        assert!(
-            may_name || named.is_none(),
-            "{name} has {named:?}: use Config::topic_allows"
-        );
+        assert!(may_name || named.is_none(), "{name} has {named:?}: use Config::topic_allows");
     }
 }
 
 #[test]
 fn the_architecture_page_shows_these_arrows() {
     let page = read(&root().join("ARCHITECTURE.md"));
-    for arrows in CRATE_ARROWS
-        .iter()
-        .chain(&[MODULE_ARROWS, CONTROLLER_ARROWS])
-    {
+    for arrows in CRATE_ARROWS.iter().chain(&[MODULE_ARROWS, CONTROLLER_ARROWS]) {
         assert!(page.contains(arrows), "{arrows}");
     }
 }

@@ -17,14 +17,8 @@ const HOME_MADE: [(&str, &str); 15] = [
     ("complaint complaints", "throttled log message"),
     ("watchman upkeep", "watchdog, background task"),
     ("elsewhere", "remote"),
-    (
-        "processor-time process-ends process-has-ended",
-        "CPU time; exits, crashes, is killed",
-    ),
-    (
-        "whoever whom nobody somebody everybody anybody",
-        "the client, the follower, the caller",
-    ),
+    ("processor-time process-ends process-has-ended", "CPU time; exits, crashes, is killed"),
+    ("whoever whom nobody somebody everybody anybody", "the client, the follower, the caller"),
 ];
 
 /// A line that has to name a released field or logger ends so.
@@ -49,12 +43,7 @@ fn the_controller_is_written_in_the_words_of_kafka_and_raft() {
 
 #[test]
 fn home_made_words_are_found_in_names_and_in_prose() {
-    for text in [
-        "fn ask_all()",
-        "struct IsrWish",
-        "// The in-sync set",
-        "const LANE_MAX",
-    ] {
+    for text in ["fn ask_all()", "struct IsrWish", "// The in-sync set", "const LANE_MAX"] {
         assert!(home_made_word_in(text).is_some(), "{text}");
     }
     assert_eq!(home_made_word_in("task::spawn(plane) // set in sync"), None);
@@ -69,39 +58,19 @@ fn only_released_rs_has_old_names() {
     let renamed = released.split(" as ").skip(1);
     let old_names: Vec<&str> = renamed.filter_map(|rest| words(rest).next()).collect();
     assert!(old_names.contains(&"Scene"), "{old_names:?}");
-    let old_paths = [
-        "cluster",
-        "controller",
-        "error",
-        "metadata",
-        "peer",
-        "stream",
-    ];
+    let old_paths = ["cluster", "controller", "error", "metadata", "peer", "stream"];
     for path in others {
         let (text, name) = (code(&path), name(&path));
-        assert!(
-            !text.contains("deprecated]") && !text.contains("(deprecated"),
-            "{name}"
-        );
-        assert!(
-            !text.contains("#[deprecated"),
-            "{name}: move it to released.rs"
-        );
+        assert!(!text.contains("deprecated]") && !text.contains("(deprecated"), "{name}");
+        assert!(!text.contains("#[deprecated"), "{name}: move it to released.rs");
         for line in text.lines().filter(|line| line.contains("released::")) {
-            assert!(
-                line.starts_with("pub use ") && line.ends_with("*;"),
-                "{name}: {line}"
-            );
+            assert!(line.starts_with("pub use ") && line.ends_with("*;"), "{name}: {line}");
         }
         for tree in use_trees(&text, "replication") {
             let is_old = |word: &&str| old_names.contains(word);
             assert_eq!(words(tree).find(is_old), None, "{name}");
             let is_old = |word: &&String| old_paths.contains(&word.as_str());
-            assert_eq!(
-                super::direction::branches(tree).iter().find(is_old),
-                None,
-                "{name}"
-            );
+            assert_eq!(super::direction::branches(tree).iter().find(is_old), None, "{name}");
         }
     }
 }
@@ -117,17 +86,12 @@ fn home_made_word_in(text: &str) -> Option<&'static str> {
         joined.extend(c.to_lowercase().filter(|c| c.is_alphanumeric()));
         before = c;
     }
-    let is_used = |forms: &str| {
-        forms
-            .split(' ')
-            .any(|it| joined.contains(&format!("-{it}-")))
-    };
+    let is_used = |forms: &str| forms.split(' ').any(|it| joined.contains(&format!("-{it}-")));
     HOME_MADE.iter().find(|it| is_used(it.0)).map(|it| it.1)
 }
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
-    text.split(|c| !is_in_word(c))
-        .filter(|word| !word.is_empty())
+    text.split(|c| !is_in_word(c)).filter(|word| !word.is_empty())
 }
 
 /// What follows `krate::` in each path or `use` tree that begins with it.

@@ -25,11 +25,8 @@ pub async fn keys_headers(id: &str) -> Result {
         RecordHeader::new("empty".into(), Some(vec![])),
         RecordHeader::new("null".into(), None),
     ];
-    let sent: [(Option<&str>, &str, &[RecordHeader]); 3] = [
-        (Some("key"), "value", &headers),
-        (Some(""), "", &[]),
-        (None, "no key", &[]),
-    ];
+    let sent: [(Option<&str>, &str, &[RecordHeader]); 3] =
+        [(Some("key"), "value", &headers), (Some(""), "", &[]), (None, "no key", &[])];
     let producer = producer(&[])?;
     for (key, value, headers) in sent {
         let options = ProducerRecordOptionsBuilder::new()

@@ -97,9 +97,7 @@ impl Topic {
         consumer.assign(self.partitions.clone()).await?;
         eventually(async || {
             let ends = consumer.end_offsets(&self.partitions).await?;
-            self.partitions
-                .iter()
-                .try_for_each(|it| same(ends[it], end))
+            self.partitions.iter().try_for_each(|it| same(ends[it], end))
         })
         .await?;
         let records = poll_to(&mut consumer, end).await?;

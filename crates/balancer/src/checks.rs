@@ -16,11 +16,8 @@ use crate::{
 
 /// Refuses a value of `sordini.leader.racks` that names a rack which no registered broker has.
 pub fn check_leader_racks(image: &ClusterImage, value: &str) -> Result<(), String> {
-    let known: BTreeSet<&str> = image
-        .brokers
-        .values()
-        .filter_map(|it| it.rack.as_deref())
-        .collect();
+    let known: BTreeSet<&str> =
+        image.brokers.values().filter_map(|it| it.rack.as_deref()).collect();
     let Some(unknown) = items(value).find(|it| !known.contains(it)) else {
         return Ok(());
     };
@@ -38,14 +35,10 @@ pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<
     let image = input.image;
     let mut actions = Actions::default();
     let moves = |tasks: &Tasks, is_meant: &dyn Fn(&OwnMove, &[i32]) -> bool| {
-        let meant = in_progress(image, tasks)
-            .into_iter()
-            .filter(|((topic_id, index), own)| {
-                let partition = image
-                    .topic_by_id(*topic_id)
-                    .and_then(|it| it.partitions.get(index));
-                partition.is_some_and(|it| is_meant(own, &it.removing_replicas))
-            });
+        let meant = in_progress(image, tasks).into_iter().filter(|((topic_id, index), own)| {
+            let partition = image.topic_by_id(*topic_id).and_then(|it| it.partitions.get(index));
+            partition.is_some_and(|it| is_meant(own, &it.removing_replicas))
+        });
         meant.map(|(key, _)| key).collect()
     };
     match *call {
@@ -58,9 +51,7 @@ pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<
         Call::Cancel => {
             actions.cancel = moves(tasks, &|own, _| own.reason != Reason::Decommission);
             let factors = std::mem::take(&mut tasks.factors).into_keys();
-            actions
-                .updates
-                .extend(factors.map(|id| Update::Factor(id, None)));
+            actions.updates.extend(factors.map(|id| Update::Factor(id, None)));
             actions.updates.extend(
                 std::mem::take(&mut tasks.is_balance_requested).then_some(Update::Balance(false)),
             );
@@ -68,9 +59,7 @@ pub(crate) fn apply(input: Input<'_>, call: &Call, tasks: &mut Tasks) -> Result<
         Call::Decommission { id, .. } if has_left(image, tasks, id) => (),
         Call::Decommission { id, .. } => {
             tasks.decommissions.insert(id, Decommission::Draining);
-            actions
-                .updates
-                .push(Update::Decommission(id, Some(Decommission::Draining)));
+            actions.updates.push(Update::Decommission(id, Some(Decommission::Draining)));
         }
         Call::Recommission { id } => {
             tasks
@@ -103,13 +92,9 @@ pub(crate) fn check_plan(input: Input<'_>, call: &Call, model: &Model<'_>) -> Re
             Vec::new()
         }
         Call::Decommission { id, ignores_racks } => {
-            model
-                .position_of(id)
-                .ok_or_else(|| unknown_broker(input.image, id))?;
+            model.position_of(id).ok_or_else(|| unknown_broker(input.image, id))?;
             if !model.brokers.iter().any(|it| it.may_be_target()) {
-                return Err(format!(
-                    "Broker {id} is the last broker that can take replicas."
-                ));
+                return Err(format!("Broker {id} is the last broker that can take replicas."));
             }
             let mut obstacles = model.obstacles.clone();
             if !ignores_racks {
@@ -146,14 +131,8 @@ fn has_left(image: &ClusterImage, tasks: &Tasks, id: i32) -> bool {
 /// Returns the topic's id.
 fn check_factor(input: Input<'_>, name: &str, factor: usize) -> Result<uuid::Uuid, String> {
     let image = input.image;
-    let topic = image
-        .topic(name)
-        .ok_or_else(|| format!("Topic '{name}' does not exist."))?;
-    let broker_count = image
-        .brokers
-        .keys()
-        .filter(|id| !is_decommissioned(image, **id))
-        .count();
+    let topic = image.topic(name).ok_or_else(|| format!("Topic '{name}' does not exist."))?;
+    let broker_count = image.brokers.keys().filter(|id| !is_decommissioned(image, **id)).count();
     if !(1..=broker_count).contains(&factor) {
         return Err(format!(
             "The replication factor must be between 1 and {broker_count}, the number of brokers that can take replicas."
@@ -161,10 +140,7 @@ fn check_factor(input: Input<'_>, name: &str, factor: usize) -> Result<uuid::Uui
     }
     let min_isr = input.settings.min_insync_replicas_of(image, name);
     if factor < min_isr
-        && topic
-            .partitions
-            .values()
-            .any(|it| factor < it.factor_after_reassignment())
+        && topic.partitions.values().any(|it| factor < it.factor_after_reassignment())
     {
         return Err(format!(
             "Topic '{name}' has min.insync.replicas={min_isr}. With {factor} replica(s), acks=all would wait for fewer than that."
@@ -176,17 +152,11 @@ fn check_factor(input: Input<'_>, name: &str, factor: usize) -> Result<uuid::Uui
 fn note_lost_racks(model: &Model<'_>, id: i32, obstacles: &mut Obstacles) {
     let racks = |ids: &[i32]| {
         let brokers = ids.iter().filter_map(|id| model.position_of(*id));
-        brokers
-            .filter_map(|it| model.brokers[it].rack_name)
-            .collect::<BTreeSet<_>>()
-            .len()
+        brokers.filter_map(|it| model.brokers[it].rack_name).collect::<BTreeSet<_>>().len()
     };
     let is_meant = |it: &&Move| it.reason == Reason::Decommission && it.removed().eq([id]);
-    for lost in model
-        .moves
-        .iter()
-        .filter(is_meant)
-        .filter(|it| racks(&it.after) < racks(&it.before))
+    for lost in
+        model.moves.iter().filter(is_meant).filter(|it| racks(&it.after) < racks(&it.before))
     {
         obstacles.note_partition(
             Goal::Decommission(id),

@@ -16,16 +16,11 @@ pub fn relieve(
     let disks = report.disks();
     let targets = disks.iter().enumerate().filter(|(_, it)| it.takes_replicas);
     let rooms = targets.map(|(at, it)| {
-        (
-            target_bytes(it.total_bytes, settings).saturating_sub(it.used_bytes()),
-            at,
-        )
+        (target_bytes(it.total_bytes, settings).saturating_sub(it.used_bytes()), at)
     });
     let (room, target) = rooms.max()?;
     disks.iter().find_map(|disk| {
-        let excess = disk
-            .used_bytes()
-            .saturating_sub(limit_bytes(disk.total_bytes, settings));
+        let excess = disk.used_bytes().saturating_sub(limit_bytes(disk.total_bytes, settings));
         let fitting = disk
             .replicas
             .iter()

@@ -60,10 +60,7 @@ pub(crate) fn uneven(model: &Model<'_>) -> Vec<Kind> {
     let mut field = Field::of(model, Scope::From(Kind::Bytes));
     field.of_replicas[0].has_margin = true;
     let measures = field.of_replicas.iter().chain([&field.leaders]);
-    measures
-        .filter(|it| !field.trial(model, it).is_empty())
-        .map(|it| it.kind)
-        .collect()
+    measures.filter(|it| !field.trial(model, it).is_empty()).map(|it| it.kind).collect()
 }
 
 /// Whether a balancing would fill a broker that has at most half of its share of everything. No swing of the load explains that.
@@ -71,12 +68,8 @@ pub(crate) fn has_broker_to_fill(model: &Model<'_>) -> bool {
     let field = Field::of(model, Scope::From(Kind::Bytes));
     let measures = || field.of_replicas.iter();
     let is_nearly_empty = |broker: &&usize| measures().all(|it| it.is_far_below(model, **broker));
-    let ids: Vec<i32> = field
-        .members
-        .iter()
-        .filter(is_nearly_empty)
-        .map(|it| model.brokers[*it].id)
-        .collect();
+    let ids: Vec<i32> =
+        field.members.iter().filter(is_nearly_empty).map(|it| model.brokers[*it].id).collect();
     let fills = |planned: &Move| planned.added().is_some_and(|id| ids.contains(&id));
     !ids.is_empty() && measures().any(|it| field.trial(model, it).iter().any(fills))
 }
@@ -100,20 +93,14 @@ pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
     let why = if candidates.is_empty() {
         "the partitions that could move are excluded, not in sync, or were moved a short while ago"
             .to_owned()
-    } else if !candidates
-        .iter()
-        .any(|at| model.fits(*at, to, target_bytes))
-    {
+    } else if !candidates.iter().any(|at| model.fits(*at, to, target_bytes)) {
         let percent = model.settings.disk_max_percent;
         format!(
             "broker {} has no room. It takes replicas until its disks are {}% full, just below sordini.balancer.disk.max.percent={percent}",
             target.id,
             target_bytes(100, model.settings)
         )
-    } else if !candidates
-        .iter()
-        .any(|at| field.allows(model, Role::Replica, *at, from, to))
-    {
+    } else if !candidates.iter().any(|at| field.allows(model, Role::Replica, *at, from, to)) {
         "a move would leave a partition in fewer racks, or away from sordini.leader.racks"
             .to_owned()
     } else {
@@ -130,9 +117,8 @@ pub(crate) fn why_counts_differ(model: &Model<'_>) -> Option<String> {
 
 impl Field {
     fn of(model: &Model<'_>, scope: Scope) -> Self {
-        let members: Vec<usize> = (0..model.brokers.len())
-            .filter(|it| model.brokers[*it].is_target())
-            .collect();
+        let members: Vec<usize> =
+            (0..model.brokers.len()).filter(|it| model.brokers[*it].is_target()).collect();
         let measure = |kind| Measure::new(model, &members, kind);
         let kinds = [
             Some(Kind::Bytes),
@@ -174,19 +160,14 @@ impl Field {
                 continue;
             }
             let partitions = model.topics[topic].partitions.clone();
-            let sizes = model.partitions[partitions.clone()]
-                .iter()
-                .map(|it| it.peak_bytes);
+            let sizes = model.partitions[partitions.clone()].iter().map(|it| it.peak_bytes);
             let average = sizes.sum::<u64>() / partitions.len() as u64;
             // Partitions of average size keep the bytes in step with the counts.
             let mut held = Held::new(partitions, |model, at| {
                 model.partitions[at].peak_bytes.abs_diff(average)
             });
             let level = |model: &Model<'_>, broker| {
-                (
-                    f64::from(model.topics[topic].count(role, broker)),
-                    total.level(model, broker),
-                )
+                (f64::from(model.topics[topic].count(role, broker)), total.level(model, broker))
             };
             self.pair_off(model, 1.0, level, |model, from, to| {
                 if role == Role::Replica && 0 < average && self.is_spared(model, topic, from) {
@@ -219,16 +200,11 @@ impl Field {
     /// Evens out one measure until no two brokers differ by more than `gap`.
     fn level(&self, model: &mut Model<'_>, measure: &Measure, gap: f64) {
         let (kind, role) = (measure.kind, measure.kind.role());
-        let guards = self
-            .of_replicas
-            .iter()
-            .take_while(|it| role == Role::Replica && it.kind != kind);
+        let guards =
+            self.of_replicas.iter().take_while(|it| role == Role::Replica && it.kind != kind);
         let guards: Vec<&Measure> = guards.collect();
         let order = |model: &Model<'_>, at: usize| {
-            (
-                kind.weight(&model.partitions[at]),
-                model.partitions[at].peak_bytes,
-            )
+            (kind.weight(&model.partitions[at]), model.partitions[at].peak_bytes)
         };
         // An even count is not worth the copy of a giant.
         let counted_bytes_max = self.of_replicas[0].gap_to_begin();
@@ -287,10 +263,7 @@ impl Field {
         };
         let mut thirds = self.members.iter().filter(|it| ![from, to].contains(it));
         let steps = thirds.find_map(|&third| {
-            Some([
-                (from, third, find(from, third)?),
-                (third, to, find(third, to)?),
-            ])
+            Some([(from, third, find(from, third)?), (third, to, find(third, to)?)])
         })?;
         for (from, to, place) in steps {
             let at = held.on(self, model, role, from).remove(place);
@@ -316,11 +289,8 @@ impl Field {
         let by_level = |a: &((f64, f64), usize), b: &((f64, f64), usize)| {
             a.0.0.total_cmp(&b.0.0).then(a.0.1.total_cmp(&b.0.1))
         };
-        let mut levels: Vec<((f64, f64), usize)> = self
-            .members
-            .iter()
-            .map(|it| (level(model, *it), *it))
-            .collect();
+        let mut levels: Vec<((f64, f64), usize)> =
+            self.members.iter().map(|it| (level(model, *it), *it)).collect();
         // For each source, the targets that have taken nothing. `None` when no target is left.
         let mut failed: BTreeMap<usize, Option<Vec<usize>>> = BTreeMap::new();
         let mut failures = vec![0; model.brokers.len()];
@@ -398,11 +368,7 @@ struct Held<K, F: Fn(&Model<'_>, usize) -> K> {
 impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> Held<K, F> {
     fn new(partitions: std::ops::Range<usize>, order: F) -> Self {
         let lists = Vec::new();
-        Self {
-            partitions,
-            order,
-            lists,
-        }
+        Self { partitions, order, lists }
     }
 
     fn on(
@@ -414,11 +380,7 @@ impl<K: Ord, F: Fn(&Model<'_>, usize) -> K> Held<K, F> {
     ) -> &mut Vec<usize> {
         if self.lists.is_empty() {
             self.lists.resize(model.brokers.len(), Default::default());
-            for at in self
-                .partitions
-                .clone()
-                .filter(|at| field.may_move(model, *at))
-            {
+            for at in self.partitions.clone().filter(|at| field.may_move(model, *at)) {
                 for holder in model.partitions[at].holders(role) {
                     self.lists[*holder].0.push(at);
                 }

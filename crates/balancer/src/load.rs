@@ -92,10 +92,7 @@ impl Report {
                 cut(&mut replica.write_rate.bytes_per_second, &mut rate);
             }
         }
-        Self {
-            disks,
-            ..Self::default()
-        }
+        Self { disks, ..Self::default() }
     }
 
     #[doc(hidden)]
@@ -114,10 +111,7 @@ impl Report {
         let unnamed = (0 < count).then(|| {
             format!("Broker {id} keeps {count} more stray log(s) of {size}, which its log names.")
         });
-        self.strays
-            .iter()
-            .map(move |it| format!("Broker {id} keeps {it}"))
-            .chain(unnamed)
+        self.strays.iter().map(move |it| format!("Broker {id} keeps {it}")).chain(unnamed)
     }
 
     pub fn disks(&self) -> &[Disk] {
@@ -162,10 +156,7 @@ impl Report {
     pub fn decode(mut field: &[u8]) -> Option<Self> {
         let replica = |field: &mut &[u8]| {
             Some(Replica {
-                key: (
-                    Uuid::from_u128(field.try_get_u128().ok()?),
-                    field.try_get_i32().ok()?,
-                ),
+                key: (Uuid::from_u128(field.try_get_u128().ok()?), field.try_get_i32().ok()?),
                 size_bytes: field.try_get_u64().ok()?,
                 write_rate: WriteRate {
                     bytes_per_second: field.try_get_u64().ok()?,
@@ -183,23 +174,19 @@ impl Report {
                     .collect::<Option<_>>()?,
             })
         };
-        let disks = (0..field.try_get_u64().ok()?)
-            .take(DISKS_MAX)
-            .map(|_| disk(&mut field));
+        let disks = (0..field.try_get_u64().ok()?).take(DISKS_MAX).map(|_| disk(&mut field));
         let mut report = Self::new(disks.collect::<Option<_>>()?);
         if !field.is_empty() {
             report.unnamed_strays = (field.try_get_u64().ok()?, field.try_get_u64().ok()?);
             for _ in (0..field.try_get_u64().ok()?).take(STRAYS_MAX) {
                 let size_bytes = field.try_get_u64().ok()?;
-                let len = usize::try_from(field.try_get_u64().ok()?)
-                    .ok()
-                    .filter(|it| *it <= PATH_MAX)?;
+                let len =
+                    usize::try_from(field.try_get_u64().ok()?).ok().filter(|it| *it <= PATH_MAX)?;
                 let path;
                 (path, field) = field.split_at_checked(len)?;
-                report.strays.push(Stray::new(
-                    String::from_utf8_lossy(path).into_owned(),
-                    size_bytes,
-                ));
+                report
+                    .strays
+                    .push(Stray::new(String::from_utf8_lossy(path).into_owned(), size_bytes));
             }
         }
         Some(report)
@@ -254,17 +241,9 @@ mod tests {
         let replica = Replica {
             key: (Uuid::from_u128(7), 3),
             size_bytes,
-            write_rate: WriteRate {
-                bytes_per_second: 5,
-                measured_ms: 6,
-            },
+            write_rate: WriteRate { bytes_per_second: 5, measured_ms: 6 },
         };
-        Disk {
-            total_bytes: 100,
-            other_bytes: 9,
-            takes_replicas: true,
-            replicas: vec![replica; 2],
-        }
+        Disk { total_bytes: 100, other_bytes: 9, takes_replicas: true, replicas: vec![replica; 2] }
     }
 
     #[test]
@@ -282,10 +261,8 @@ mod tests {
     fn a_report_names_its_largest_strays_and_counts_the_rest() {
         let strays = (1..=12).map(|it| Stray::new(format!("/bob's/t-{it}.0-stray"), it << 20));
         let report = Report::new(vec![disk(10)]).with_strays(strays.collect());
-        let sentences: Vec<String> = Report::decode(&report.encode())
-            .unwrap()
-            .describe_strays(4)
-            .collect();
+        let sentences: Vec<String> =
+            Report::decode(&report.encode()).unwrap().describe_strays(4).collect();
         assert!(sentences[0].starts_with("Broker 4 keeps a stray log of 12.0 MiB,"));
         assert!(sentences[0].ends_with(r"rm -r '/bob'\''s/t-12.0-stray'"));
         assert_eq!(

@@ -109,10 +109,7 @@ impl Model<'_> {
     }
 
     pub(crate) fn key_of(&self, partition: usize) -> Key {
-        (
-            self.topic_of(partition).id,
-            self.partitions[partition].index,
-        )
+        (self.topic_of(partition).id, self.partitions[partition].index)
     }
 
     pub(crate) fn topic_of(&self, partition: usize) -> &Topic<'_> {
@@ -130,30 +127,19 @@ impl Model<'_> {
             .replicas
             .iter()
             .filter(|it| **it != broker && Some(**it) != leaving);
-        others
-            .filter(|it| self.brokers[**it].rack == self.brokers[broker].rack)
-            .count()
+        others.filter(|it| self.brokers[**it].rack == self.brokers[broker].rack).count()
     }
 
     /// The place of a broker's rack in the topic's `sordini.leader.racks`. Racks that are not listed share the last place.
     pub(crate) fn rank(&self, partition: usize, broker: usize) -> usize {
         let racks = &self.topic_of(partition).leader_racks;
-        racks
-            .iter()
-            .position(|it| *it == self.brokers[broker].rack)
-            .unwrap_or(racks.len())
+        racks.iter().position(|it| *it == self.brokers[broker].rack).unwrap_or(racks.len())
     }
 
     /// The best rank of the replicas besides `leaving`.
     pub(crate) fn best_rank(&self, partition: usize, leaving: Option<usize>) -> usize {
-        let staying = self.partitions[partition]
-            .replicas
-            .iter()
-            .filter(|it| Some(**it) != leaving);
-        staying
-            .map(|it| self.rank(partition, *it))
-            .min()
-            .unwrap_or(usize::MAX)
+        let staying = self.partitions[partition].replicas.iter().filter(|it| Some(**it) != leaving);
+        staying.map(|it| self.rank(partition, *it)).min().unwrap_or(usize::MAX)
     }
 
     /// The first replica that is in sync, or will be when it is copied.
@@ -229,9 +215,7 @@ impl Model<'_> {
 
     /// Elects as the controller does, if the leader is no replica any more or `must_yield`.
     fn replace_leader(&mut self, at: usize, must_yield: bool) {
-        let Partition {
-            leader, replicas, ..
-        } = &self.partitions[at];
+        let Partition { leader, replicas, .. } = &self.partitions[at];
         if leader.is_some_and(|it| must_yield || !replicas.contains(&it)) {
             self.partitions[at].leader = self.first_in_sync(at);
         }
@@ -239,8 +223,7 @@ impl Model<'_> {
 
     pub(crate) fn block(&mut self, goal: Goal, cause: Cause, partition: usize) {
         let Partition { topic, index, .. } = self.partitions[partition];
-        self.obstacles
-            .note_partition(goal, cause, self.topics[topic].name, index);
+        self.obstacles.note_partition(goal, cause, self.topics[topic].name, index);
     }
 
     fn charge(&mut self, at: usize) {
@@ -288,18 +271,11 @@ impl Broker<'_> {
 
 impl Topic<'_> {
     pub(crate) fn count(&self, role: Role, broker: usize) -> u32 {
-        self.counts[role as usize]
-            .get(&broker)
-            .copied()
-            .unwrap_or(0)
+        self.counts[role as usize].get(&broker).copied().unwrap_or(0)
     }
 
     pub(crate) fn count_max(&self, role: Role) -> u32 {
-        self.counts[role as usize]
-            .values()
-            .copied()
-            .max()
-            .unwrap_or(0)
+        self.counts[role as usize].values().copied().max().unwrap_or(0)
     }
 }
 

@@ -63,17 +63,11 @@ impl Move {
     }
 
     pub fn added(&self) -> Option<i32> {
-        self.after
-            .iter()
-            .copied()
-            .find(|id| !self.before.contains(id))
+        self.after.iter().copied().find(|id| !self.before.contains(id))
     }
 
     pub fn removed(&self) -> impl Iterator<Item = i32> {
-        self.before
-            .iter()
-            .copied()
-            .filter(|id| !self.after.contains(id))
+        self.before.iter().copied().filter(|id| !self.after.contains(id))
     }
 }
 

@@ -66,13 +66,8 @@ impl Obstacles {
     }
 
     pub(crate) fn sentences(&self, is_meant: impl Fn(Goal, Cause) -> bool) -> Vec<String> {
-        let meant = self
-            .0
-            .iter()
-            .filter(|((goal, cause), _)| is_meant(*goal, *cause));
-        meant
-            .map(|((goal, cause), partitions)| format!("{goal}: {cause}{partitions}."))
-            .collect()
+        let meant = self.0.iter().filter(|((goal, cause), _)| is_meant(*goal, *cause));
+        meant.map(|((goal, cause), partitions)| format!("{goal}: {cause}{partitions}.")).collect()
     }
 }
 
@@ -85,10 +80,9 @@ impl fmt::Display for Goal {
                 write!(f, "The replicas of the dead broker {id} cannot be replaced")
             }
             Self::Racks => f.write_str("Replicas cannot be spread over more racks"),
-            Self::DiskLimit(id) => write!(
-                f,
-                "The disks of broker {id} stay above sordini.balancer.disk.max.percent"
-            ),
+            Self::DiskLimit(id) => {
+                write!(f, "The disks of broker {id} stay above sordini.balancer.disk.max.percent")
+            }
             Self::LeaderRacks => {
                 f.write_str("Leaders are not in the first of sordini.leader.racks")
             }

@@ -13,10 +13,8 @@ use crate::{
 /// Removes the surplus replicas of topics whose replication factor is lowered. All others must be in sync.
 pub(crate) fn lower_factors(model: &mut Model<'_>) {
     for at in 0..model.partitions.len() {
-        let Some(factor) = model
-            .topic_of(at)
-            .factor
-            .filter(|it| *it < model.partitions[at].replicas.len())
+        let Some(factor) =
+            model.topic_of(at).factor.filter(|it| *it < model.partitions[at].replicas.len())
         else {
             continue;
         };
@@ -30,17 +28,8 @@ pub(crate) fn lower_factors(model: &mut Model<'_>) {
                     .iter()
                     .filter(|other| model.brokers[**other].rack == broker.rack)
                     .count();
-                let counts = (
-                    model.topic_of(at).count(Role::Replica, it),
-                    broker.load.replicas,
-                );
-                (
-                    !is_in_sync(it),
-                    broker.is_decommissioned,
-                    rack_mates,
-                    model.rank(at, it),
-                    counts,
-                )
+                let counts = (model.topic_of(at).count(Role::Replica, it), broker.load.replicas);
+                (!is_in_sync(it), broker.is_decommissioned, rack_mates, model.rank(at, it), counts)
             });
             staying.retain(|it| Some(*it) != surplus);
         }
@@ -54,10 +43,7 @@ pub(crate) fn lower_factors(model: &mut Model<'_>) {
 
 pub(crate) fn raise_factors(model: &mut Model<'_>) {
     let lacks = |model: &Model<'_>, at: usize| {
-        model
-            .topic_of(at)
-            .factor
-            .filter(|it| model.partitions[at].replicas.len() < *it)
+        model.topic_of(at).factor.filter(|it| model.partitions[at].replicas.len() < *it)
     };
     for at in largest_first(model, |at| lacks(model, at).is_some()) {
         while let Some(factor) = lacks(model, at) {
@@ -96,12 +82,7 @@ pub(crate) fn empty_decommissioned(model: &mut Model<'_>) {
 
 /// A missing replica is worse than a shared rack, so any target will do.
 pub(crate) fn replace_dead(model: &mut Model<'_>) {
-    let members = || {
-        model
-            .brokers
-            .iter()
-            .filter(|it| !it.is_down() || 0 < it.present.replicas)
-    };
+    let members = || model.brokers.iter().filter(|it| !it.is_down() || 0 < it.present.replicas);
     let are_too_many = members().count() < 3 * members().filter(|it| it.is_down()).count();
     for from in 0..model.brokers.len() {
         let broker = &model.brokers[from];
@@ -129,9 +110,8 @@ pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
     if let Some(id) = model.rackless_id {
         return model.obstacles.note(Goal::Racks, Cause::NoRack(id));
     }
-    let mut racks: Vec<usize> = (0..model.brokers.len())
-        .filter(|it| model.brokers[*it].is_target())
-        .collect();
+    let mut racks: Vec<usize> =
+        (0..model.brokers.len()).filter(|it| model.brokers[*it].is_target()).collect();
     racks.sort_by_key(|it| model.brokers[*it].rack);
     racks.dedup_by_key(|it| model.brokers[*it].rack);
     for at in 0..model.partitions.len() {
@@ -140,10 +120,7 @@ pub(crate) fn spread_over_racks(model: &mut Model<'_>) {
             continue;
         }
         let crowding = |it: &usize| {
-            (
-                model.rack_mates(at, *it, None),
-                model.topic_of(at).count(Role::Replica, *it),
-            )
+            (model.rack_mates(at, *it, None), model.topic_of(at).count(Role::Replica, *it))
         };
         let Some(from) = partition.replicas.iter().copied().max_by_key(crowding) else {
             continue;
@@ -196,9 +173,7 @@ pub(crate) fn relieve_disks(model: &mut Model<'_>) {
             let near = (border.saturating_sub(1)..=border).filter(|it| *it < candidates.len());
             let Some(best) = near.min_by_key(|it| relief_order(size(candidates[*it]), excess))
             else {
-                model
-                    .obstacles
-                    .note(Goal::DiskLimit(model.brokers[from].id), Cause::NoRoom);
+                model.obstacles.note(Goal::DiskLimit(model.brokers[from].id), Cause::NoRoom);
                 break;
             };
             let at = candidates.remove(best);
@@ -267,16 +242,9 @@ fn copy_to_leader_rack(model: &mut Model<'_>, at: usize) {
             model.topic_of(at).count(Role::Replica, *it),
         )
     };
-    let from = model.partitions[at]
-        .replicas
-        .iter()
-        .copied()
-        .max_by_key(crowding);
-    let in_rack = || {
-        (0..model.brokers.len())
-            .filter(|it| is_in_rack(*it))
-            .map(|it| &model.brokers[it])
-    };
+    let from = model.partitions[at].replicas.iter().copied().max_by_key(crowding);
+    let in_rack =
+        || (0..model.brokers.len()).filter(|it| is_in_rack(*it)).map(|it| &model.brokers[it]);
     let cause = match best_target(model, at, from, target_bytes, is_in_rack) {
         Some(to) if model.partitions[at].is_healthy => {
             return model.copy(at, from, to, Reason::LeaderRacks);
@@ -285,9 +253,7 @@ fn copy_to_leader_rack(model: &mut Model<'_>, at: usize) {
         None if in_rack().any(|it| it.is_target()) => Cause::NoRoom,
         None => in_rack()
             .find(|it| it.may_be_target())
-            .map_or(Cause::TooFewBrokers, |it| {
-                Cause::Unavailable(it.id, it.state)
-            }),
+            .map_or(Cause::TooFewBrokers, |it| Cause::Unavailable(it.id, it.state)),
     };
     model.block(Goal::LeaderRacks, cause, at);
 }
@@ -299,16 +265,12 @@ fn target_in_best_rack(model: &Model<'_>, at: usize, from: Option<usize>) -> Res
         (0..model.brokers.len())
             .filter(|it| model.brokers[*it].may_be_target() && !replicas.contains(it))
     };
-    let mates_min = possible()
-        .map(|to| model.rack_mates(at, to, from))
-        .min()
-        .ok_or(Cause::TooFewBrokers)?;
+    let mates_min =
+        possible().map(|to| model.rack_mates(at, to, from)).min().ok_or(Cause::TooFewBrokers)?;
     check_idle(model, at)?;
     let is_in_best_rack = |to: usize| model.rack_mates(at, to, from) == mates_min;
     best_target(model, at, from, limit_bytes, is_in_best_rack).ok_or_else(|| {
-        let mut best = possible()
-            .filter(|it| is_in_best_rack(*it))
-            .map(|it| &model.brokers[it]);
+        let mut best = possible().filter(|it| is_in_best_rack(*it)).map(|it| &model.brokers[it]);
         best.find(|it| !it.is_target())
             .map_or(Cause::NoRoom, |it| Cause::Unavailable(it.id, it.state))
     })
@@ -332,16 +294,8 @@ fn best_target(
         let share = (size_bytes != 0).then(|| {
             (u128::from(broker.load.size_bytes) << 64) / u128::from(broker.space.total_bytes.max(1))
         });
-        let racks = (
-            model.rack_mates(at, to, from),
-            model.rank(at, to).min(best_rank),
-        );
-        (
-            racks,
-            topic.count(Role::Replica, to),
-            share,
-            broker.load.replicas,
-        )
+        let racks = (model.rack_mates(at, to, from), model.rank(at, to).min(best_rank));
+        (racks, topic.count(Role::Replica, to), share, broker.load.replicas)
     })
 }
 
@@ -360,9 +314,7 @@ fn replicas_on(model: &Model<'_>, broker: usize) -> Vec<usize> {
 
 /// Large partitions are placed while there is most room.
 fn largest_first(model: &Model<'_>, is_meant: impl Fn(usize) -> bool) -> Vec<usize> {
-    let mut meant: Vec<usize> = (0..model.partitions.len())
-        .filter(|at| is_meant(*at))
-        .collect();
+    let mut meant: Vec<usize> = (0..model.partitions.len()).filter(|at| is_meant(*at)).collect();
     meant.sort_by_key(|at| Reverse(model.partitions[*at].size_bytes));
     meant
 }

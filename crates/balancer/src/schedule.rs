@@ -79,10 +79,7 @@ pub(crate) fn startable(
 
 impl<'a> Slots<'a> {
     fn take(&mut self, model: &Model<'_>, image: &ClusterImage, planned: &'a Move) -> Option<()> {
-        let info = image
-            .topic_by_id(planned.topic_id)?
-            .partitions
-            .get(&planned.index)?;
+        let info = image.topic_by_id(planned.topic_id)?.partitions.get(&planned.index)?;
         let changes_leader = match planned.added() {
             Some(_) => !planned.after.contains(&info.leader),
             None => planned.after.first() != Some(&info.leader),
@@ -108,11 +105,8 @@ impl<'a> Slots<'a> {
         target: i32,
         size_bytes: u64,
     ) -> Option<()> {
-        let is_busy = |id| {
-            self.copies
-                .get(&id)
-                .is_some_and(|it| model.settings.moves_per_broker <= *it)
-        };
+        let is_busy =
+            |id| self.copies.get(&id).is_some_and(|it| model.settings.moves_per_broker <= *it);
         if is_busy(leader) || is_busy(target) {
             return None;
         }

@@ -54,10 +54,7 @@ impl TopicPattern {
         let compile = |pattern: &str| RegexBuilder::new(pattern).size_limit(SIZE_MAX).build().ok();
         // `a)|(b` would be valid in the group.
         compile(pattern)?;
-        Some(Self {
-            pattern: pattern.to_owned(),
-            whole: compile(&format!("^(?:{pattern})$"))?,
-        })
+        Some(Self { pattern: pattern.to_owned(), whole: compile(&format!("^(?:{pattern})$"))? })
     }
 }
 
@@ -75,24 +72,19 @@ impl Settings {
     }
 
     pub(crate) fn pins_leaders(&self, image: &ClusterImage) -> bool {
-        let mut topics = image
-            .configs()
-            .filter(|(it, _)| it.kind == ResourceKind::Topic);
+        let mut topics = image.configs().filter(|(it, _)| it.kind == ResourceKind::Topic);
         !self.leader_racks.is_empty()
             || topics.any(|(_, configs)| configs.contains_key(LEADER_RACKS))
     }
 
     pub(crate) fn min_insync_replicas_of(&self, image: &ClusterImage, topic: &str) -> usize {
         let own = topic_config(image, topic, "min.insync.replicas");
-        own.and_then(|it| it.trim().parse().ok())
-            .unwrap_or(self.min_insync_replicas)
+        own.and_then(|it| it.trim().parse().ok()).unwrap_or(self.min_insync_replicas)
     }
 
     /// Whether the topic moves only if a broker is removed or dead, or its replication factor changes.
     pub fn excludes(&self, topic: &str) -> bool {
-        self.exclude_topics
-            .iter()
-            .any(|it| it.whole.is_match(topic))
+        self.exclude_topics.iter().any(|it| it.whole.is_match(topic))
     }
 
     pub(crate) fn is_internal(&self, topic: &str) -> bool {

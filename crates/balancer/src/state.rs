@@ -108,31 +108,23 @@ impl Balancer {
             self.uneven_since.clear();
         }
         let mut tasks = Tasks::of(image);
-        tasks
-            .decommissions
-            .retain(|id, task| match image.brokers.get(id) {
-                None => *task == Decommission::Draining,
-                // An empty broker may run for ever, as a controller.
-                Some(broker) => {
-                    let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
-                    broker.fenced
-                        || !task.holds_for(Some(broker))
-                        || partitions.any(|it| it.replicas.contains(id))
-                }
-            });
+        tasks.decommissions.retain(|id, task| match image.brokers.get(id) {
+            None => *task == Decommission::Draining,
+            // An empty broker may run for ever, as a controller.
+            Some(broker) => {
+                let mut partitions = image.topics().flat_map(|topic| topic.partitions.values());
+                broker.fenced
+                    || !task.holds_for(Some(broker))
+                    || partitions.any(|it| it.replicas.contains(id))
+            }
+        });
         settings.mode != Mode::Off || tasks != Tasks::default() || settings.pins_leaders(image)
     }
 
     /// An operator has reassigned the partition, or has cancelled its move. For an hour the balancer moves it only for repairs.
     pub fn leave_alone(&mut self, key: Key, now: i64) {
         let until = now.saturating_add(REST_MS);
-        self.rests.insert(
-            key,
-            Rest {
-                copies_left: 0,
-                until,
-            },
-        );
+        self.rests.insert(key, Rest { copies_left: 0, until });
     }
 
     /// Plans, and returns what is to be done now.
@@ -150,12 +142,8 @@ impl Balancer {
         });
         let start = schedule::startable(&model, input.image, &copying);
         let elections = start.iter().filter(|it| it.before == it.after);
-        self.elections
-            .extend(elections.map(|it| (it.key(), it.partition_epoch)));
-        for started in start
-            .iter()
-            .filter(|it| it.reason.evens_out() && it.added().is_some())
-        {
+        self.elections.extend(elections.map(|it| (it.key(), it.partition_epoch)));
+        for started in start.iter().filter(|it| it.reason.evens_out() && it.added().is_some()) {
             let rest = self.rests.entry(started.key()).or_insert(Rest {
                 copies_left: COPIES_PER_REPLICA * started.after.len(),
                 until: input.now.saturating_add(REST_MS),
@@ -163,17 +151,13 @@ impl Balancer {
             rest.copies_left = rest.copies_left.saturating_sub(1);
         }
         let is_idle = copying.is_empty()
-            && model
-                .moves
-                .iter()
-                .all(|it| it.before == it.after && !is_election(it));
+            && model.moves.iter().all(|it| it.before == it.after && !is_election(it));
         let is_balanced = is_idle && !model.obstacles.blocks(Goal::Even);
         if is_balanced || !is_balancing {
             self.elections.clear();
         }
-        self.begun = outcome
-            .balanced
-            .filter(|_| !is_balanced && input.settings.mode == Mode::Continuous);
+        self.begun =
+            outcome.balanced.filter(|_| !is_balanced && input.settings.mode == Mode::Continuous);
 
         let mut updates = finished(&model, input.image, &tasks);
         updates
@@ -183,20 +167,13 @@ impl Balancer {
         };
         let hopeless = copying.iter().filter(|(key, own)| {
             self.is_hopeless(&model, own, input.now)
-                || self
-                    .stalled(*key, input.now)
-                    .is_some_and(|it| it.size_bytes.is_none())
+                || self.stalled(*key, input.now).is_some_and(|it| it.size_bytes.is_none())
         });
         let actions = Actions {
             start,
             cancel: hopeless.map(|(key, _)| *key).collect(),
             updates,
-            unregister: model
-                .brokers
-                .iter()
-                .filter(is_gone)
-                .map(|it| it.id)
-                .collect(),
+            unregister: model.brokers.iter().filter(is_gone).map(|it| it.id).collect(),
         };
         let status = describe::status(
             &model,
@@ -241,10 +218,7 @@ impl Balancer {
         {
             status.obstacles.extend(even::why_counts_differ(&model));
         }
-        let strays = input
-            .reports
-            .iter()
-            .flat_map(|(id, it)| it.describe_strays(*id));
+        let strays = input.reports.iter().flat_map(|(id, it)| it.describe_strays(*id));
         status.obstacles.extend(strays);
         for key in &actions.cancel {
             self.leave_alone(*key, input.now);
@@ -264,9 +238,8 @@ impl Balancer {
             _ if tasks.is_balance_requested => Balancing::From(Kind::Bytes),
             Mode::Continuous => {
                 // The last controller may have begun one.
-                let is_inherited = copying(input.image, tasks)
-                    .iter()
-                    .any(|(_, own)| own.reason.evens_out());
+                let is_inherited =
+                    copying(input.image, tasks).iter().any(|(_, own)| own.reason.evens_out());
                 let begun = self.begun.or(is_inherited.then_some(Kind::Bytes));
                 begun.map_or(Balancing::IfDue, Balancing::From)
             }
@@ -281,18 +254,12 @@ impl Balancer {
             let Some(topic) = input.image.topic_by_id(key.0) else {
                 continue;
             };
-            let cause = match topic
-                .partitions
-                .get(&key.1)
-                .is_some_and(|it| it.has_leader())
-            {
+            let cause = match topic.partitions.get(&key.1).is_some_and(|it| it.has_leader()) {
                 false => Cause::NoLeader,
                 true if self.stalled(key, input.now).is_some() => Cause::NoProgress,
                 true => continue,
             };
-            model
-                .obstacles
-                .note_partition(Goal::Moves, cause, &topic.name, key.1);
+            model.obstacles.note_partition(Goal::Moves, cause, &topic.name, key.1);
         }
         (model, outcome)
     }
@@ -303,8 +270,7 @@ impl Balancer {
                 self.sizes.record(model.key_of(at), partition.size_bytes);
             }
         }
-        self.uneven_since
-            .retain(|kind, _| outcome.uneven.contains(kind));
+        self.uneven_since.retain(|kind, _| outcome.uneven.contains(kind));
         for kind in &outcome.uneven {
             self.uneven_since.entry(*kind).or_insert(input.now);
         }
@@ -312,11 +278,8 @@ impl Balancer {
 
     fn note_copies(&mut self, input: Input<'_>, copying: &[(Key, &OwnMove)]) {
         let copy = |(key, own): &(Key, &OwnMove)| {
-            let mut reported = input
-                .reports
-                .get(&own.target)
-                .into_iter()
-                .flat_map(|it| it.replicas());
+            let mut reported =
+                input.reports.get(&own.target).into_iter().flat_map(|it| it.replicas());
             let size_bytes = reported.find(|it| it.key == *key).map(|it| it.size_bytes);
             let unchanged = self
                 .copies
@@ -335,30 +298,23 @@ impl Balancer {
     }
 
     fn stalled(&self, key: Key, now: i64) -> Option<&Progress> {
-        self.copies
-            .get(&key)
-            .filter(|it| STALL_MS <= now - it.since)
+        self.copies.get(&key).filter(|it| STALL_MS <= now - it.since)
     }
 
     /// Whether the target of a move cannot finish it, or must not.
     fn is_hopeless(&self, model: &Model<'_>, own: &OwnMove, now: i64) -> bool {
-        model
-            .position_of(own.target)
-            .map(|it| &model.brokers[it])
-            .is_none_or(|target| {
-                let is_full =
-                    target.state == BrokerState::Active && target.space.replica_bytes_max.is_none();
-                is_full
-                    || target.is_decommissioned
-                    || target.state == BrokerState::Dead
-                    || self.has_been_fenced(target.id, TARGET_TIMEOUT_MS, now)
-            })
+        model.position_of(own.target).map(|it| &model.brokers[it]).is_none_or(|target| {
+            let is_full =
+                target.state == BrokerState::Active && target.space.replica_bytes_max.is_none();
+            is_full
+                || target.is_decommissioned
+                || target.state == BrokerState::Dead
+                || self.has_been_fenced(target.id, TARGET_TIMEOUT_MS, now)
+        })
     }
 
     fn has_been_fenced(&self, id: i32, duration_ms: i64, now: i64) -> bool {
-        self.fenced_since
-            .get(&id)
-            .is_some_and(|since| duration_ms <= now - since)
+        self.fenced_since.get(&id).is_some_and(|since| duration_ms <= now - since)
     }
 }
 
@@ -369,10 +325,7 @@ fn is_election(planned: &Move) -> bool {
 
 /// The balancer's reassignments.
 pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Key, &'a OwnMove)> {
-    let moves = tasks
-        .moves
-        .iter()
-        .filter(|(key, _)| tasks::own_move(image, **key).is_some());
+    let moves = tasks.moves.iter().filter(|(key, _)| tasks::own_move(image, **key).is_some());
     moves.map(|(key, own)| (*key, own)).collect()
 }
 
@@ -381,9 +334,7 @@ pub(crate) fn in_progress<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Ke
 fn copying<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Key, &'a OwnMove)> {
     let mut moves = in_progress(image, tasks);
     moves.retain(|((topic_id, index), _)| {
-        let partition = image
-            .topic_by_id(*topic_id)
-            .and_then(|it| it.partitions.get(index));
+        let partition = image.topic_by_id(*topic_id).and_then(|it| it.partitions.get(index));
         partition.is_some_and(|it| it.has_leader())
     });
     moves
@@ -391,31 +342,23 @@ fn copying<'a>(image: &ClusterImage, tasks: &'a Tasks) -> Vec<(Key, &'a OwnMove)
 
 /// Removes the moves, factors and decommissions that are done or have lost their subject.
 fn finished(model: &Model<'_>, image: &ClusterImage, tasks: &Tasks) -> Vec<Update> {
-    let moves = tasks
-        .moves
-        .keys()
-        .filter(|key| tasks::own_move(image, **key).is_none());
+    let moves = tasks.moves.keys().filter(|key| tasks::own_move(image, **key).is_none());
     let planned = model
         .moves
         .iter()
         .filter(|it| it.reason == Reason::Leaders || it.reason == Reason::ReplicationFactor);
     let planned: BTreeSet<_> = planned.map(|it| it.topic_id).collect();
     let factors = tasks.factors.iter().filter(|(id, factor)| {
-        let mut partitions = image
-            .topic_by_id(**id)
-            .into_iter()
-            .flat_map(|it| it.partitions.values());
+        let mut partitions =
+            image.topic_by_id(**id).into_iter().flat_map(|it| it.partitions.values());
         !planned.contains(*id)
             && partitions.all(|it| it.replicas.len() == **factor && !it.is_reassigning())
     });
     let decommissions =
-        tasks
-            .decommissions
-            .iter()
-            .filter(|(id, task)| match image.brokers.get(id) {
-                Some(broker) => !task.holds_for(Some(broker)),
-                None => **task == Decommission::Draining && model.position_of(**id).is_none(),
-            });
+        tasks.decommissions.iter().filter(|(id, task)| match image.brokers.get(id) {
+            Some(broker) => !task.holds_for(Some(broker)),
+            None => **task == Decommission::Draining && model.position_of(**id).is_none(),
+        });
     let moves = moves.map(|key| Update::Move(*key, None));
     let factors = factors.map(|(id, _)| Update::Factor(*id, None));
     moves

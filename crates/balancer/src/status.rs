@@ -141,11 +141,9 @@ impl fmt::Display for Call {
             Self::Cancel => f.write_str("cancel its moves"),
             Self::Decommission { id, .. } => write!(f, "decommission broker {id}"),
             Self::Recommission { id } => write!(f, "keep broker {id}"),
-            Self::SetFactor { topics, factor } => write!(
-                f,
-                "give {} topic(s) the replication factor {factor}",
-                topics.len()
-            ),
+            Self::SetFactor { topics, factor } => {
+                write!(f, "give {} topic(s) the replication factor {factor}", topics.len())
+            }
         }
     }
 }

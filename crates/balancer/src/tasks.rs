@@ -59,12 +59,8 @@ pub enum Update {
 impl Tasks {
     /// Skips entries that it cannot read.
     pub fn of(image: &ClusterImage) -> Self {
-        let entries = |kind| {
-            image
-                .config(ResourceKind::Topic, kind)
-                .into_iter()
-                .flat_map(|it| it.iter())
-        };
+        let entries =
+            |kind| image.config(ResourceKind::Topic, kind).into_iter().flat_map(|it| it.iter());
         let decommission =
             |(id, value): (&String, &String)| Some((id.parse().ok()?, Decommission::parse(value)));
         let factor = |(id, value): (&String, &String)| {
@@ -72,10 +68,7 @@ impl Tasks {
         };
         let own_move = |(key, value): (&String, &String)| {
             let (topic_id, index) = key.split_once(':')?;
-            Some((
-                (topic_id.parse().ok()?, index.parse().ok()?),
-                OwnMove::parse(value)?,
-            ))
+            Some(((topic_id.parse().ok()?, index.parse().ok()?), OwnMove::parse(value)?))
         };
         Self {
             is_balance_requested: entry(image, BALANCE, REQUESTED).is_some(),
@@ -112,11 +105,9 @@ impl Decommission {
 
     fn parse(value: &str) -> Self {
         match value.strip_prefix("done:") {
-            Some(directories) => Self::Done(
-                items(directories)
-                    .filter_map(|it| it.parse().ok())
-                    .collect(),
-            ),
+            Some(directories) => {
+                Self::Done(items(directories).filter_map(|it| it.parse().ok()).collect())
+            }
             None => Self::Draining,
         }
     }
@@ -151,9 +142,7 @@ impl OwnMove {
         Some(Self {
             reason: Reason::parse(fields.next()?),
             target: fields.next()?.parse().ok()?,
-            before: items(fields.next()?)
-                .map(|it| it.parse().ok())
-                .collect::<Option<_>>()?,
+            before: items(fields.next()?).map(|it| it.parse().ok()).collect::<Option<_>>()?,
         })
     }
 
@@ -165,21 +154,15 @@ impl OwnMove {
 impl Update {
     pub fn record(&self) -> ConfigRecord {
         let (kind, name, value) = match self {
-            Self::Balance(is_requested) => (
-                BALANCE,
-                REQUESTED.to_owned(),
-                is_requested.then(|| true.to_string()),
-            ),
-            Self::Decommission(id, task) => (
-                DECOMMISSIONS,
-                id.to_string(),
-                task.as_ref().map(Decommission::value),
-            ),
-            Self::Factor(topic_id, factor) => (
-                FACTORS,
-                topic_id.to_string(),
-                factor.map(|it| it.to_string()),
-            ),
+            Self::Balance(is_requested) => {
+                (BALANCE, REQUESTED.to_owned(), is_requested.then(|| true.to_string()))
+            }
+            Self::Decommission(id, task) => {
+                (DECOMMISSIONS, id.to_string(), task.as_ref().map(Decommission::value))
+            }
+            Self::Factor(topic_id, factor) => {
+                (FACTORS, topic_id.to_string(), factor.map(|it| it.to_string()))
+            }
             Self::Move(key, own) => (MOVES, name_of(*key), own.as_ref().map(OwnMove::value)),
         };
         ConfigRecord {
@@ -200,9 +183,5 @@ fn name_of((topic_id, index): Key) -> String {
 }
 
 fn list(items: &[impl ToString]) -> String {
-    items
-        .iter()
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(",")
+    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }

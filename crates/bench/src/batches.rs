@@ -32,13 +32,8 @@ pub(crate) fn json(codec: Compression) -> Result<Bytes> {
             hasher.write_u32(order);
             hasher.finish() % bound
         };
-        let (customer, ms, cents, sku, count) = (
-            below(1 << 32),
-            below(1000),
-            below(90_000),
-            below(100_000),
-            below(9),
-        );
+        let (customer, ms, cents, sku, count) =
+            (below(1 << 32), below(1000), below(90_000), below(100_000), below(9));
         let status = ["open", "paid", "sent"][usize::try_from(below(3))?];
         let value = format!(
             r#"{{"order":{order},"customer":"{customer:08x}","time":"2026-03-14T09:26:53.{ms:03}Z","status":"{status}","#

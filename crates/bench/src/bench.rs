@@ -155,10 +155,7 @@ fn scratch() -> Result<PathBuf> {
 /// The directory this program was built into.
 pub(crate) fn target_dir() -> Result<PathBuf> {
     let program = env::current_exe()?;
-    Ok(program
-        .parent()
-        .ok_or("this program is in no directory")?
-        .to_owned())
+    Ok(program.parent().ok_or("this program is in no directory")?.to_owned())
 }
 
 /// The broker to measure: `SORDINI`, or built now with the same profile as this program.
@@ -167,13 +164,7 @@ fn sordini() -> Result<PathBuf> {
         return Ok(program.into());
     }
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.args([
-        "build",
-        "--release",
-        "--package",
-        "sordini",
-        "--manifest-path",
-    ]);
+    cargo.args(["build", "--release", "--package", "sordini", "--manifest-path"]);
     cargo.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../Cargo.toml"));
     kafka::run(&mut cargo)?;
     Ok(target_dir()?.join("sordini"))

@@ -142,11 +142,7 @@ impl Broker {
             }
         };
         let log = File::create(dir.join("log"))?;
-        command
-            .current_dir(dir)
-            .stdin(Stdio::null())
-            .stdout(log.try_clone()?)
-            .stderr(log);
+        command.current_dir(dir).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let (_, most) = getrlimit(Resource::RLIMIT_NOFILE)?;
         let open_files = OPEN_FILES.min(most);
         // SAFETY: between fork and exec, both calls are a system call and nothing else.
@@ -162,14 +158,7 @@ impl Broker {
         let process = command
             .spawn()
             .map_err(|err| format!("cannot run {:?}: {err}", command.get_program()))?;
-        Ok(Broker {
-            process,
-            side,
-            port,
-            dir: dir.to_owned(),
-            begun,
-            started_in: Duration::ZERO,
-        })
+        Ok(Broker { process, side, port, dir: dir.to_owned(), begun, started_in: Duration::ZERO })
     }
 
     pub(crate) fn until_it_answers(&mut self) -> Result<()> {
@@ -187,7 +176,7 @@ impl Broker {
         self.started_in = self.begun.elapsed();
         if !process::listens(self.pid(), port) {
             return Err(
-                format!("another process than the one started answers on port {port}").into(),
+                format!("another process than the one started answers on port {port}").into()
             );
         }
         Ok(())

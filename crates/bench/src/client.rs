@@ -47,9 +47,7 @@ impl Load<'_> {
 
 pub(crate) fn config(address: &str, settings: &[(&str, &str)]) -> ClientConfig {
     let mut config = ClientConfig::new();
-    config
-        .set("bootstrap.servers", address)
-        .set("broker.address.family", "v4");
+    config.set("bootstrap.servers", address).set("broker.address.family", "v4");
     for (key, value) in settings {
         config.set(*key, *value);
     }
@@ -73,16 +71,13 @@ pub(crate) fn create_topics(
     settings: &[(&str, &str)],
 ) -> Result<()> {
     let admin: AdminClient<DefaultClientContext> = config(&broker.address(), &[]).create()?;
-    let options = AdminOptions::new()
-        .request_timeout(Some(TIMEOUT))
-        .operation_timeout(Some(TIMEOUT));
+    let options =
+        AdminOptions::new().request_timeout(Some(TIMEOUT)).operation_timeout(Some(TIMEOUT));
     let topics: Vec<NewTopic<'_>> = topics
         .iter()
         .map(|topic| {
             let new = NewTopic::new(topic, partitions, AS_CONFIGURED);
-            settings
-                .iter()
-                .fold(new, |new, (key, value)| new.set(key, value))
+            settings.iter().fold(new, |new, (key, value)| new.set(key, value))
         })
         .collect();
     for created in block_on(admin.create_topics(&topics, &options))? {
@@ -105,10 +100,7 @@ pub(crate) struct Partition {
 pub(crate) fn partitions(broker: &impl Subject, topic: Option<&str>) -> Result<Vec<Partition>> {
     let client: BaseConsumer = config(&broker.address(), &[]).create()?;
     let metadata = client.fetch_metadata(topic, TIMEOUT)?;
-    let partitions = metadata
-        .topics()
-        .iter()
-        .flat_map(|topic| topic.partitions());
+    let partitions = metadata.topics().iter().flat_map(|topic| topic.partitions());
     let partition = |told: &MetadataPartition| Partition {
         index: told.id(),
         leader: match told.error() {
@@ -157,9 +149,7 @@ pub(crate) fn produce(broker: &impl Subject, load: Load<'_>) -> Result<Duration>
         .set("queue.buffering.max.kbytes", "262144");
     let producer: BaseProducer<Refusals> = config.create_with_context(Refusals::default())?;
     // The connection is not part of the work.
-    producer
-        .client()
-        .fetch_metadata(Some(load.topic), TIMEOUT)?;
+    producer.client().fetch_metadata(Some(load.topic), TIMEOUT)?;
     let value = vec![b'x'; load.record_size.saturating_sub(KEY_SIZE)];
     let partitions = u64::try_from(load.partitions)?;
     if config.get("enable.idempotence") == Some("true") {
@@ -173,10 +163,8 @@ pub(crate) fn produce(broker: &impl Subject, load: Load<'_>) -> Result<Duration>
     for number in 0..load.records {
         let key = number.to_be_bytes();
         let partition = i32::try_from(number % partitions)?;
-        let mut record = BaseRecord::to(load.topic)
-            .partition(partition)
-            .key(&key[..])
-            .payload(&value[..]);
+        let mut record =
+            BaseRecord::to(load.topic).partition(partition).key(&key[..]).payload(&value[..]);
         while let Err((err, refused)) = producer.send(record) {
             if err != KafkaError::MessageProduction(RDKafkaErrorCode::QueueFull) {
                 return Err(err.into());
@@ -206,11 +194,10 @@ pub(crate) fn produce(broker: &impl Subject, load: Load<'_>) -> Result<Duration>
     let refusals = producer.context();
     match refusals.count.load(Ordering::Relaxed) {
         0 => Ok(elapsed),
-        count => Err(format!(
-            "{count} records were refused, the last with {:?}",
-            refusals.last.lock()
-        )
-        .into()),
+        count => {
+            Err(format!("{count} records were refused, the last with {:?}", refusals.last.lock())
+                .into())
+        }
     }
 }
 

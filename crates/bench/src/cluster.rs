@@ -141,11 +141,7 @@ transaction.state.log.min.isr=2
         let begin = Instant::now();
         victim.signal(Signal::SIGSTOP)?;
         for mut other in others {
-            while other
-                .leaders()?
-                .iter()
-                .any(|&leader| leader < 0 || leader == id)
-            {
+            while other.leaders()?.iter().any(|&leader| leader < 0 || leader == id) {
                 if begin.elapsed() > LIMIT {
                     return Err(format!("{}: no new leaders within {LIMIT:?}", self.side).into());
                 }
@@ -163,17 +159,12 @@ transaction.state.log.min.isr=2
     /// The node that leads the first partition of a topic.
     pub(crate) fn leader(&self, topic: &str) -> Result<&Broker> {
         let partitions = client::partitions(self, Some(topic))?;
-        let leader = partitions
-            .first()
-            .and_then(|it| self.running.get(&it.leader));
+        let leader = partitions.first().and_then(|it| self.running.get(&it.leader));
         leader.ok_or_else(|| format!("{topic} has no leader").into())
     }
 
     pub(crate) fn others(&self, id: i32) -> impl Iterator<Item = &Broker> {
-        self.running
-            .iter()
-            .filter(move |(other, _)| **other != id)
-            .map(|(_, it)| it)
+        self.running.iter().filter(move |(other, _)| **other != id).map(|(_, it)| it)
     }
 
     /// Whether sordini's balancer has nothing to do.

@@ -32,16 +32,13 @@ impl Kafka {
     /// Fetches what is not in the cache yet (`SORDINI_BENCH_CACHE`, or a directory under the user's cache).
     pub(crate) fn fetch() -> Result<Kafka> {
         let cache = cache_dir()?;
-        Ok(Kafka {
-            jars: fetch_jars("broker.xml", &cache.join(format!("kafka-{VERSION}")))?,
-        })
+        Ok(Kafka { jars: fetch_jars("broker.xml", &cache.join(format!("kafka-{VERSION}")))? })
     }
 
     /// `kafka-storage.sh format`: Kafka does not start on an unformatted directory.
     pub(crate) fn format(&self, properties: &Path) -> Result<()> {
         let mut java = java(&self.jars, &["-Xmx256m"]);
-        java.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"])
-            .arg(properties);
+        java.args(["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c"]).arg(properties);
         run(&mut java).map(drop)
     }
 
@@ -62,10 +59,7 @@ pub(crate) fn java_version() -> Option<String> {
 fn java(jars: &Path, flags: &[&str]) -> Command {
     let mut java = Command::new("java");
     java.args(flags)
-        .arg(format!(
-            "-Dlog4j2.configurationFile={}",
-            source("log4j2.yaml").display()
-        ))
+        .arg(format!("-Dlog4j2.configurationFile={}", source("log4j2.yaml").display()))
         .arg("-cp")
         .arg(jars.join("*"));
     java
@@ -88,16 +82,8 @@ fn fetch_jars(pom: &str, dir: &Path) -> Result<PathBuf> {
     if !whole.exists() {
         eprintln!("fetching the jars of crates/bench/kafka/{pom}");
         let mut maven = Command::new("mvn");
-        maven.args([
-            "-q",
-            "-B",
-            "dependency:copy-dependencies",
-            "-DincludeScope=runtime",
-            "-f",
-        ]);
-        maven
-            .arg(source(pom))
-            .arg(format!("-DoutputDirectory={}", dir.display()));
+        maven.args(["-q", "-B", "dependency:copy-dependencies", "-DincludeScope=runtime", "-f"]);
+        maven.arg(source(pom)).arg(format!("-DoutputDirectory={}", dir.display()));
         run(&mut maven)?;
         fs::write(whole, "")?;
     }
@@ -105,9 +91,7 @@ fn fetch_jars(pom: &str, dir: &Path) -> Result<PathBuf> {
 }
 
 fn source(file: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("kafka")
-        .join(file)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("kafka").join(file)
 }
 
 /// Runs a program to its end and returns what it printed.

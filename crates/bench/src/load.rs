@@ -22,16 +22,9 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    pub(crate) const MODERATE: Shape = Shape {
-        rate: 5_000,
-        partitions: 100,
-        groups: 1,
-        synced: false,
-    };
-    pub(crate) const HEAVY: Shape = Shape {
-        rate: 50_000,
-        ..Shape::MODERATE
-    };
+    pub(crate) const MODERATE: Shape =
+        Shape { rate: 5_000, partitions: 100, groups: 1, synced: false };
+    pub(crate) const HEAVY: Shape = Shape { rate: 50_000, ..Shape::MODERATE };
 }
 
 /// What the clients saw in the measured window.
@@ -80,10 +73,7 @@ impl Generator {
             format!("-groups={}", shape.groups),
             format!("-rate={}", shape.rate),
         ]))?;
-        Ok(Window {
-            p99_ms: field(&line, "p99_ms")?,
-            cores: field(&line, "cores")?,
-        })
+        Ok(Window { p99_ms: field(&line, "p99_ms")?, cores: field(&line, "cores")? })
     }
 
     /// Has each of `producers` commit one transaction after the other. Fails if one is refused, or is missing from the log.
@@ -124,9 +114,7 @@ impl Generator {
 fn field(line: &str, name: &str) -> Result<f64> {
     let mut words = line.split_whitespace();
     let value = words.find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
-    Ok(value
-        .ok_or_else(|| format!("no {name} in: {line}"))?
-        .parse()?)
+    Ok(value.ok_or_else(|| format!("no {name} in: {line}"))?.parse()?)
 }
 
 /// How long the load runs before a measured window.

@@ -30,9 +30,7 @@ fn cores() -> usize {
 
 fn processor() -> String {
     let info = read("/proc/cpuinfo").unwrap_or_default();
-    field(&info, "model name")
-        .unwrap_or("of an unknown model")
-        .to_owned()
+    field(&info, "model name").unwrap_or("of an unknown model").to_owned()
 }
 
 fn memory_gib() -> u64 {
@@ -60,11 +58,7 @@ fn sordini() -> String {
         return version.to_owned();
     }
     let mut git = Command::new("git");
-    git.arg("-C")
-        .arg(Path::new(env!("CARGO_MANIFEST_DIR")))
-        .args(["rev-parse", "--short", "HEAD"]);
-    kafka::run(&mut git).map_or_else(
-        |_| "of an unknown commit".to_owned(),
-        |commit| commit.trim().to_owned(),
-    )
+    git.arg("-C").arg(Path::new(env!("CARGO_MANIFEST_DIR"))).args(["rev-parse", "--short", "HEAD"]);
+    kafka::run(&mut git)
+        .map_or_else(|_| "of an unknown commit".to_owned(), |commit| commit.trim().to_owned())
 }

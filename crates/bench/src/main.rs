@@ -102,13 +102,7 @@ fn run(options: &Options) -> Result<()> {
 
     // The brokers of one step are gone before those of the next start, because they use the same ports.
     measure(&bench, rows::ONE_NODE, chosen, shared::nodes, &mut report)?;
-    measure(
-        &bench,
-        rows::THREE_NODES,
-        chosen,
-        shared::clusters,
-        &mut report,
-    )?;
+    measure(&bench, rows::THREE_NODES, chosen, shared::clusters, &mut report)?;
     measure(&bench, rows::OWN_BROKERS, chosen, |_| Ok(()), &mut report)?;
     report.outcome()
 }

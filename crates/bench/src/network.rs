@@ -63,10 +63,7 @@ pub(crate) fn enter() -> Result<()> {
 
 fn open_device() -> io::Result<File> {
     let mut options = File::options();
-    let options = options
-        .read(true)
-        .write(true)
-        .custom_flags(libc::O_NONBLOCK);
+    let options = options.read(true).write(true).custom_flags(libc::O_NONBLOCK);
     let device = options.open("/dev/net/tun")?;
     // A `struct ifreq`: the name in 16 bytes, and then the flags.
     let mut request = [0_u8; size_of::<libc::ifreq>()];
@@ -85,14 +82,8 @@ fn reflect(mut device: &File) -> io::Result<()> {
     let mut delayed: VecDeque<(Instant, Vec<u8>)> = VecDeque::new();
     let mut buffer = [0; MTU];
     loop {
-        let timeout = delayed
-            .front()
-            .map(|(due, _)| (*due - Instant::now()).into());
-        ppoll(
-            &mut [PollFd::new(device.as_fd(), PollFlags::POLLIN)],
-            timeout,
-            None,
-        )?;
+        let timeout = delayed.front().map(|(due, _)| (*due - Instant::now()).into());
+        ppoll(&mut [PollFd::new(device.as_fd(), PollFlags::POLLIN)], timeout, None)?;
         loop {
             let mut packet = match device.read(&mut buffer) {
                 Ok(size) => buffer[..size].to_vec(),

@@ -31,9 +31,7 @@ pub(crate) fn ask(stream: &mut (impl Read + Write)) -> io::Result<()> {
     stream.read_exact(&mut size)?;
     let size = u32::from_be_bytes(size);
     if !(6..=1 << 20).contains(&size) {
-        return Err(io::Error::other(format!(
-            "an answer of {size} bytes to ApiVersions"
-        )));
+        return Err(io::Error::other(format!("an answer of {size} bytes to ApiVersions")));
     }
     let mut answer = Vec::new();
     stream.take(size.into()).read_to_end(&mut answer)?;

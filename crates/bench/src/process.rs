@@ -14,16 +14,10 @@ pub(crate) fn cpu_time(pid: u32) -> Result<Duration> {
     if code != 0 {
         return Err(format!("process {pid} has no CPU clock: {}", Errno::from_raw(code)).into());
     }
-    let mut time = libc::timespec {
-        tv_sec: 0,
-        tv_nsec: 0,
-    };
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
     // SAFETY: writes `time` and no other memory.
     Errno::result(unsafe { libc::clock_gettime(clock, &raw mut time) })?;
-    Ok(Duration::new(
-        time.tv_sec.try_into()?,
-        time.tv_nsec.try_into()?,
-    ))
+    Ok(Duration::new(time.tv_sec.try_into()?, time.tv_nsec.try_into()?))
 }
 
 /// Resident memory in KiB, the mapped part of files included.

@@ -45,10 +45,7 @@ pub(crate) fn page() -> PathBuf {
 
 impl Report {
     pub(crate) fn new(page: Option<PathBuf>) -> Report {
-        Report {
-            page,
-            parts: BTreeMap::new(),
-        }
+        Report { page, parts: BTreeMap::new() }
     }
 
     pub(crate) fn add(&mut self, table: Table, part: Result<Measured>) -> Result<()> {
@@ -117,11 +114,7 @@ impl Row {
     fn cells(&self) -> [String; 6] {
         // A difference of resident memory is negative if a heap shrinks meanwhile, and then says nothing.
         let cell = |samples: &Option<Samples>| {
-            samples
-                .as_ref()
-                .filter(|it| 0.0 <= it.median())
-                .map(spread)
-                .unwrap_or_default()
+            samples.as_ref().filter(|it| 0.0 <= it.median()).map(spread).unwrap_or_default()
         };
         [
             self.work.clone(),
@@ -223,9 +216,7 @@ fn replace_section(page: &str, name: &str, section: &str) -> String {
         (Some(from), Some(to)) if from < to => {
             format!("{}{section}{}", &page[..from], &page[to + end.len()..])
         }
-        _ => format!("{}\n\n{section}\n", page.trim_end())
-            .trim_start()
-            .to_owned(),
+        _ => format!("{}\n\n{section}\n", page.trim_end()).trim_start().to_owned(),
     }
 }
 
@@ -247,11 +238,7 @@ mod tests {
     #[test]
     fn a_table_has_the_rows_of_all_its_parts_or_none() {
         let part = |sordini| {
-            Some(Measured {
-                rows: vec![row(sordini, None)],
-                runs: 1,
-                note: "A note.".into(),
-            })
+            Some(Measured { rows: vec![row(sordini, None)], runs: 1, note: "A note.".into() })
         };
         assert_eq!(
             section("Title", &[part(100.0), part(200.0)]),

@@ -33,11 +33,8 @@ pub(crate) enum Acks {
 
 /// The same batch for each of the first `partitions`.
 pub(crate) fn produce(topic: &str, partitions: i32, acks: Acks, batch: &Bytes) -> ProduceRequest {
-    let partition = |index| {
-        PartitionProduceData::default()
-            .with_index(index)
-            .with_records(Some(batch.clone()))
-    };
+    let partition =
+        |index| PartitionProduceData::default().with_index(index).with_records(Some(batch.clone()));
     let topic = TopicProduceData::default()
         .with_name(name(topic))
         .with_partition_data((0..partitions).map(partition).collect());
@@ -58,23 +55,17 @@ pub(crate) fn fetch(topic: &str, partitions: i32, offset: i64, max_bytes: i32) -
     let topic = FetchTopic::default()
         .with_topic(name(topic))
         .with_partitions((0..partitions).map(partition).collect());
-    FetchRequest::default()
-        .with_max_bytes(50 << 20)
-        .with_topics(vec![topic])
+    FetchRequest::default().with_max_bytes(50 << 20).with_topics(vec![topic])
 }
 
 pub(crate) fn list_offsets(topic: &str, partitions: i32, timestamp: i64) -> ListOffsetsRequest {
     let partition = |index| {
-        ListOffsetsPartition::default()
-            .with_partition_index(index)
-            .with_timestamp(timestamp)
+        ListOffsetsPartition::default().with_partition_index(index).with_timestamp(timestamp)
     };
     let topic = ListOffsetsTopic::default()
         .with_name(name(topic))
         .with_partitions((0..partitions).map(partition).collect());
-    ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_topics(vec![topic])
+    ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic])
 }
 
 pub(crate) fn metadata<'a>(topics: impl Iterator<Item = &'a str>) -> MetadataRequest {
@@ -83,12 +74,9 @@ pub(crate) fn metadata<'a>(topics: impl Iterator<Item = &'a str>) -> MetadataReq
 }
 
 pub(crate) fn describe_configs(topics: &[String]) -> DescribeConfigsRequest {
-    let all_keys = DescribeConfigsResource::default()
-        .with_resource_type(TOPIC)
-        .with_configuration_keys(None);
-    let resources = topics
-        .iter()
-        .map(|it| all_keys.clone().with_resource_name(name(it).0));
+    let all_keys =
+        DescribeConfigsResource::default().with_resource_type(TOPIC).with_configuration_keys(None);
+    let resources = topics.iter().map(|it| all_keys.clone().with_resource_name(name(it).0));
     DescribeConfigsRequest::default().with_resources(resources.collect())
 }
 
@@ -97,9 +85,7 @@ pub(crate) fn set_config(
     key: &'static str,
     value: &'static str,
 ) -> IncrementalAlterConfigsRequest {
-    let config = AlterableConfig::default()
-        .with_name(key.into())
-        .with_value(Some(value.into()));
+    let config = AlterableConfig::default().with_name(key.into()).with_value(Some(value.into()));
     let resource = AlterConfigsResource::default()
         .with_resource_type(TOPIC)
         .with_resource_name(name(topic).0)
@@ -115,11 +101,7 @@ impl Checked for ProduceRequest {
     const VERSION: i16 = 11;
 
     fn error_codes(response: &Self::Response) -> impl Iterator<Item = i16> {
-        response
-            .responses
-            .iter()
-            .flat_map(|it| &it.partition_responses)
-            .map(|it| it.error_code)
+        response.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.error_code)
     }
 }
 
@@ -127,11 +109,7 @@ impl Checked for FetchRequest {
     const VERSION: i16 = 12;
 
     fn error_codes(response: &Self::Response) -> impl Iterator<Item = i16> {
-        response
-            .responses
-            .iter()
-            .flat_map(|it| &it.partitions)
-            .map(|it| it.error_code)
+        response.responses.iter().flat_map(|it| &it.partitions).map(|it| it.error_code)
     }
 }
 
@@ -139,11 +117,7 @@ impl Checked for ListOffsetsRequest {
     const VERSION: i16 = 9;
 
     fn error_codes(response: &Self::Response) -> impl Iterator<Item = i16> {
-        response
-            .topics
-            .iter()
-            .flat_map(|it| &it.partitions)
-            .map(|it| it.error_code)
+        response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code)
     }
 }
 

@@ -77,8 +77,7 @@ pub(crate) const OWN_BROKERS: &[Part<()>] = &[
 impl Table {
     /// Its argument, and its marker in docs/benchmarks.md.
     pub(crate) fn name(self) -> String {
-        self.to_possible_value()
-            .map_or_else(String::new, |value| value.get_name().to_owned())
+        self.to_possible_value().map_or_else(String::new, |value| value.get_name().to_owned())
     }
 
     pub(crate) fn title(self) -> &'static str {

@@ -42,7 +42,5 @@ fn warm_up(bench: &Bench, subjects: &BySide<impl Subject>, shapes: &[Shape]) -> 
     };
     eprintln!("warming up Apache Kafka");
     let window = bench.sizes.kafka_warm_up / u32::try_from(shapes.len())?;
-    shapes
-        .iter()
-        .try_for_each(|&shape| bench.generator.run(kafka, shape, window).map(drop))
+    shapes.iter().try_for_each(|&shape| bench.generator.run(kafka, shape, window).map(drop))
 }

@@ -40,11 +40,7 @@ impl Samples {
 pub(crate) fn quantile(values: &mut [u64], quantile: f64) -> u64 {
     values.sort_unstable();
     // In range: the quantile is below one, and a count of samples is exact in an f64.
-    #[allow(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        clippy::cast_precision_loss
-    )]
+    #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, clippy::cast_precision_loss)]
     let at = (values.len() as f64 * quantile) as usize;
     values.get(at).copied().unwrap_or(0)
 }
@@ -56,10 +52,7 @@ mod tests {
     #[test]
     fn the_median_of_an_even_number_of_runs_lies_between_the_middle_two() {
         let samples = Samples::new([4.0, 1.0, 3.0, 100.0]).expect("four runs");
-        assert_eq!(
-            (samples.min(), samples.median(), samples.max()),
-            (1.0, 3.5, 100.0)
-        );
+        assert_eq!((samples.min(), samples.median(), samples.max()), (1.0, 3.5, 100.0));
     }
 
     #[test]

@@ -21,17 +21,11 @@ impl<T> BySide<T> {
 
     /// Nothing when the side does not take part.
     pub(crate) fn get(&self, side: Side) -> Option<&T> {
-        self.0
-            .iter()
-            .find(|(one, _)| *one == side)
-            .map(|(_, value)| value)
+        self.0.iter().find(|(one, _)| *one == side).map(|(_, value)| value)
     }
 
     fn get_mut(&mut self, side: Side) -> Option<&mut T> {
-        self.0
-            .iter_mut()
-            .find(|(one, _)| *one == side)
-            .map(|(_, value)| value)
+        self.0.iter_mut().find(|(one, _)| *one == side).map(|(_, value)| value)
     }
 }
 

@@ -38,22 +38,13 @@ impl Wire {
     pub(crate) fn connect(broker: &Broker) -> Result<Wire> {
         let stream = probe::connect(broker.port())?;
         stream.set_nodelay(true)?;
-        Ok(Wire {
-            stream,
-            buffer: Vec::new(),
-        })
+        Ok(Wire { stream, buffer: Vec::new() })
     }
 
     /// The leader of each partition of each topic, or -1.
     pub(crate) fn leaders(&mut self) -> Result<Vec<i32>> {
-        let topics = self
-            .call(&MetadataRequest::default().with_topics(None))?
-            .topics;
-        Ok(topics
-            .iter()
-            .flat_map(|it| &it.partitions)
-            .map(|it| it.leader_id.0)
-            .collect())
+        let topics = self.call(&MetadataRequest::default().with_topics(None))?.topics;
+        Ok(topics.iter().flat_map(|it| &it.partitions).map(|it| it.leader_id.0).collect())
     }
 
     /// Apache Kafka responds to CreateTopics before it has opened the logs.
@@ -93,10 +84,7 @@ impl Wire {
 
 impl Wire<Encrypted> {
     pub(crate) fn encrypted(port: u16, tls: &Tls) -> Result<Self> {
-        Ok(Wire {
-            stream: tls.connect(port)?,
-            buffer: Vec::new(),
-        })
+        Ok(Wire { stream: tls.connect(port)?, buffer: Vec::new() })
     }
 }
 
@@ -105,16 +93,10 @@ impl<S: Read + Write> Wire<S> {
     /// needs more CPU time for making batches than a broker for storing them.
     pub(crate) fn produce_all(&mut self, load: Load<'_>, acks: Acks) -> Result<Duration> {
         let count = (BATCH_SIZE / load.record_size) as u64;
-        let request = requests::produce(
-            load.topic,
-            1,
-            acks,
-            &batches::plain(0..count, load.record_size)?,
-        );
+        let request =
+            requests::produce(load.topic, 1, acks, &batches::plain(0..count, load.record_size)?);
         let begin = Instant::now();
-        self.repeat(&request, IN_FLIGHT, |sent| {
-            sent < load.records.div_ceil(count)
-        })?;
+        self.repeat(&request, IN_FLIGHT, |sent| sent < load.records.div_ceil(count))?;
         Ok(begin.elapsed())
     }
 
@@ -179,10 +161,8 @@ fn decode<R: Checked>(mut bytes: Bytes) -> Result<R::Response> {
     let code = R::error_codes(&response).find(|it| *it != 0);
     match code {
         None => Ok(response),
-        Some(code) => Err(format!(
-            "a request with API key {} has failed with error {code}",
-            R::KEY
-        )
-        .into()),
+        Some(code) => {
+            Err(format!("a request with API key {} has failed with error {code}", R::KEY).into())
+        }
     }
 }

@@ -113,10 +113,7 @@ pub(crate) fn write_during(
         let measured = (|| {
             notes.wait_for(RECORDS_AROUND)?;
             let last = notes.lock().last;
-            *notes.lock() = Noted {
-                last,
-                ..Noted::default()
-            };
+            *notes.lock() = Noted { last, ..Noted::default() };
             work()?;
             notes.wait_for(RECORDS_AROUND)
         })();

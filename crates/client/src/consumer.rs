@@ -267,10 +267,7 @@ impl Consumer {
         self.fetcher.begin(starts).await?;
         // The starting offsets are committed too, so that the group misses no records written before a member returns.
         for (partition, &offset) in self.fetcher.positions() {
-            let position = Committed {
-                offset,
-                leader_epoch: -1,
-            };
+            let position = Committed { offset, leader_epoch: -1 };
             self.consumed.insert(partition.clone(), position);
         }
         Ok(())

@@ -32,10 +32,8 @@ impl Client {
     /// Returns `true` if `refusal` says that another controller is active, and the deadline leaves time to send the request again.
     /// A client of controllers has then looked for the active one.
     pub async fn follows_election(&mut self, refusal: &Refusal) -> Result<bool, Error> {
-        let has_moved = matches!(
-            refusal.code,
-            ErrorCode::NotController | ErrorCode::NotLeaderOrFollower
-        );
+        let has_moved =
+            matches!(refusal.code, ErrorCode::NotController | ErrorCode::NotLeaderOrFollower);
         if !has_moved || !self.pause().await {
             return Ok(false);
         }
@@ -70,9 +68,8 @@ impl Client {
         let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
         let response = self.describe_cluster(&request).await?;
         let controllers = response.brokers.iter();
-        self.addresses = controllers
-            .map(|it| (it.broker_id.0, host_and_port(&it.host, it.port)))
-            .collect();
+        self.addresses =
+            controllers.map(|it| (it.broker_id.0, host_and_port(&it.host, it.port))).collect();
         Ok(response)
     }
 }

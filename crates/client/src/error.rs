@@ -109,10 +109,7 @@ impl Refusal {
 
     /// `org.apache.kafka.common.errors.GroupNotEmptyException: The group is not empty.`
     pub fn with_exception(&self) -> String {
-        format!(
-            "org.apache.kafka.common.errors.{}: {self}",
-            exception(self.code)
-        )
+        format!("org.apache.kafka.common.errors.{}: {self}", exception(self.code))
     }
 }
 
@@ -150,10 +147,7 @@ impl fmt::Display for Error {
                 })
             }
             Self::Advertised { node, source } => {
-                write!(
-                    f,
-                    "broker {node} cannot be reached at the address that it advertises: "
-                )?;
+                write!(f, "broker {node} cannot be reached at the address that it advertises: ")?;
                 with_cause(f, source)?;
                 f.write_str(". Its advertised.listeners must be an address that clients can reach")
             }
@@ -182,10 +176,7 @@ impl std::error::Error for Error {}
 
 /// Did the connection close, or time out, before the response arrived?
 fn is_broken_off(err: &peer::Error) -> bool {
-    matches!(
-        err,
-        peer::Error::Closed { .. } | peer::Error::Io { .. } | peer::Error::Silent { .. }
-    )
+    matches!(err, peer::Error::Closed { .. } | peer::Error::Io { .. } | peer::Error::Silent { .. })
 }
 
 fn with_cause(f: &mut fmt::Formatter<'_>, err: &peer::Error) -> fmt::Result {
@@ -239,36 +230,21 @@ mod tests {
         assert_eq!(said(ErrorCode::NotController, None), sentence);
         assert_eq!(said(ErrorCode::NotController, Some("ask 2")), "ask 2");
         assert_eq!(said(ErrorCode::SnapshotNotFound, None), "SnapshotNotFound");
-        assert_eq!(
-            said(ErrorCode::Unknown(999), None),
-            "Unknown error code: 999"
-        );
+        assert_eq!(said(ErrorCode::Unknown(999), None), "Unknown error code: 999");
     }
 
     #[test]
     fn errors_have_the_names_of_javas_exceptions() {
         for (code, name) in [
             (ErrorCode::GroupIdNotFound, "GroupIdNotFoundException"),
-            (
-                ErrorCode::TopicAuthorizationFailed,
-                "TopicAuthorizationException",
-            ),
-            (
-                ErrorCode::SaslAuthenticationFailed,
-                "SaslAuthenticationException",
-            ),
+            (ErrorCode::TopicAuthorizationFailed, "TopicAuthorizationException"),
+            (ErrorCode::SaslAuthenticationFailed, "SaslAuthenticationException"),
             (
                 ErrorCode::DelegationTokenAuthorizationFailed,
                 "DelegationTokenAuthorizationException",
             ),
-            (
-                ErrorCode::DelegationTokenAuthDisabled,
-                "DelegationTokenDisabledException",
-            ),
-            (
-                ErrorCode::FeatureUpdateFailed,
-                "FeatureUpdateFailedException",
-            ),
+            (ErrorCode::DelegationTokenAuthDisabled, "DelegationTokenDisabledException"),
+            (ErrorCode::FeatureUpdateFailed, "FeatureUpdateFailedException"),
         ] {
             assert_eq!(exception(code), name);
         }

@@ -61,10 +61,7 @@ pub struct Committer {
 }
 
 impl Committer {
-    pub const NOBODY: Committer = Committer {
-        member_id: String::new(),
-        generation: -1,
-    };
+    pub const NOBODY: Committer = Committer { member_id: String::new(), generation: -1 };
 }
 
 /// The newest OffsetCommit and OffsetFetch that name topics; later ones know them by id only.
@@ -100,16 +97,8 @@ impl Client {
         loop {
             let response = self.any(BATCHED, &request).await?;
             let (code, message, node) = match response.coordinators.first() {
-                Some(found) => (
-                    found.error_code,
-                    found.error_message.as_ref(),
-                    found.node_id,
-                ),
-                None => (
-                    response.error_code,
-                    response.error_message.as_ref(),
-                    response.node_id,
-                ),
+                Some(found) => (found.error_code, found.error_message.as_ref(), found.node_id),
+                None => (response.error_code, response.error_message.as_ref(), response.node_id),
             };
             match refused(code, message) {
                 Ok(()) => return Ok(node.0),
@@ -129,8 +118,7 @@ impl Client {
         code: impl Fn(&R::Response) -> i16,
     ) -> Result<R::Response, Error> {
         let timeout = self.request_timeout();
-        self.in_group_for(group, newest, request, code, timeout)
-            .await
+        self.in_group_for(group, newest, request, code, timeout).await
     }
 
     /// The same for a request that waits for the group's other members.
@@ -230,37 +218,24 @@ impl Client {
     /// All offsets a group has committed.
     pub async fn committed(&mut self, id: &str) -> Result<BTreeMap<Partition, Committed>, Error> {
         let coordinator = self.coordinator(id).await?;
-        let version = self
-            .peer(coordinator)
-            .await?
-            .version::<OffsetFetchRequest>(OFFSETS)?;
+        let version = self.peer(coordinator).await?.version::<OffsetFetchRequest>(OFFSETS)?;
         let group = GroupId(id.to_owned().into());
         let request = match version < GROUPED {
-            true => OffsetFetchRequest::default()
-                .with_group_id(group)
-                .with_topics(None),
+            true => OffsetFetchRequest::default().with_group_id(group).with_topics(None),
             false => OffsetFetchRequest::default().with_groups(vec![
-                OffsetFetchRequestGroup::default()
-                    .with_group_id(group)
-                    .with_topics(None),
+                OffsetFetchRequestGroup::default().with_group_id(group).with_topics(None),
             ]),
         };
         let response = self
             .in_group(id, OFFSETS, &request, |response| {
-                response
-                    .groups
-                    .first()
-                    .map_or(response.error_code, |group| group.error_code)
+                response.groups.first().map_or(response.error_code, |group| group.error_code)
             })
             .await?;
         refused(response.error_code, None)?;
         let mut committed = BTreeMap::new();
         let mut found = |partition: Partition, offset: i64, leader_epoch: i32| {
             if 0 <= offset {
-                let at = Committed {
-                    offset,
-                    leader_epoch,
-                };
+                let at = Committed { offset, leader_epoch };
                 committed.insert(partition, at);
             }
         };
@@ -300,9 +275,7 @@ impl Client {
             (topic, partition)
         });
         let topics = by_topic(partitions, |name, partitions| {
-            OffsetCommitRequestTopic::default()
-                .with_name(name)
-                .with_partitions(partitions)
+            OffsetCommitRequestTopic::default().with_name(name).with_partitions(partitions)
         });
         let request = OffsetCommitRequest::default()
             .with_group_id(GroupId(id.to_owned().into()))
@@ -311,9 +284,7 @@ impl Client {
             .with_topics(topics);
         let first_code = |response: &<OffsetCommitRequest as Request>::Response| {
             let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
-            partitions
-                .find_map(|p| (p.error_code != 0).then_some(p.error_code))
-                .unwrap_or(0)
+            partitions.find_map(|p| (p.error_code != 0).then_some(p.error_code)).unwrap_or(0)
         };
         let response = self.in_group(id, OFFSETS, &request, first_code).await?;
         Ok(refused(first_code(&response), None)?)
@@ -322,10 +293,7 @@ impl Client {
 
 /// Does the error only mean that the group uses the classic protocol, or none yet?
 fn is_another_kind(refusal: &Refusal) -> bool {
-    matches!(
-        refusal.code,
-        ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion
-    )
+    matches!(refusal.code, ErrorCode::GroupIdNotFound | ErrorCode::UnsupportedVersion)
 }
 
 pub(super) fn no_response() -> Refusal {
@@ -339,9 +307,7 @@ fn consumer_group(
 ) -> Group {
     let assignment = |assignment: consumer_group_describe_response::Assignment| {
         let topics = assignment.topic_partitions.into_iter();
-        topics
-            .map(|topic| (topic.topic_name.to_string(), topic.partitions))
-            .collect()
+        topics.map(|topic| (topic.topic_name.to_string(), topic.partitions)).collect()
     };
     let member = |member: consumer_group_describe_response::Member| Member {
         id: member.member_id.to_string(),
@@ -387,9 +353,7 @@ fn classic_group(group: describe_groups_response::DescribedGroup, coordinator: i
 pub fn decode_assignment(bytes: Bytes) -> Assignment {
     let assignment: ConsumerProtocolAssignment = decode_embedded(bytes).unwrap_or_default();
     let topics = assignment.assigned_partitions.into_iter();
-    topics
-        .map(|topic| (topic.topic.to_string(), topic.partitions))
-        .collect()
+    topics.map(|topic| (topic.topic.to_string(), topic.partitions)).collect()
 }
 
 /// Decodes a message of the consumer protocol after its version. `None` if it is malformed.

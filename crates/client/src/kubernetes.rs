@@ -25,26 +25,19 @@ pub async fn get(account: &Path, path: &str) -> Result<Option<Value>, String> {
     let authority = account.join("ca.crt").display().to_string();
     let tls =
         tls::Settings::read(|key| (key == "ssl.truststore.location").then(|| authority.clone()));
-    let tls = tls
-        .and_then(tls::Client::open)
-        .map_err(|err| err.to_string())?;
+    let tls = tls.and_then(tls::Client::open).map_err(|err| err.to_string())?;
     let request = url.request(Method::GET, path);
     let request = request.header(header::AUTHORIZATION, format!("Bearer {}", token.trim()));
     let request = request.body(Bytes::new()).map_err(|err| err.to_string())?;
 
-    let response = tokio::time::timeout(
-        TIMEOUT,
-        url.exchange(Some(Arc::new(tls)), request, SIZE_MAX),
-    )
-    .await;
+    let response =
+        tokio::time::timeout(TIMEOUT, url.exchange(Some(Arc::new(tls)), request, SIZE_MAX)).await;
     let response = response.unwrap_or_else(|_| Err("no response".to_owned()));
     let response =
         response.map_err(|why| format!("the request to Kubernetes at {url} has failed: {why}"))?;
     let object = serde_json::from_str::<Value>(response.body());
     match response.status() {
-        StatusCode::OK => object
-            .map(Some)
-            .map_err(|err| format!("{path} is not JSON: {err}")),
+        StatusCode::OK => object.map(Some).map_err(|err| format!("{path} is not JSON: {err}")),
         StatusCode::NOT_FOUND => Ok(None),
         status => {
             let object = object.unwrap_or_default();
@@ -58,10 +51,7 @@ fn server() -> Result<Url, String> {
     let variable = |name| {
         env::var(name).map_err(|_| format!("{name} is not set: this command works only in a pod"))
     };
-    let (host, port) = (
-        variable("KUBERNETES_SERVICE_HOST")?,
-        variable("KUBERNETES_SERVICE_PORT")?,
-    );
+    let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
     Url::parse(&match host.contains(':') {
         true => format!("https://[{host}]:{port}"),
         false => format!("https://{host}:{port}"),

@@ -338,9 +338,8 @@ impl Client {
                 |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
             topics.iter().map(topic).collect()
         });
-        let request = MetadataRequest::default()
-            .with_topics(topics)
-            .with_allow_auto_topic_creation(false);
+        let request =
+            MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
         self.request_metadata(&request).await
     }
 
@@ -398,10 +397,7 @@ impl Client {
 pub fn refused(code: i16, message: Option<&StrBytes>) -> Result<(), Refusal> {
     match ErrorCode::try_from_code(code) {
         None => Ok(()),
-        Some(code) => Err(Refusal {
-            code,
-            message: message.map(|message| message.to_string()),
-        }),
+        Some(code) => Err(Refusal { code, message: message.map(|message| message.to_string()) }),
     }
 }
 
@@ -414,11 +410,7 @@ fn server_address(server: &str) -> Result<String, Error> {
     let wrong = || Error::Address(server.to_owned());
     let rest = server.split_once("://").map_or(server, |(_, rest)| rest);
     let (host, port) = rest.rsplit_once(':').ok_or_else(wrong)?;
-    let port = port
-        .parse::<u16>()
-        .ok()
-        .filter(|it| *it != 0)
-        .ok_or_else(wrong)?;
+    let port = port.parse::<u16>().ok().filter(|it| *it != 0).ok_or_else(wrong)?;
     let host = match host.trim_matches(['[', ']']) {
         "" => "localhost",
         host => host,

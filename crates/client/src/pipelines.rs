@@ -39,17 +39,9 @@ pub(crate) struct Pipelines<R: Request, T> {
 
 pub(crate) enum Event<R: Request, T> {
     /// The oldest request to `node` is complete. A Produce with `acks=0` has no response.
-    Completed {
-        node: i32,
-        state: T,
-        response: Option<R::Response>,
-    },
+    Completed { node: i32, state: T, response: Option<R::Response> },
     /// The connection to `node` has ended, with these requests in flight. There may be none.
-    Failed {
-        node: i32,
-        states: Vec<T>,
-        error: Error,
-    },
+    Failed { node: i32, states: Vec<T>, error: Error },
 }
 
 #[derive(Clone)]
@@ -145,11 +137,7 @@ impl<R: Throttled, T> Pipelines<R, T> {
                     self.latency_ms.add_ms(sent_at.elapsed());
                     let throttle_time_ms = response.as_ref().map_or(0, R::throttle_time_ms);
                     self.throttle_time_ms.add(throttle_time_ms.into());
-                    return Poll::Ready(Event::Completed {
-                        node,
-                        state,
-                        response,
-                    });
+                    return Poll::Ready(Event::Completed { node, state, response });
                 }
                 Poll::Ready(Some(Err(Failure::Connect(source)))) => {
                     match self.reached.contains(&node) {
@@ -162,11 +150,7 @@ impl<R: Throttled, T> Pipelines<R, T> {
             };
             let states = link.in_flight.drain(..).map(|(_, state)| state).collect();
             self.links.remove(&node);
-            return Poll::Ready(Event::Failed {
-                node,
-                states,
-                error,
-            });
+            return Poll::Ready(Event::Failed { node, states, error });
         }
         Poll::Pending
     }
@@ -182,12 +166,7 @@ impl<R: Throttled, T> Link<R, T> {
                 let _ = completed.send(Err(failure));
             }
         });
-        Self {
-            requests,
-            completions,
-            in_flight: VecDeque::new(),
-            _task: task,
-        }
+        Self { requests, completions, in_flight: VecDeque::new(), _task: task }
     }
 }
 

@@ -287,11 +287,7 @@ impl<N: Default> Producer<N> {
     fn handle(&mut self, event: Event<ProduceRequest, Vec<Pending<N>>>) {
         let now = self.opened_at.elapsed();
         match event {
-            Event::Completed {
-                state: batches,
-                mut response,
-                ..
-            } => {
+            Event::Completed { state: batches, mut response, .. } => {
                 for topic in response.iter_mut().flat_map(|it| &mut it.responses) {
                     topic.partition_responses.sort_by_key(|it| it.index);
                 }
@@ -354,11 +350,7 @@ impl Lookups {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         });
-        Self {
-            wanted,
-            found,
-            _task: task,
-        }
+        Self { wanted, found, _task: task }
     }
 }
 

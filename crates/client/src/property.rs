@@ -63,9 +63,7 @@ impl Property<'_> {
 
     pub(crate) fn invalid(self, why: &str) -> Error {
         let Self { key, value } = self;
-        Error::Setting(format!(
-            "Invalid value {value} for configuration {key}: {why}"
-        ))
+        Error::Setting(format!("Invalid value {value} for configuration {key}: {why}"))
     }
 }
 

@@ -25,11 +25,7 @@ pub const LATEST: i32 = -1;
 const RESPONSE_SIZE_MAX: usize = 64 << 20;
 
 /// All but the unreserved characters of RFC 3986.
-const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
-    .remove(b'-')
-    .remove(b'.')
-    .remove(b'_')
-    .remove(b'~');
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 #[derive(Debug)]
 pub struct Registry {
@@ -351,9 +347,7 @@ fn versions(subject: &str, version: Option<i32>) -> String {
 }
 
 fn config(subject: Option<&str>) -> String {
-    subject.map_or("/config".to_owned(), |it| {
-        format!("/config/{}", encoded(it))
-    })
+    subject.map_or("/config".to_owned(), |it| format!("/config/{}", encoded(it)))
 }
 
 #[cfg(test)]

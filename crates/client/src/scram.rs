@@ -32,10 +32,8 @@ impl Client {
         let mut credentials = Vec::new();
         for result in described.results {
             refused(result.error_code, result.error_message.as_ref())?;
-            let hashes = result
-                .credential_infos
-                .iter()
-                .filter_map(|it| Hash::from_code(it.mechanism));
+            let hashes =
+                result.credential_infos.iter().filter_map(|it| Hash::from_code(it.mechanism));
             credentials.extend(hashes.map(|hash| (result.user.to_string(), hash)));
         }
         Ok(credentials)
@@ -48,9 +46,7 @@ impl Client {
         };
         let mut caller = self.caller.clone();
         caller.security.login = Login::new(Mechanism::Scram(hash), user, password).map(Arc::new);
-        Peer::connect(peer.address(), &caller, self.settings.connect_timeout)
-            .await
-            .is_ok()
+        Peer::connect(peer.address(), &caller, self.settings.connect_timeout).await.is_ok()
     }
 
     pub async fn set_password(

@@ -97,8 +97,6 @@ impl fmt::Display for Damaged {
                 offsets.end
             )?;
         }
-        self.reason
-            .iter()
-            .try_for_each(|it| write!(f, ", and is not repaired: {it}"))
+        self.reason.iter().try_for_each(|it| write!(f, ", and is not repaired: {it}"))
     }
 }

@@ -128,10 +128,7 @@ impl Settings {
                 "Invalid value {value} for configuration {key}: a number of milliseconds is expected"
             ))),
         };
-        if ["ssl.", "sasl.", "sordini.ssl."]
-            .iter()
-            .any(|it| key.starts_with(it))
-        {
+        if ["ssl.", "sasl.", "sordini.ssl."].iter().any(|it| key.starts_with(it)) {
             self.doubtful.insert(key.to_owned());
         }
         let size = Property { key, value }.buffer_size();
@@ -204,9 +201,9 @@ impl LoginSettings {
         };
         match jaas::parse(text.reveal()) {
             Ok(entry) if entry.module.serves(mechanism) => Ok(Some(entry)),
-            Ok(_) => Err(format!(
-                "sasl.jaas.config has a login module that is not that of {mechanism}"
-            )),
+            Ok(_) => {
+                Err(format!("sasl.jaas.config has a login module that is not that of {mechanism}"))
+            }
             Err(err) => Err(format!("sasl.jaas.config cannot be read: {err}")),
         }
     }
@@ -223,9 +220,7 @@ impl LoginSettings {
         let name = self.mechanism.as_deref().unwrap_or("GSSAPI");
         let Some(mechanism) = Mechanism::parse(name) else {
             let all = Mechanism::ALL.map(Mechanism::name).join(", ");
-            return wrong(format!(
-                "sasl.mechanism is {name}, and these tools know {all}"
-            ));
+            return wrong(format!("sasl.mechanism is {name}, and these tools know {all}"));
         };
         if mechanism == Mechanism::Gssapi {
             used("sasl.kerberos.service.name");
@@ -243,9 +238,7 @@ impl LoginSettings {
                 _ => Login::of(&entry, mechanism)
                     .ok_or_else(|| "must have username and password".to_owned()),
             };
-            return login
-                .map(Some)
-                .or_else(|why| wrong(format!("sasl.jaas.config {why}")));
+            return login.map(Some).or_else(|why| wrong(format!("sasl.jaas.config {why}")));
         }
         if mechanism == Mechanism::Gssapi {
             // That of librdkafka.
@@ -277,10 +270,7 @@ pub fn literal_properties(file: &Path) -> Result<Vec<(String, String)>, Error> {
     let text = text_file::read_properties(file).map_err(|err| cannot(&err))?;
     let properties = properties::parse(&text)
         .map_err(|(line, why)| cannot(&format_args!("line {line}: {why}")))?;
-    Ok(properties
-        .into_iter()
-        .map(|property| (property.key, property.value))
-        .collect())
+    Ok(properties.into_iter().map(|property| (property.key, property.value)).collect())
 }
 
 #[cfg(test)]
@@ -295,11 +285,7 @@ mod tests {
                 settings.set(key, value).expect("a known value");
             }
             let security = settings.security().map_err(|err| err.to_string())?;
-            Ok::<_, String>(
-                security
-                    .login
-                    .map(|it| format!("{} {}", it.mechanism(), it.user())),
-            )
+            Ok::<_, String>(security.login.map(|it| format!("{} {}", it.mechanism(), it.user())))
         };
         let protocol = ("security.protocol", "SASL_PLAINTEXT");
         let scram = ("sasl.mechanism", "SCRAM-SHA-256");
@@ -313,37 +299,24 @@ mod tests {
         // Kafka's default is Kerberos.
         let by_default = login(&[protocol]);
         match gssapi::IS_PRESENT {
-            true => assert_eq!(
-                by_default,
-                Ok(Some("GSSAPI of the ticket cache".to_owned()))
-            ),
+            true => assert_eq!(by_default, Ok(Some("GSSAPI of the ticket cache".to_owned()))),
             false => assert!(by_default.expect_err("no library").contains("GSSAPI")),
         }
         let unfinished = format!("{module} password=geheim");
         for (lines, why) in [
             (vec![protocol, scram, pair[0]], "sasl.password"),
-            (
-                vec![protocol, scram, ("sasl.jaas.config", &unfinished)],
-                "semicolon",
-            ),
+            (vec![protocol, scram, ("sasl.jaas.config", &unfinished)], "semicolon"),
         ] {
             let refused = login(&lines).expect_err(why);
-            assert!(
-                refused.contains(why) && !refused.contains("geheim"),
-                "{refused}"
-            );
+            assert!(refused.contains(why) && !refused.contains("geheim"), "{refused}");
         }
     }
 
     #[test]
     fn a_protocol_that_is_not_spoken_is_refused_and_not_passed_over() {
         let mut settings = Settings::new("test");
-        settings
-            .set("security.protocol", "PLAINTEXT")
-            .expect("spoken");
-        settings
-            .set("security.protocol", "plaintext ")
-            .expect("the same for Java");
+        settings.set("security.protocol", "PLAINTEXT").expect("spoken");
+        settings.set("security.protocol", "plaintext ").expect("the same for Java");
         settings.set("linger.ms", "5").expect("passed over");
         let refused = settings.set("security.protocol", "TLS").unwrap_err();
         assert!(refused.to_string().contains("SASL_SSL"), "{refused}");
@@ -367,11 +340,7 @@ mod tests {
         ] {
             settings.set(key, value).expect("a valid value");
         }
-        let unused = [
-            "lingr.ms",
-            "sasl.kerberos.service.name",
-            "ssl.truststore.location",
-        ];
+        let unused = ["lingr.ms", "sasl.kerberos.service.name", "ssl.truststore.location"];
         assert_eq!(settings.unused().expect("valid settings"), unused);
     }
 
@@ -383,9 +352,6 @@ mod tests {
         assert!(settings.security().is_ok_and(|it| it.tls.is_none()));
         settings.set("security.protocol", "SSL").expect("spoken");
         let refused = settings.security().unwrap_err().to_string();
-        assert!(
-            refused.starts_with("ssl.truststore.location: /nowhere: "),
-            "{refused}"
-        );
+        assert!(refused.starts_with("ssl.truststore.location: /nowhere: "), "{refused}");
     }
 }

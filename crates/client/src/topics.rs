@@ -116,18 +116,14 @@ impl Client {
             (topic, partition.with_timestamp(*time))
         });
         let topics = by_topic(partitions, |name, partitions| {
-            ListOffsetsTopic::default()
-                .with_name(name)
-                .with_partitions(partitions)
+            ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
         });
         let request = ListOffsetsRequest::default()
             .with_replica_id((-1).into())
             .with_topics(topics)
             .with_timeout_ms(self.timeout_ms());
         let timeout = self.settings.request_timeout;
-        let response = self
-            .at_within(leader, 1..=LIST_OFFSETS, &request, timeout)
-            .await?;
+        let response = self.at_within(leader, 1..=LIST_OFFSETS, &request, timeout).await?;
         let mut responses = Vec::new();
         for topic in response.topics {
             for outcome in topic.partitions {
@@ -145,18 +141,12 @@ impl Client {
 
 /// The error for a partition that does not exist.
 pub fn unknown_partition() -> Refusal {
-    Refusal {
-        code: ErrorCode::UnknownTopicOrPartition,
-        message: None,
-    }
+    Refusal { code: ErrorCode::UnknownTopicOrPartition, message: None }
 }
 
 /// The error for a partition that has no leader.
 pub fn leaderless() -> Refusal {
-    Refusal {
-        code: ErrorCode::LeaderNotAvailable,
-        message: None,
-    }
+    Refusal { code: ErrorCode::LeaderNotAvailable, message: None }
 }
 
 /// Is the request worth retrying?

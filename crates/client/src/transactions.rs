@@ -128,9 +128,7 @@ impl Client {
         let mut producers = Vec::new();
         for (node, topics) in by_node {
             let topics = topics.into_iter().map(|(name, indexes)| {
-                TopicRequest::default()
-                    .with_name(topic_name(name))
-                    .with_partition_indexes(indexes)
+                TopicRequest::default().with_name(topic_name(name)).with_partition_indexes(indexes)
             });
             let request = DescribeProducersRequest::default().with_topics(topics.collect());
             for topic in self.at(node, 0, &request).await?.topics {
@@ -178,10 +176,7 @@ impl Client {
         let response = self.at(leader, 1, request).await?;
         let topics = response.markers.iter().flat_map(|marker| &marker.topics);
         let result = topics.flat_map(|topic| &topic.partitions).next();
-        Ok(refused(
-            result.ok_or(unknown_partition())?.error_code,
-            None,
-        )?)
+        Ok(refused(result.ok_or(unknown_partition())?.error_code, None)?)
     }
 
     async fn leader_of_each(&mut self, partitions: &[Partition]) -> Result<Vec<i32>, Error> {

@@ -76,12 +76,7 @@ impl Client {
         decisions: Decisions,
     ) -> Result<Undeleted, Error> {
         let topic = topic.to_owned();
-        self.call_extension(&Call::Undelete {
-            topic,
-            topic_id,
-            decisions,
-        })
-        .await
+        self.call_extension(&Call::Undelete { topic, topic_id, decisions }).await
     }
 
     async fn call_extension<T: DeserializeOwned>(&mut self, call: &Call) -> Result<T, Error> {

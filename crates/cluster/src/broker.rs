@@ -77,10 +77,7 @@ impl Broker {
             }
         };
         changed(&mut self.fenced, record.fenced);
-        changed(
-            &mut self.in_controlled_shutdown,
-            record.in_controlled_shutdown,
-        );
+        changed(&mut self.in_controlled_shutdown, record.in_controlled_shutdown);
         if !record.log_dirs.is_empty() {
             self.log_dirs = record.log_dirs.clone();
         }

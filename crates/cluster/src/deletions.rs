@@ -83,10 +83,7 @@ impl ClusterImage {
     pub fn undeleted(&self, topic_id: Uuid) -> Option<Undeleted> {
         let marks = self.config(ResourceKind::Topic, MARKS)?;
         let (offset, count) = marks.get(&topic_id.to_string())?.split_once(',')?;
-        Some(Undeleted {
-            offset: offset.parse().ok()?,
-            partition_count: count.parse().ok()?,
-        })
+        Some(Undeleted { offset: offset.parse().ok()?, partition_count: count.parse().ok()? })
     }
 
     /// Of the partition's last undelete.
@@ -99,15 +96,12 @@ impl ClusterImage {
                 is_committed: value == COMMIT,
             })
         };
-        self.marks(format!("{topic_id}:{index}:"))
-            .filter_map(parse)
-            .collect()
+        self.marks(format!("{topic_id}:{index}:")).filter_map(parse).collect()
     }
 
     /// Whether the operator has accepted that the partition's last undelete lacks records.
     pub fn is_partly_undeleted(&self, topic_id: Uuid, index: i32) -> bool {
-        self.marks(format!("{topic_id}:{index}:"))
-            .any(|(name, _)| name == PARTIAL)
+        self.marks(format!("{topic_id}:{index}:")).any(|(name, _)| name == PARTIAL)
     }
 
     /// The records that remove the marks of a topic's partitions.
@@ -118,9 +112,7 @@ impl ClusterImage {
 
     /// The marks whose names begin with `prefix`, without it.
     fn marks(&self, prefix: String) -> impl Iterator<Item = (&str, &str)> {
-        let marks = self
-            .config(ResourceKind::Topic, MARKS)
-            .map(|it| it.range(prefix.clone()..));
+        let marks = self.config(ResourceKind::Topic, MARKS).map(|it| it.range(prefix.clone()..));
         marks
             .into_iter()
             .flatten()
@@ -137,32 +129,20 @@ impl ClusterImage {
 impl Undeleted {
     /// The record that makes [`ClusterImage::undeleted`] return this.
     pub fn record(self, topic_id: Uuid) -> ConfigRecord {
-        mark(
-            topic_id.to_string(),
-            Some(format!("{},{}", self.offset, self.partition_count)),
-        )
+        mark(topic_id.to_string(), Some(format!("{},{}", self.offset, self.partition_count)))
     }
 
     /// The record that makes [`ClusterImage::is_partly_undeleted`] true.
     pub fn partial_record(topic_id: Uuid, index: i32) -> ConfigRecord {
-        mark(
-            format!("{topic_id}:{index}:{PARTIAL}"),
-            Some("true".to_owned()),
-        )
+        mark(format!("{topic_id}:{index}:{PARTIAL}"), Some("true".to_owned()))
     }
 }
 
 impl EndedTransaction {
     /// The record that makes [`ClusterImage::ended_transactions`] return this.
     pub fn record(self, topic_id: Uuid, index: i32) -> ConfigRecord {
-        let name = format!(
-            "{topic_id}:{index}:{}:{}",
-            self.producer_id, self.first_offset
-        );
-        mark(
-            name,
-            Some(if self.is_committed { COMMIT } else { "abort" }.to_owned()),
-        )
+        let name = format!("{topic_id}:{index}:{}:{}", self.producer_id, self.first_offset);
+        mark(name, Some(if self.is_committed { COMMIT } else { "abort" }.to_owned()))
     }
 }
 
@@ -179,12 +159,7 @@ impl Removals {
     pub(crate) fn remember(&mut self, removal: Removal) {
         if REMEMBERED_MIN.max(2 * self.left_count) <= self.by_id.len() {
             let oldest = removal.timestamp.saturating_sub(REMEMBERED_MS);
-            for old in self
-                .by_id
-                .clone()
-                .values()
-                .filter(|it| it.timestamp < oldest)
-            {
+            for old in self.by_id.clone().values().filter(|it| it.timestamp < oldest) {
                 self.by_id.remove(&old.topic.id);
             }
             self.left_count = self.by_id.len();

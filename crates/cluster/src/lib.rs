@@ -217,9 +217,7 @@ impl ClusterImage {
 
     /// First id of the next block of producer ids.
     pub fn next_producer_id(&self) -> i64 {
-        self.producer_ids
-            .as_ref()
-            .map_or(0, |block| block.next_producer_id)
+        self.producer_ids.as_ref().map_or(0, |block| block.next_producer_id)
     }
 
     pub fn feature(&self, name: &str) -> i16 {
@@ -242,9 +240,7 @@ impl ClusterImage {
 
     /// The finalized level of `kraft.version`. From 1 on the metadata names the voters, and they can change.
     pub fn kraft_version(&self) -> i16 {
-        self.quorum
-            .as_ref()
-            .map_or(0, |it| it.version.k_raft_version)
+        self.quorum.as_ref().map_or(0, |it| it.version.k_raft_version)
     }
 
     /// A voter by its node id. Always `None` at `kraft.version` 0.

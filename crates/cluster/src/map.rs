@@ -87,17 +87,13 @@ impl<K: Ord + Clone, V: Clone> Map<K, V> {
     }
 
     pub(crate) fn to_btree_map(&self) -> BTreeMap<K, V> {
-        self.iter()
-            .map(|(key, value)| (key.clone(), value.clone()))
-            .collect()
+        self.iter().map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 }
 
 impl<K: Ord + Clone, V: Clone> Default for Map<K, V> {
     fn default() -> Self {
-        Self {
-            tree: map::Map::new(),
-        }
+        Self { tree: map::Map::new() }
     }
 }
 
@@ -109,9 +105,7 @@ impl<K: Ord + Clone + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for Map<K, V
 
 impl<K: Ord + Clone, V: Clone> From<BTreeMap<K, V>> for Map<K, V> {
     fn from(entries: BTreeMap<K, V>) -> Self {
-        Self {
-            tree: entries.into_iter().collect(),
-        }
+        Self { tree: entries.into_iter().collect() }
     }
 }
 

@@ -32,15 +32,10 @@ pub(crate) struct Transaction {
 impl ClusterImage {
     /// Applies the record at `offset` to this image.
     pub fn replay(&mut self, offset: i64, record: &MetadataRecord) -> Result<(), ReplayError> {
-        let error = |reason: &str| ReplayError {
-            offset,
-            reason: reason.to_owned(),
-        };
+        let error = |reason: &str| ReplayError { offset, reason: reason.to_owned() };
         match (&mut self.transaction, record) {
             (None, MetadataRecord::BeginTransaction(_)) => {
-                self.transaction = Some(Arc::new(Transaction {
-                    records: Vec::new(),
-                }));
+                self.transaction = Some(Arc::new(Transaction { records: Vec::new() }));
             }
             (Some(_), MetadataRecord::BeginTransaction(_)) => {
                 return Err(error("a metadata transaction within another"));
@@ -84,10 +79,8 @@ impl ClusterImage {
     /// of an open transaction are left out.
     pub fn records(&self) -> Vec<MetadataRecord> {
         let mut records = Vec::new();
-        let (metadata, others): (Vec<_>, Vec<_>) = self
-            .features
-            .iter()
-            .partition(|(name, _)| *name == METADATA_VERSION);
+        let (metadata, others): (Vec<_>, Vec<_>) =
+            self.features.iter().partition(|(name, _)| *name == METADATA_VERSION);
         for (name, level) in metadata.into_iter().chain(others) {
             records.push(MetadataRecord::FeatureLevel(FeatureLevelRecord {
                 name: name.clone(),
@@ -106,9 +99,7 @@ impl ClusterImage {
                 topic_id: topic.id,
             }));
             for (index, partition) in &topic.partitions {
-                records.push(MetadataRecord::Partition(
-                    partition.record(topic.id, *index),
-                ));
+                records.push(MetadataRecord::Partition(partition.record(topic.id, *index)));
             }
         }
         for (resource, configs) in self.configs() {
@@ -164,8 +155,7 @@ impl ClusterImage {
                 self.change_broker(r.broker_id, r.broker_epoch, |broker| broker.change(r))
             }
             R::RegisterController(r) => {
-                self.controllers
-                    .insert(r.controller_id, Arc::new(r.clone()));
+                self.controllers.insert(r.controller_id, Arc::new(r.clone()));
                 None
             }
             R::UnregisterController(r) => {
@@ -235,17 +225,11 @@ impl ClusterImage {
                 None
             }
             R::RemoveUserScramCredential(r) => {
-                self.tables
-                    .shared_mut()
-                    .credentials
-                    .remove(&(r.name.clone(), r.mechanism));
+                self.tables.shared_mut().credentials.remove(&(r.name.clone(), r.mechanism));
                 None
             }
             R::DelegationToken(r) => {
-                self.tables
-                    .shared_mut()
-                    .tokens
-                    .insert(r.token_id.clone(), r.clone());
+                self.tables.shared_mut().tokens.insert(r.token_id.clone(), r.clone());
                 None
             }
             R::RemoveDelegationToken(r) => {
@@ -290,18 +274,9 @@ impl ClusterImage {
         let name: Arc<str> = Arc::from(name);
         self.topic_ids.insert(name.clone(), id);
         if name.contains('.') {
-            self.dotted_names
-                .or_default(metric_name(&name))
-                .push(name.clone());
+            self.dotted_names.or_default(metric_name(&name)).push(name.clone());
         }
-        self.topics.insert(
-            id,
-            Arc::new(Topic {
-                id,
-                name,
-                partitions: BTreeMap::new(),
-            }),
-        );
+        self.topics.insert(id, Arc::new(Topic { id, name, partitions: BTreeMap::new() }));
         None
     }
 
@@ -368,10 +343,7 @@ impl ClusterImage {
         let is_tiered = |image: &Self| image.enables_tiering(&record.resource_name) == Some(true);
         let was_tiered =
             kind == ResourceKind::Topic && record.name == tiering::ENABLE && is_tiered(self);
-        let resource = Resource {
-            kind,
-            name: record.resource_name.clone(),
-        };
+        let resource = Resource { kind, name: record.resource_name.clone() };
         match &record.value {
             Some(value) => {
                 let configs = self.configs.or_default(resource);

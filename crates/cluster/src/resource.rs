@@ -20,25 +20,16 @@ pub enum ResourceKind {
 
 impl Resource {
     pub fn topic(name: &str) -> Resource {
-        Resource {
-            kind: ResourceKind::Topic,
-            name: name.to_owned(),
-        }
+        Resource { kind: ResourceKind::Topic, name: name.to_owned() }
     }
 
     pub fn broker(id: i32) -> Resource {
-        Resource {
-            kind: ResourceKind::Broker,
-            name: id.to_string(),
-        }
+        Resource { kind: ResourceKind::Broker, name: id.to_string() }
     }
 
     /// The cluster-wide default, which applies to each broker without an override.
     pub fn all_brokers() -> Resource {
-        Resource {
-            kind: ResourceKind::Broker,
-            name: String::new(),
-        }
+        Resource { kind: ResourceKind::Broker, name: String::new() }
     }
 }
 

@@ -127,9 +127,6 @@ mod tests {
 
         Arc::make_mut(&mut image.delegation_tokens).remove("a");
         assert!(image.tokens().keys().eq(["b"]));
-        assert_eq!(
-            (before.tokens().len(), before.delegation_tokens.len()),
-            (2, 2)
-        );
+        assert_eq!((before.tokens().len(), before.delegation_tokens.len()), (2, 2));
     }
 }

@@ -18,11 +18,7 @@ pub struct Throttle {
 impl Throttle {
     /// Remembers `spans_max` spans of `span_ms` each.
     pub fn new(span_ms: i64, spans_max: usize) -> Self {
-        Self {
-            span_ms,
-            spans_max,
-            spans: VecDeque::new(),
-        }
+        Self { span_ms, spans_max, spans: VecDeque::new() }
     }
 
     /// Counts `bytes`. If the rate is above `limit` bytes a second, returns when it will be below again.

@@ -71,10 +71,7 @@ impl PartitionInfo {
 
     /// The replication factor after the current reassignment has completed.
     pub fn factor_after_reassignment(&self) -> usize {
-        let stay = self
-            .replicas
-            .iter()
-            .filter(|id| !self.removing_replicas.contains(id));
+        let stay = self.replicas.iter().filter(|id| !self.removing_replicas.contains(id));
         stay.count()
     }
 
@@ -90,14 +87,8 @@ impl PartitionInfo {
         set(&mut self.directories, &record.directories);
         set(&mut self.removing_replicas, &record.removing_replicas);
         set(&mut self.adding_replicas, &record.adding_replicas);
-        set(
-            &mut self.eligible_leader_replicas,
-            &record.eligible_leader_replicas,
-        );
-        set(
-            &mut self.last_known_eligible_leader_replicas,
-            &record.last_known_elr,
-        );
+        set(&mut self.eligible_leader_replicas, &record.eligible_leader_replicas);
+        set(&mut self.last_known_eligible_leader_replicas, &record.last_known_elr);
         if record.leader != LEADER_UNCHANGED {
             self.leader = record.leader;
             self.leader_epoch += 1;

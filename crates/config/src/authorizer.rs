@@ -15,10 +15,8 @@ pub(super) const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 const STANDARD: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
 /// Those of Apache Kafka before 4.0, which kept the lists in ZooKeeper and decided alike.
-const BEFORE: [&str; 2] = [
-    "kafka.security.authorizer.AclAuthorizer",
-    "kafka.security.auth.SimpleAclAuthorizer",
-];
+const BEFORE: [&str; 2] =
+    ["kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"];
 
 pub(super) fn read(read: &mut Reader<'_>) -> Option<Authorizer> {
     let class = read.text(CLASS);
@@ -40,10 +38,7 @@ pub(super) fn read(read: &mut Reader<'_>) -> Option<Authorizer> {
         );
         Default::default()
     });
-    Some(Authorizer {
-        super_users,
-        allow_if_no_acl: allow.eq_ignore_ascii_case("true"),
-    })
+    Some(Authorizer { super_users, allow_if_no_acl: allow.eq_ignore_ascii_case("true") })
 }
 
 /// Warnings about settings that are valid but probably unintended.
@@ -77,10 +72,8 @@ pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
             origin(SUPER_USERS)
         )
     }));
-    let joined = authorizer
-        .super_users
-        .iter()
-        .filter(|user| user.replace(' ', "").contains(",User:"));
+    let joined =
+        authorizer.super_users.iter().filter(|user| user.replace(' ', "").contains(",User:"));
     warnings.extend(joined.map(|user| {
         format!(
             "{SUPER_USERS} ({}) names the one user `{user}`: between users are semicolons",
@@ -101,10 +94,8 @@ pub(super) fn warnings(settings: &Settings, config: &Config) -> Vec<String> {
         }
         return warnings;
     }
-    let mut inner: Vec<&str> = open
-        .into_iter()
-        .filter(|name| *name == config.inter_broker_listener_name)
-        .collect();
+    let mut inner: Vec<&str> =
+        open.into_iter().filter(|name| *name == config.inter_broker_listener_name).collect();
     let controllers = config.controller_listeners.iter();
     let controllers = controllers.filter(|it| is_open(it.protocol));
     inner.extend(controllers.map(|listener| &*listener.name));

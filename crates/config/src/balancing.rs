@@ -52,9 +52,9 @@ pub(super) fn check_broker(
         .iter()
         .find(|(name, value)| is_of_cluster(name) && existing.get(*name) != Some(value))
     {
-        Some((name, _)) => Err(Refused::InvalidRequest(format!(
-            "{name} can only be set for all brokers at once."
-        ))),
+        Some((name, _)) => {
+            Err(Refused::InvalidRequest(format!("{name} can only be set for all brokers at once.")))
+        }
         None => Ok(()),
     }
 }

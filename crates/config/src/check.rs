@@ -139,20 +139,12 @@ impl Config {
             let bound = |infix| self.limit(&format!("group.{}", name.replacen('.', infix, 1)));
             let (min, max) = (bound(".min."), bound(".max."));
             if !(min..=max).contains(&value) {
-                return invalid(format!(
-                    "{name} must be in the range {min} to {max} inclusive."
-                ));
+                return invalid(format!("{name} must be in the range {min} to {max} inclusive."));
             }
         }
         for (name, max) in [
-            (
-                "streams.num.standby.replicas",
-                "group.streams.max.standby.replicas",
-            ),
-            (
-                "streams.num.warmup.replicas",
-                "group.streams.max.warmup.replicas",
-            ),
+            ("streams.num.standby.replicas", "group.streams.max.standby.replicas"),
+            ("streams.num.warmup.replicas", "group.streams.max.warmup.replicas"),
         ] {
             let max = self.limit(max);
             if number(proposed, name).is_some_and(|value| value > max) {
@@ -166,10 +158,7 @@ impl Config {
             ));
         }
         if let Some(name) = proposed.get("streams.assignor.name") {
-            let known = self
-                .settings
-                .set_value("group.streams.assignors")
-                .unwrap_or("sticky");
+            let known = self.settings.set_value("group.streams.assignors").unwrap_or("sticky");
             if !known.split(',').any(|assignor| assignor.trim() == name) {
                 return invalid(format!(
                     "streams.assignor.name '{name}' is not a registered task assignor. \
@@ -292,10 +281,7 @@ pub(super) fn check_names<'a>(
     };
     let fixed = among(|name| table::broker(name).is_some_and(|key| key.update == Update::ReadOnly));
     if !fixed.is_empty() {
-        return request(format!(
-            "Cannot update these configs dynamically: [{}]",
-            fixed.join(", ")
-        ));
+        return request(format!("Cannot update these configs dynamically: [{}]", fixed.join(", ")));
     }
     let bare = among(|name| PER_LISTENER.contains(&name));
     if !bare.is_empty() {
@@ -373,10 +359,7 @@ mod tests {
         topic("cleanup.policy=", "");
         topic("cleanup.policy= delete , compact ", "");
         topic("cleanup.policy=delete,delete", "");
-        topic(
-            "cleanup.policy=delete,",
-            "Configuration 'cleanup.policy' values must not be empty.",
-        );
+        topic("cleanup.policy=delete,", "Configuration 'cleanup.policy' values must not be empty.");
         topic(
             "cleanup.policy=DELETE",
             "Invalid value DELETE for configuration cleanup.policy: String must be one of: compact, delete",
@@ -408,10 +391,7 @@ mod tests {
              leader.replication.throttled.replicas must be the literal '*' or a list of replicas in the following \
              format: [partitionId]:[brokerId],[partitionId]:[brokerId],...",
         );
-        topic(
-            "message.format.version=3.0",
-            "Unknown topic config name: message.format.version",
-        );
+        topic("message.format.version=3.0", "Unknown topic config name: message.format.version");
         topic(
             "min.compaction.lag.ms=100 max.compaction.lag.ms=50",
             "conflict topic config setting min.compaction.lag.ms (100) > max.compaction.lag.ms (50)",
@@ -428,10 +408,7 @@ mod tests {
         broker("message.max.bytes=5", "");
         broker("nobody.knows=1", "");
         broker("listener.name.plaintext.ssl.keystore.password=x", "");
-        broker(
-            "node.id=2",
-            "Cannot update these configs dynamically: [node.id]",
-        );
+        broker("node.id=2", "Cannot update these configs dynamically: [node.id]");
         broker(
             "log.retention.hours=1",
             "Cannot update these configs dynamically: [log.retention.hours]",
@@ -560,11 +537,7 @@ mod tests {
     #[track_caller]
     fn broker(settings: &str, want: &str) {
         let none = BTreeMap::new();
-        check(
-            single_node().check_broker(&map(settings), &none),
-            settings,
-            want,
-        );
+        check(single_node().check_broker(&map(settings), &none), settings, want);
     }
 
     #[track_caller]
@@ -574,11 +547,7 @@ mod tests {
 
     #[track_caller]
     fn client_metrics(settings: &str, want: &str) {
-        check(
-            single_node().check_client_metrics(&map(settings)),
-            settings,
-            want,
-        );
+        check(single_node().check_client_metrics(&map(settings)), settings, want);
     }
 
     #[track_caller]
@@ -593,14 +562,9 @@ mod tests {
     /// `a=1` alone keeps its blanks; several settings are separated by one.
     fn map(settings: &str) -> BTreeMap<String, String> {
         let many = settings.split(' ').all(|word| word.contains('='));
-        let words: Vec<&str> = if many {
-            settings.split(' ').collect()
-        } else {
-            vec![settings]
-        };
+        let words: Vec<&str> = if many { settings.split(' ').collect() } else { vec![settings] };
         let pair = |word: &&str| {
-            word.split_once('=')
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
         };
         words.iter().filter_map(pair).collect()
     }

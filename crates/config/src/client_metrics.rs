@@ -110,11 +110,7 @@ mod tests {
 
     #[test]
     fn every_selector_must_match_the_whole_property() {
-        let client = Client {
-            id: "shop-1",
-            port: "5000",
-            ..Client::default()
-        };
+        let client = Client { id: "shop-1", port: "5000", ..Client::default() };
         for (selectors, expected) in [
             ("", true),
             ("client_id=shop-.*", true),
@@ -131,10 +127,7 @@ mod tests {
     #[test]
     fn a_pattern_that_does_not_compile_is_refused() {
         for pattern in ["(", "a)|(b", "(?!a).*", "a=b", ""] {
-            assert!(
-                matching(&format!("client_id={pattern}")).is_err(),
-                "{pattern}"
-            );
+            assert!(matching(&format!("client_id={pattern}")).is_err(), "{pattern}");
         }
     }
 }

@@ -77,11 +77,7 @@ fn refuse_inter_broker(read: &mut Reader<'_>, config: &Config) {
     {
         read.refuse(PROTOCOL, "no listener has this protocol");
     }
-    if config
-        .advertised_listeners
-        .iter()
-        .all(|it| it.name != *name)
-    {
+    if config.advertised_listeners.iter().all(|it| it.name != *name) {
         let why = format!(
             "{name} must be among them: other brokers reach this one there (inter.broker.listener.name)"
         );

@@ -71,9 +71,7 @@ impl Config {
     /// The entries of [`Self::describe_topic`] for the keys in `overrides`. The others are the same for all topics.
     #[doc(hidden)]
     pub fn describe_topic_overrides(&self, overrides: &BTreeMap<String, String>) -> Vec<Entry> {
-        let keys = overrides
-            .keys()
-            .filter_map(|name| table::find(table::TOPIC, name));
+        let keys = overrides.keys().filter_map(|name| table::find(table::TOPIC, name));
         describe_resource(&self.settings, keys, Source::Topic, overrides)
     }
 
@@ -82,20 +80,13 @@ impl Config {
     }
 
     pub fn describe_client_metrics(&self, overrides: &BTreeMap<String, String>) -> Vec<Entry> {
-        describe_resource(
-            &self.settings,
-            table::CLIENT_METRICS,
-            Source::ClientMetrics,
-            overrides,
-        )
+        describe_resource(&self.settings, table::CLIENT_METRICS, Source::ClientMetrics, overrides)
     }
 
     /// This broker: every key of Kafka, and any other key that was set.
     pub fn describe_broker(&self) -> Vec<Entry> {
         let settings = &self.settings;
-        let known = table::BROKER
-            .iter()
-            .map(|key| broker_entry(settings, key.name, Some(key)));
+        let known = table::BROKER.iter().map(|key| broker_entry(settings, key.name, Some(key)));
         let is_other = |name: &&String| table::find(table::BROKER, name).is_none();
         let mut others: Vec<&String> = settings
             .fixed
@@ -106,9 +97,8 @@ impl Config {
             .collect();
         others.sort();
         others.dedup();
-        let others = others
-            .into_iter()
-            .map(|name| broker_entry(settings, name, table::broker(name)));
+        let others =
+            others.into_iter().map(|name| broker_entry(settings, name, table::broker(name)));
         known.chain(others).collect()
     }
 
@@ -118,9 +108,7 @@ impl Config {
         names
             .map(|name| {
                 let mut entry = broker_entry(&self.settings, name, table::broker(name));
-                entry
-                    .synonyms
-                    .retain(|synonym| synonym.source == Source::DynamicDefaultBroker);
+                entry.synonyms.retain(|synonym| synonym.source == Source::DynamicDefaultBroker);
                 entry.source = Source::DynamicDefaultBroker;
                 if !entry.is_sensitive {
                     entry.value = self.settings.cluster.get(name).cloned();
@@ -152,20 +140,14 @@ fn describe_resource(
         if let Some(value) = &set {
             synonyms.insert(
                 0,
-                Synonym {
-                    name: key.name.to_owned(),
-                    value: Some(value.clone()),
-                    source: own,
-                },
+                Synonym { name: key.name.to_owned(), value: Some(value.clone()), source: own },
             );
         }
         let inherited = || topic::inherited(settings, key).map(|text| normalised(key, &text));
         Entry {
             name: key.name.to_owned(),
             value: set.or_else(inherited),
-            source: synonyms
-                .first()
-                .map_or(Source::Default, |synonym| synonym.source),
+            source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
             is_read_only: false,
             is_sensitive: false,
             kind: Some(key.kind),
@@ -175,9 +157,7 @@ fn describe_resource(
     };
     let is_shown = |key: &&Key| {
         // Apache Kafka hides its internal keys also where the broker's key is set.
-        let ours = key
-            .broker
-            .and_then(|name| table::find(table::SORDINI, name));
+        let ours = key.broker.and_then(|name| table::find(table::SORDINI, name));
         !table::is_internal(key)
             || overrides.contains_key(key.name)
             || ours.is_some_and(|it| settings.is_set(it.name))
@@ -196,9 +176,7 @@ fn broker_entry(settings: &Settings, name: &str, key: Option<&'static Key>) -> E
     Entry {
         name: name.to_owned(),
         value: value.filter(|_| !is_sensitive),
-        source: synonyms
-            .first()
-            .map_or(Source::Default, |synonym| synonym.source),
+        source: synonyms.first().map_or(Source::Default, |synonym| synonym.source),
         is_read_only: key.is_none_or(|key| key.update == Update::ReadOnly),
         is_sensitive,
         kind: key.map(|key| key.kind),
@@ -224,26 +202,15 @@ fn broker_synonyms(settings: &Settings, name: &str, is_sensitive: bool) -> Vec<S
         }
     };
     for name in names {
-        add(
-            name,
-            settings.broker.get(*name).map(String::as_str),
-            Source::DynamicBroker,
-        );
+        add(name, settings.broker.get(*name).map(String::as_str), Source::DynamicBroker);
+    }
+    for name in names {
+        add(name, settings.cluster.get(*name).map(String::as_str), Source::DynamicDefaultBroker);
     }
     for name in names {
         add(
             name,
-            settings.cluster.get(*name).map(String::as_str),
-            Source::DynamicDefaultBroker,
-        );
-    }
-    for name in names {
-        add(
-            name,
-            settings
-                .fixed
-                .get(*name)
-                .map(|setting| setting.value.as_str()),
+            settings.fixed.get(*name).map(|setting| setting.value.as_str()),
             Source::StaticBroker,
         );
     }
@@ -270,19 +237,12 @@ mod tests {
     /// As `ConfigHelper` of Kafka 4.4.0 puts them together.
     #[test]
     fn sources_and_synonyms_are_kafkas() {
-        let config = Config::single_node(&[
-            ("log.retention.hours", "24"),
-            ("log.segment.bytes", "2097152"),
-        ]);
+        let config =
+            Config::single_node(&[("log.retention.hours", "24"), ("log.segment.bytes", "2097152")]);
         let config = config.expect("a configuration");
-        let cluster = map(&[
-            ("message.max.bytes", "2000"),
-            ("log.cleanup.policy", "compact"),
-        ]);
+        let cluster = map(&[("message.max.bytes", "2000"), ("log.cleanup.policy", "compact")]);
         let broker = map(&[("message.max.bytes", "3000"), ("nobody.knows", "x")]);
-        let config = config
-            .with_dynamic(&cluster, &broker)
-            .expect("a configuration");
+        let config = config.with_dynamic(&cluster, &broker).expect("a configuration");
         let topic = config.describe_topic(&map(&[("cleanup.policy", " delete , compact")]));
         assert_eq!(topic.len(), 37);
         check(
@@ -301,10 +261,7 @@ mod tests {
         check(&topic, "retention.ms=86400000 5 []");
         let small = config.describe_topic(&map(&[("internal.segment.bytes", "20000")]));
         assert_eq!(small.len(), 38);
-        check(
-            &small,
-            "internal.segment.bytes=20000 1 [internal.segment.bytes=20000@1]",
-        );
+        check(&small, "internal.segment.bytes=20000 1 [internal.segment.bytes=20000@1]");
         check(&topic, "flush.ms=9223372036854775807 5 []");
 
         let broker = config.describe_broker();
@@ -316,10 +273,7 @@ mod tests {
         check(&broker, "nobody.knows=null 2 [nobody.knows=null@2]");
         let defaults = config.describe_broker_defaults();
         assert_eq!(defaults.len(), 2);
-        check(
-            &defaults,
-            "message.max.bytes=2000 3 [message.max.bytes=2000@3]",
-        );
+        check(&defaults, "message.max.bytes=2000 3 [message.max.bytes=2000@3]");
 
         let group = config.describe_group(&map(&[("consumer.session.timeout.ms", "50000")]));
         check(
@@ -327,10 +281,7 @@ mod tests {
             "consumer.session.timeout.ms=50000 8 [consumer.session.timeout.ms=50000@8 \
              group.consumer.session.timeout.ms=45000@5]",
         );
-        check(
-            &config.describe_client_metrics(&BTreeMap::new()),
-            "interval.ms=300000 5 []",
-        );
+        check(&config.describe_client_metrics(&BTreeMap::new()), "interval.ms=300000 5 []");
     }
 
     /// As Apache Kafka 4.4.0 responds. A topic's key without a broker's key has no such synonym.
@@ -356,16 +307,8 @@ mod tests {
         const CHECK: &str = "producer.id.expiration.check.interval.ms";
         const LAG: &str = "streams.acceptable.recovery.lag";
         let plain = Config::single_node(&[]).expect("a configuration");
-        let described = [
-            plain.describe_broker(),
-            plain.describe_group(&BTreeMap::new()),
-        ];
-        assert!(
-            described
-                .concat()
-                .iter()
-                .all(|it| it.name != CHECK && it.name != LAG)
-        );
+        let described = [plain.describe_broker(), plain.describe_group(&BTreeMap::new())];
+        assert!(described.concat().iter().all(|it| it.name != CHECK && it.name != LAG));
 
         let config = Config::single_node(&[(CHECK, "500"), ("log.initial.task.delay.ms", "0")]);
         let config = config.expect("a configuration");
@@ -403,10 +346,7 @@ mod tests {
         ] {
             check(&config.describe_broker(), want);
         }
-        check(
-            &config.describe_topic(&none),
-            &format!("{RACKS}=a 4 [{RACKS}=a@4 {RACKS}=@5]"),
-        );
+        check(&config.describe_topic(&none), &format!("{RACKS}=a 4 [{RACKS}=a@4 {RACKS}=@5]"));
     }
 
     #[test]
@@ -440,10 +380,7 @@ mod tests {
     }
 
     fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs
-            .iter()
-            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-            .collect()
+        pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
     }
 
     /// `name=value source [synonym=value@source ...]`
@@ -451,20 +388,12 @@ mod tests {
     fn check(entries: &[Entry], want: &str) {
         let shown = |value: &Option<String>| value.clone().unwrap_or("null".to_owned());
         let name = want.split('=').next().unwrap_or_default();
-        let entry = entries
-            .iter()
-            .find(|entry| entry.name == name)
-            .expect("an entry");
+        let entry = entries.iter().find(|entry| entry.name == name).expect("an entry");
         let synonyms: Vec<String> = entry
             .synonyms
             .iter()
             .map(|synonym| {
-                format!(
-                    "{}={}@{}",
-                    synonym.name,
-                    shown(&synonym.value),
-                    synonym.source.code()
-                )
+                format!("{}={}@{}", synonym.name, shown(&synonym.value), synonym.source.code())
             })
             .collect();
         let got = format!(

@@ -46,11 +46,7 @@ pub(super) fn cordoned_log_dirs(read: &mut Reader<'_>) -> Vec<PathBuf> {
     }
     // As they are written: `/a/` and `/a` compare as paths, and a real broker compares text.
     let is_missing = |entry: &&String| !dirs.iter().any(|dir| dir.as_os_str() == entry.as_str());
-    let missing: Vec<&str> = cordoned
-        .iter()
-        .filter(is_missing)
-        .map(String::as_str)
-        .collect();
+    let missing: Vec<&str> = cordoned.iter().filter(is_missing).map(String::as_str).collect();
     if !missing.is_empty() {
         let why = format!(
             "All entries in {KEY} must be present in log.dirs or log.dir. Missing entries : {}",

@@ -8,9 +8,7 @@ const SECOND_NS: i128 = 1_000_000_000;
 /// fraction. Numbers may be longer than Java allows, because stored settings have been accepted with them.
 pub fn duration_ms(text: &str) -> Option<i64> {
     let text = text.to_ascii_uppercase();
-    let rest = text
-        .strip_prefix('P')
-        .filter(|it| !it.is_empty() && !it.ends_with('T'))?;
+    let rest = text.strip_prefix('P').filter(|it| !it.is_empty() && !it.ends_with('T'))?;
     let (days, mut time) = rest.split_once('T').unwrap_or((rest, ""));
     let mut total_ns = match days {
         "" => 0,
@@ -41,10 +39,7 @@ fn whole_ns(number: &str, unit_seconds: i128) -> Option<i128> {
 }
 
 fn fraction_ns(digits: &str) -> Option<i128> {
-    format!("{digits:0<9.9}")
-        .parse()
-        .ok()
-        .filter(|_| is_number(digits))
+    format!("{digits:0<9.9}").parse().ok().filter(|_| is_number(digits))
 }
 
 fn is_number(text: &str) -> bool {

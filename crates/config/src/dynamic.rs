@@ -73,11 +73,7 @@ impl Config {
         for (layer, values) in [(Layer::AllBrokers, cluster), (Layer::ThisBroker, broker)] {
             for (key, value) in values {
                 match never(layer, key) {
-                    Some(reason) => ignored.push(Ignored {
-                        layer,
-                        key: key.clone(),
-                        reason,
-                    }),
+                    Some(reason) => ignored.push(Ignored { layer, key: key.clone(), reason }),
                     None => {
                         stored.of(layer).insert(key.clone(), value.clone());
                     }
@@ -112,11 +108,7 @@ impl Config {
                 good.of(layer).insert(key.clone(), value.clone());
                 if let Err(err) = self.with_dynamic(&good.all, &good.own) {
                     good.of(layer).remove(&key);
-                    refused.push(Ignored {
-                        layer,
-                        key: key.clone(),
-                        reason: reason(err),
-                    });
+                    refused.push(Ignored { layer, key: key.clone(), reason: reason(err) });
                     rest.push((layer, key, value));
                 }
             }
@@ -146,10 +138,9 @@ fn never(layer: Layer, key: &str) -> Option<String> {
 
 fn reason(err: Error) -> String {
     match err {
-        Error::Invalid(problems) => problems
-            .into_iter()
-            .next()
-            .map_or_else(String::new, |problem| problem.reason),
+        Error::Invalid(problems) => {
+            problems.into_iter().next().map_or_else(String::new, |problem| problem.reason)
+        }
         other => other.to_string(),
     }
 }
@@ -197,26 +188,16 @@ mod tests {
             "listeners=OTHER://:1 ssl.keystore.password=x",
         );
         assert_eq!((config.node_id, config.max_connections_per_ip), (1, 5));
-        let keys: Vec<&str> = ignored
-            .iter()
-            .filter_map(|one| one.split(',').next())
-            .collect();
-        assert_eq!(
-            keys,
-            ["listeners", "node.id", "ssl.keystore.password", "listeners"]
-        );
+        let keys: Vec<&str> = ignored.iter().filter_map(|one| one.split(',').next()).collect();
+        assert_eq!(keys, ["listeners", "node.id", "ssl.keystore.password", "listeners"]);
     }
 
     /// The configuration, and the messages about the ignored values.
     fn following(cluster: &str, broker: &str) -> (Config, Vec<String>) {
         let fixed = Config::single_node(&[]).expect("the built-in configuration");
         let map = |settings: &str| -> BTreeMap<String, String> {
-            let words = settings
-                .split_whitespace()
-                .filter_map(|word| word.split_once('='));
-            words
-                .map(|(key, value)| (key.to_owned(), value.to_owned()))
-                .collect()
+            let words = settings.split_whitespace().filter_map(|word| word.split_once('='));
+            words.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
         };
         let (config, ignored) = fixed.following(&map(cluster), &map(broker));
         (config, ignored.iter().map(Ignored::to_string).collect())

@@ -67,12 +67,8 @@ const NOT_PROPERTIES: [&str; 33] = [
 ];
 
 /// Shell commands that wurstmeister's start script runs.
-const COMMANDS: [&str; 4] = [
-    "BROKER_ID_COMMAND",
-    "HOSTNAME_COMMAND",
-    "PORT_COMMAND",
-    "RACK_COMMAND",
-];
+const COMMANDS: [&str; 4] =
+    ["BROKER_ID_COMMAND", "HOSTNAME_COMMAND", "PORT_COMMAND", "RACK_COMMAND"];
 
 /// The settings from the environment.
 #[derive(Default)]
@@ -121,8 +117,7 @@ impl Environment {
             if let Some(key) = property(variable) {
                 all.set(&key, &unescaped(value), variable);
             } else if let Some(name) = variable.strip_prefix(DEFAULT_PREFIX) {
-                all.defaults
-                    .insert(dotted(name), (value.clone(), variable.clone()));
+                all.defaults.insert(dotted(name), (value.clone(), variable.clone()));
             }
         }
         all.jaas_file = java_options::read(variables).remove(JAAS_FILE);
@@ -169,10 +164,7 @@ impl Environment {
 fn unescaped(value: &str) -> String {
     let mut lines = value.split("\\\n");
     let first = lines.next();
-    let joined: String = first
-        .into_iter()
-        .chain(lines.map(str::trim_start))
-        .collect();
+    let joined: String = first.into_iter().chain(lines.map(str::trim_start)).collect();
     match joined.contains("-----BEGIN ") {
         true => joined.replace("\\n", "\n"),
         false => joined,
@@ -192,10 +184,7 @@ fn property(variable: &str) -> Option<String> {
 }
 
 fn dotted(name: &str) -> String {
-    name.to_lowercase()
-        .replace('_', ".")
-        .replace("...", "-")
-        .replace("..", "_")
+    name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_")
 }
 /// The value of `KAFKA_LISTENERS` when only `KAFKA_ADVERTISED_LISTENERS` was given: the same names and ports on every interface.
 pub(super) fn listeners_of(advertised: &str) -> String {
@@ -206,11 +195,7 @@ pub(super) fn listeners_of(advertised: &str) -> String {
         },
         None => listener.to_owned(),
     };
-    advertised
-        .split(',')
-        .map(on_every_interface)
-        .collect::<Vec<_>>()
-        .join(",")
+    advertised.split(',').map(on_every_interface).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -233,22 +218,13 @@ mod tests {
     fn variables_map_as_in_the_images() {
         for (variable, want) in [
             ("KAFKA_NODE_ID", Some("node.id")),
-            (
-                "KAFKA_LISTENER_NAME_TC___0_SASL",
-                Some("listener.name.tc-0.sasl"),
-            ),
+            ("KAFKA_LISTENER_NAME_TC___0_SASL", Some("listener.name.tc-0.sasl")),
             ("KAFKA_A__B", Some("a_b")),
             ("KAFKA_A____B", Some("a-.b")),
             ("KAFKA_A_____B", Some("a-_b")),
-            (
-                "KAFKA_KAFKA_METRICS_REPORTERS",
-                Some("kafka.metrics.reporters"),
-            ),
+            ("KAFKA_KAFKA_METRICS_REPORTERS", Some("kafka.metrics.reporters")),
             ("KAFKA__FOO_", Some(".foo.")),
-            (
-                "KAFKA_SORDINI_METRICS_LISTENER",
-                Some("sordini.metrics.listener"),
-            ),
+            ("KAFKA_SORDINI_METRICS_LISTENER", Some("sordini.metrics.listener")),
             ("KAFKA_JMX_PORT", Some("jmx.port")),
             ("KAFKA_HEAP_OPTS", None),
             ("KAFKA_LOG4J_ROOT_LOGLEVEL", None),

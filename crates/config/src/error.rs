@@ -7,15 +7,8 @@ use crate::settings::Origin;
 /// Why there is no [`Config`].
 #[derive(Debug)]
 pub enum Error {
-    Unreadable {
-        path: PathBuf,
-        source: io::Error,
-    },
-    Malformed {
-        path: PathBuf,
-        line: usize,
-        reason: &'static str,
-    },
+    Unreadable { path: PathBuf, source: io::Error },
+    Malformed { path: PathBuf, line: usize, reason: &'static str },
     Invalid(Vec<Problem>),
 }
 

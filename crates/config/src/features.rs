@@ -49,10 +49,7 @@ pub fn supported() -> BTreeMap<String, (i16, i16)> {
 
 /// The levels with which a new cluster is formatted.
 pub fn initial() -> BTreeMap<String, i16> {
-    FEATURES
-        .iter()
-        .map(|&(name, _, _, level)| (name.to_owned(), level))
-        .collect()
+    FEATURES.iter().map(|&(name, _, _, level)| (name.to_owned(), level)).collect()
 }
 
 #[cfg(test)]
@@ -61,11 +58,7 @@ mod tests {
 
     #[test]
     fn a_cluster_of_a_later_version_is_told_by_its_feature() {
-        let finalized = [
-            ("metadata.version", 34),
-            ("share.version", 1),
-            ("later.version", 1),
-        ];
+        let finalized = [("metadata.version", 34), ("share.version", 1), ("later.version", 1)];
         let finalized = finalized.map(|(name, level)| (name.to_owned(), level));
         assert_eq!(
             beyond(&finalized.into()),

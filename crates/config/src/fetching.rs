@@ -44,10 +44,7 @@ impl Fetching {
         let relocation_rate = rate("replica.alter.log.dirs.io.max.bytes.per.second");
         let span = read.size("replication.quota.window.size.seconds") as u64;
         Self {
-            limits: Limits {
-                per_broker: read.size("num.replica.fetchers"),
-                throttled_rate,
-            },
+            limits: Limits { per_broker: read.size("num.replica.fetchers"), throttled_rate },
             leader_throttled_rate,
             relocation_rate,
             wait_max: read.duration("replica.fetch.wait.max.ms"),
@@ -57,10 +54,7 @@ impl Fetching {
             backoff_max: read.duration("replica.fetch.backoff.ms"),
             socket_timeout: read.duration("replica.socket.timeout.ms"),
             cached_bytes: u64::try_from(read.long("sordini.follower.cache.bytes")).ok(),
-            quota_window: (
-                Duration::from_secs(span),
-                read.size("replication.quota.window.num"),
-            ),
+            quota_window: (Duration::from_secs(span), read.size("replication.quota.window.num")),
         }
     }
 }
@@ -98,13 +92,9 @@ mod tests {
 
     #[test]
     fn a_list_of_throttled_replicas_names_partitions_on_brokers() {
-        for (replicas, is_named) in [
-            ("", false),
-            ("*", true),
-            ("3:1", true),
-            ("0:1, 3:1", true),
-            ("1:3,3:2", false),
-        ] {
+        for (replicas, is_named) in
+            [("", false), ("*", true), ("3:1", true), ("0:1, 3:1", true), ("1:3,3:2", false)]
+        {
             assert_eq!(is_throttled(replicas, 3, 1), is_named, "{replicas}");
         }
     }

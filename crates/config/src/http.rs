@@ -60,11 +60,7 @@ impl HttpListener {
             read.refuse(keys.security_listener, &why);
             return None;
         };
-        Some(Self {
-            address,
-            security: security.clone(),
-            hosts,
-        })
+        Some(Self { address, security: security.clone(), hosts })
     }
 
     /// Whether passwords and tokens reach this listener from other machines without encryption.
@@ -88,9 +84,7 @@ impl<'a> Listeners<'a> {
             [first, ..] => Some(first).filter(|it| it.protocol == Protocol::Plaintext)?,
         };
         let strength = |it: &Listener| (it.protocol.asks_for_login(), it.protocol.is_encrypted());
-        all.map(strength)
-            .all(|other| other <= strength(chosen))
-            .then_some(chosen)
+        all.map(strength).all(|other| other <= strength(chosen)).then_some(chosen)
     }
 }
 
@@ -118,10 +112,7 @@ mod tests {
                 port: 0,
             };
             let all = ["A", "B", "C"].into_iter().zip(protocols).map(listener);
-            let listeners = Listeners {
-                all: &all.collect::<Vec<_>>(),
-                inter_broker: "A",
-            };
+            let listeners = Listeners { all: &all.collect::<Vec<_>>(), inter_broker: "A" };
             let chosen = listeners.choose(named).map(|it| &*it.name);
             assert_eq!(chosen, want, "{protocols:?} {named}");
         }

@@ -43,10 +43,7 @@ impl InitialController {
         for entry in text.split(',').map(str::trim).filter(|it| !it.is_empty()) {
             let controller = InitialController::parse(entry)?;
             if all.iter().any(|other| other.id == controller.id) {
-                return Err(format!(
-                    "Node id {} was specified more than once.",
-                    controller.id
-                ));
+                return Err(format!("Node id {} was specified more than once.", controller.id));
             }
             all.push(controller);
         }
@@ -79,17 +76,12 @@ impl InitialController {
         let parts = entry.rsplit_once(':');
         let parts = parts.and_then(|(voter, directory)| Some((Voter::parse(voter)?, directory)));
         let Some((Voter { id, host, port }, directory)) = parts else {
-            return Err(format!(
-                "`{entry}` is not of the form id@host:port:directory."
-            ));
+            return Err(format!("`{entry}` is not of the form id@host:port:directory."));
         };
         match decode_uuid(directory) {
-            Some(directory) if FIRST_DIRECTORY_ID <= directory.as_u128() => Ok(InitialController {
-                id,
-                host,
-                port,
-                directory,
-            }),
+            Some(directory) if FIRST_DIRECTORY_ID <= directory.as_u128() => {
+                Ok(InitialController { id, host, port, directory })
+            }
             _ => Err(format!(
                 "Failed to parse the directory id in `{entry}`. `sordini storage random-uuid` prints a valid one."
             )),
@@ -138,10 +130,7 @@ pub(super) fn read(read: &mut Reader<'_>) -> Vec<InitialController> {
     let voters = listeners::voters(read);
     let are_the_voters = voters.len() == all.len() && voters.iter().all(|it| is_listed(it.id));
     if !all.is_empty() && !voters.is_empty() && !are_the_voters {
-        read.refuse(
-            KEY,
-            &format!("{VOTERS} names other nodes. Remove one of the two settings"),
-        );
+        read.refuse(KEY, &format!("{VOTERS} names other nodes. Remove one of the two settings"));
     }
     if read.optional_int("node.id").is_some_and(is_listed)
         && (read.list("process.roles") == ["broker"]

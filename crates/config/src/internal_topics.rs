@@ -65,14 +65,8 @@ impl Config {
     /// topics then default to one replica, until another broker registers.
     pub fn may_be_whole_cluster(&self) -> bool {
         let factors = [
-            (
-                "default.replication.factor",
-                self.default_replication_factor,
-            ),
-            (
-                "offsets.topic.replication.factor",
-                self.groups.offsets_topic_replication_factor,
-            ),
+            ("default.replication.factor", self.default_replication_factor),
+            ("offsets.topic.replication.factor", self.groups.offsets_topic_replication_factor),
             (
                 "transaction.state.log.replication.factor",
                 self.transactions.state_log_replication_factor,
@@ -83,15 +77,12 @@ impl Config {
             ),
         ];
         self.is_whole_quorum()
-            && !factors
-                .iter()
-                .any(|(key, factor)| 1 < *factor && self.is_set(key))
+            && !factors.iter().any(|(key, factor)| 1 < *factor && self.is_set(key))
     }
 
     /// Whether the topic `name` allows `change`. An ordinary topic allows all.
     pub fn topic_allows(&self, name: &str, change: TopicChange) -> bool {
-        self.internal_topic(name)
-            .is_none_or(|topic| topic.allows(change))
+        self.internal_topic(name).is_none_or(|topic| topic.allows(change))
     }
 
     /// The message for a request, if the topic `name` refuses `change`.
@@ -202,8 +193,6 @@ impl InternalTopic {
             Self::Schemas => "the id of a lost schema would be given to another one",
             _ => "if it loses records, segments in remote storage cannot be found",
         };
-        Err(Refused::InvalidConfig(format!(
-            "{name} must have {key}={safe}: {why}."
-        )))
+        Err(Refused::InvalidConfig(format!("{name} must have {key}={safe}: {why}.")))
     }
 }

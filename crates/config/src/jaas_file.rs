@@ -40,11 +40,7 @@ impl JaasFile {
             }
             Ok(contexts)
         });
-        Self {
-            path,
-            contexts,
-            zookeeper,
-        }
+        Self { path, contexts, zookeeper }
     }
 
     /// A listener's own context goes before that of all. Fails with a sentence that names the file.

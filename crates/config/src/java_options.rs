@@ -30,11 +30,7 @@ pub(super) fn revocation(environment: &[(String, String)]) -> Vec<String> {
     ];
     let mut found = Vec::new();
     for (variable, options) in environment {
-        if !VARIABLES
-            .iter()
-            .chain(&OTHER_VARIABLES)
-            .any(|it| it == variable)
-        {
+        if !VARIABLES.iter().chain(&OTHER_VARIABLES).any(|it| it == variable) {
             continue;
         }
         for (name, value) in parse(options) {
@@ -80,9 +76,7 @@ fn parse(options: &str) -> Vec<(String, String)> {
         false => vec![word.as_str()],
     });
     let properties = words.filter_map(|word| word.strip_prefix("-D")?.split_once('='));
-    properties
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .collect()
+    properties.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
 #[cfg(test)]

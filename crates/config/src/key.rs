@@ -169,9 +169,7 @@ impl Key {
             (Valid::BetweenOr(min, max, other), Value::Integer(number))
                 if *number != other && !(min..=max).contains(number) =>
             {
-                refuse(&format!(
-                    "Value must be between {min} and {max} or equal to {other}"
-                ))
+                refuse(&format!("Value must be between {min} and {max} or equal to {other}"))
             }
             (Valid::NonEmpty, Value::Text(text)) if text.is_empty() => {
                 refuse("String must be non-empty")
@@ -182,10 +180,7 @@ impl Key {
             (Valid::OneOfAnyCase(allowed), Value::Text(text))
                 if !allowed.iter().any(|name| name.eq_ignore_ascii_case(text)) =>
             {
-                refuse(&format!(
-                    "String must be one of (case insensitive): {}",
-                    allowed.join(", ")
-                ))
+                refuse(&format!("String must be one of (case insensitive): {}", allowed.join(", ")))
             }
             (Valid::OffsetReset, Value::Text(text)) if !is_offset_reset(text) => refuse(&format!(
                 "Invalid value `{text}` for configuration {}. The value must be either 'earliest', 'latest' or of \
@@ -236,10 +231,9 @@ impl Key {
                 return Err(format!("Configuration '{name}' values must not be empty."));
             }
             if !allowed.is_empty() && !allowed.contains(&item.as_str()) {
-                return Err(self.invalid(
-                    item,
-                    &format!("String must be one of: {}", allowed.join(", ")),
-                ));
+                return Err(
+                    self.invalid(item, &format!("String must be one of: {}", allowed.join(", ")))
+                );
             }
             match self.valid {
                 Valid::Voters if listeners::Voter::parse(item).is_none() => {
@@ -260,15 +254,8 @@ impl Key {
     }
 
     pub(super) fn invalid(&self, value: &str, why: &str) -> String {
-        let value = if self.is_sensitive() {
-            "[hidden]"
-        } else {
-            value
-        };
-        format!(
-            "Invalid value {value} for configuration {}: {why}",
-            self.name
-        )
+        let value = if self.is_sensitive() { "[hidden]" } else { value };
+        format!("Invalid value {value} for configuration {}: {why}", self.name)
     }
 
     fn not_a_number(&self) -> String {
@@ -351,11 +338,9 @@ impl fmt::Display for Valid {
             }
             Valid::NonEmptyList => f.write_str("at least one item, separated by commas"),
             Valid::ListOf(names) => write!(f, "any of {}, separated by commas", names.join(", ")),
-            Valid::NonEmptyListOf(names) => write!(
-                f,
-                "one or more of {}, separated by commas",
-                names.join(", ")
-            ),
+            Valid::NonEmptyListOf(names) => {
+                write!(f, "one or more of {}, separated by commas", names.join(", "))
+            }
             Valid::ThrottledReplicas => f.write_str("* or partition:broker,partition:broker,..."),
             Valid::Voters => f.write_str("id@host:port,id@host:port,..."),
             Valid::Servers => f.write_str("host:port,host:port,..."),
@@ -397,8 +382,5 @@ fn is_throttled_replicas(items: &[String]) -> bool {
 
 fn is_offset_reset(text: &str) -> bool {
     matches!(text, "latest" | "earliest")
-        || text
-            .strip_prefix("by_duration:")
-            .and_then(crate::duration_ms)
-            .is_some_and(|ms| 0 <= ms)
+        || text.strip_prefix("by_duration:").and_then(crate::duration_ms).is_some_and(|ms| 0 <= ms)
 }

@@ -261,10 +261,7 @@ impl Config {
         broker: &BTreeMap<String, String>,
     ) -> Result<Config, Error> {
         let config = Config::build(self.settings.with_dynamic(cluster, broker))?;
-        Ok(self.with_listeners_of(Config {
-            cluster_id: self.cluster_id.clone(),
-            ..config
-        }))
+        Ok(self.with_listeners_of(Config { cluster_id: self.cluster_id.clone(), ..config }))
     }
 
     /// The warnings to log at startup: unknown keys, and keys that have no effect here.
@@ -285,8 +282,7 @@ impl Config {
     /// Every key that has a value, with that value and its origin, which is `None` for a default. A secret reads `[hidden]`.
     pub fn effective(&self) -> Vec<(&str, String, Option<&Origin>)> {
         let keys = self.listing().into_iter();
-        keys.filter_map(|(name, value, origin)| Some((name, value?, origin)))
-            .collect()
+        keys.filter_map(|(name, value, origin)| Some((name, value?, origin))).collect()
     }
 
     /// [`Self::effective`], and the keys without a value; for `sordini config`.
@@ -418,22 +414,14 @@ impl Config {
         warnings.extend(memory::warning_of_budget(&settings, &config));
         warnings.extend(memory::warning_of_request_size(&settings, &config));
         let idle = settings.idle_dynamic(&used);
-        Ok(Config {
-            settings,
-            warnings,
-            idle,
-            ..config
-        })
+        Ok(Config { settings, warnings, idle, ..config })
     }
 
     /// Reads every key that has an effect with these settings. The result is valid only if `read` has recorded no problem.
     fn read(read: &mut Reader<'_>) -> Config {
         let settings = read.settings();
         let network = Network::read(read, settings);
-        let served = network
-            .listeners
-            .iter()
-            .chain(&network.controller_listeners);
+        let served = network.listeners.iter().chain(&network.controller_listeners);
         let listener_limits = listener_limits::read(read, served.clone());
         let sasl = sasl::read(read, settings, served);
         let (inter_broker_login, controller_login) = logins(read, settings, &network);
@@ -499,8 +487,7 @@ impl Config {
                 .duration("initial.broker.registration.timeout.ms"),
             auto_leader_rebalance_enable: read.boolean("auto.leader.rebalance.enable"),
             leader_imbalance_check_interval: Duration::from_secs(
-                read.long("leader.imbalance.check.interval.seconds")
-                    .unsigned_abs(),
+                read.long("leader.imbalance.check.interval.seconds").unsigned_abs(),
             ),
             connections_max_idle: read.duration("connections.max.idle.ms"),
             max_connections: read.size("max.connections"),
@@ -625,19 +612,14 @@ fn logins(
 ) -> (Option<Login>, Option<Login>) {
     let roles = read.list("process.roles");
     let is_alone = is_alone(read);
-    let (broker, controller) = (
-        "sasl.mechanism.inter.broker.protocol",
-        "sasl.mechanism.controller.protocol",
-    );
+    let (broker, controller) =
+        ("sasl.mechanism.inter.broker.protocol", "sasl.mechanism.controller.protocol");
     let name = &network.inter_broker_listener_name;
     // A node that is only a controller just probes whether brokers are reachable, and needs no credentials for that.
     let is_needed = !is_alone && roles != ["controller"];
     let to_brokers = sasl::login(read, settings, network, name, broker, is_needed);
     let controllers = read.list("controller.listener.names");
-    let name = controllers
-        .first()
-        .map(|name| name.to_uppercase())
-        .unwrap_or_default();
+    let name = controllers.first().map(|name| name.to_uppercase()).unwrap_or_default();
     let to_controllers = sasl::login(read, settings, network, &name, controller, !is_alone);
     (to_brokers, to_controllers)
 }
@@ -659,10 +641,7 @@ fn max_connections_per_ip_overrides(read: &mut Reader<'_>) -> BTreeMap<String, u
     const KEY: &str = "max.connections.per.ip.overrides";
     let mut limits = BTreeMap::new();
     for entry in key::split(&read.text(KEY)) {
-        match entry
-            .rsplit_once(':')
-            .map(|(host, limit)| (host, limit.trim().parse()))
-        {
+        match entry.rsplit_once(':').map(|(host, limit)| (host, limit.trim().parse())) {
             Some((host, Ok(limit))) => {
                 limits.insert(host.trim().to_owned(), limit);
             }

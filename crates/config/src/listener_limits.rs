@@ -17,10 +17,7 @@ pub struct ListenerLimits {
 
 impl Config {
     pub fn limits_of(&self, listener: &str) -> ListenerLimits {
-        self.listener_limits
-            .get(listener)
-            .copied()
-            .unwrap_or_default()
+        self.listener_limits.get(listener).copied().unwrap_or_default()
     }
 }
 
@@ -32,7 +29,5 @@ pub(super) fn read<'a>(
         max_connections: read.is_own(CONNECTIONS).then(|| read.size(CONNECTIONS)),
         max_connection_creation_rate: read.is_own(RATE).then(|| read.int(RATE)),
     };
-    listeners
-        .map(|it| (it.name.clone(), read.of_listener(&it.name, limits)))
-        .collect()
+    listeners.map(|it| (it.name.clone(), read.of_listener(&it.name, limits))).collect()
 }

@@ -181,12 +181,7 @@ fn parse_one(entry: &str, protocols: &BTreeMap<String, Protocol>) -> Result<List
     let protocol = *protocols
         .get(&name)
         .ok_or_else(|| format!("No security protocol defined for listener {name}"))?;
-    Ok(Listener {
-        name,
-        protocol,
-        host: host.to_owned(),
-        port,
-    })
+    Ok(Listener { name, protocol, host: host.to_owned(), port })
 }
 
 /// Everything about listeners, which can only be judged together.
@@ -205,11 +200,8 @@ pub(super) struct Network {
 
 impl Network {
     pub(super) fn read(read: &mut Reader<'_>, settings: &Settings) -> Network {
-        let controllers: Vec<String> = read
-            .list("controller.listener.names")
-            .iter()
-            .map(|n| n.to_uppercase())
-            .collect();
+        let controllers: Vec<String> =
+            read.list("controller.listener.names").iter().map(|n| n.to_uppercase()).collect();
         let mut protocols = match protocols(&read.text("listener.security.protocol.map")) {
             Ok(protocols) => protocols,
             Err(why) => {
@@ -241,9 +233,8 @@ impl Network {
             })
         };
         let all = listed(read, "listeners", List::Bound);
-        let (controller_listeners, listeners): (Vec<_>, Vec<_>) = all
-            .into_iter()
-            .partition(|listener| controllers.contains(&listener.name));
+        let (controller_listeners, listeners): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|listener| controllers.contains(&listener.name));
         let mut advertised_listeners = listed(read, "advertised.listeners", List::Advertised);
         let mut advertised_controller_listeners = controller_listeners.clone();
         for listener in &mut advertised_controller_listeners {
@@ -282,13 +273,9 @@ impl Network {
         let advertises_localhost =
             read.boolean("sordini.advertise.localhost") && is_default && crate::is_alone(read);
         if advertises_localhost {
-            advertised_listeners
-                .iter_mut()
-                .for_each(|it| "localhost".clone_into(&mut it.host));
+            advertised_listeners.iter_mut().for_each(|it| "localhost".clone_into(&mut it.host));
         }
-        for listener in advertised_listeners
-            .iter_mut()
-            .chain(&mut advertised_controller_listeners)
+        for listener in advertised_listeners.iter_mut().chain(&mut advertised_controller_listeners)
         {
             *listener = reachable(listener.clone(), settings);
         }
@@ -330,9 +317,7 @@ impl Network {
 }
 
 fn inter_broker_listener(read: &mut Reader<'_>, listeners: &[Listener]) -> String {
-    let by_name = read
-        .optional_text("inter.broker.listener.name")
-        .map(|name| name.to_uppercase());
+    let by_name = read.optional_text("inter.broker.listener.name").map(|name| name.to_uppercase());
     let by_protocol = read.text("security.inter.broker.protocol");
     if by_name.is_some() && read.settings().is_set("security.inter.broker.protocol") {
         read.refuse_together(
@@ -342,9 +327,7 @@ fn inter_broker_listener(read: &mut Reader<'_>, listeners: &[Listener]) -> Strin
     }
     let Some(name) = by_name else {
         // Kafka insists on a listener named like the protocol. A single node has no peer to reach over it.
-        let named = listeners
-            .iter()
-            .find(|listener| listener.name == by_protocol);
+        let named = listeners.iter().find(|listener| listener.name == by_protocol);
         let is_explicit = read.settings().is_set("security.inter.broker.protocol");
         let speaks_it = |it: &&Listener| is_explicit && it.protocol.to_string() == by_protocol;
         return named
@@ -354,10 +337,7 @@ fn inter_broker_listener(read: &mut Reader<'_>, listeners: &[Listener]) -> Strin
     };
     let is_broker = read.list("process.roles") != ["controller"];
     if is_broker && !listeners.iter().any(|listener| listener.name == name) {
-        let names: Vec<&str> = listeners
-            .iter()
-            .map(|listener| listener.name.as_str())
-            .collect();
+        let names: Vec<&str> = listeners.iter().map(|listener| listener.name.as_str()).collect();
         read.refuse(
             "inter.broker.listener.name",
             &format!("it must be one of the listeners: {}", names.join(", ")),
@@ -390,10 +370,7 @@ fn own_host(settings: &Settings) -> String {
 
 /// The name that `hostname --fqdn` prints. In a pod the short name resolves only for the pod itself.
 fn canonical_name(host: &str) -> Option<String> {
-    let hints = AddrInfoHints {
-        flags: libc::AI_CANONNAME,
-        ..AddrInfoHints::default()
-    };
+    let hints = AddrInfoHints { flags: libc::AI_CANONNAME, ..AddrInfoHints::default() };
     let mut found = dns_lookup::getaddrinfo(Some(host), None, Some(hints)).ok()?;
     let name = found.next()?.ok()?.canonname?;
     // Some installers make the host's name an alias of localhost, which would send every client to itself.
@@ -402,10 +379,7 @@ fn canonical_name(host: &str) -> Option<String> {
 
 pub(super) fn voters(read: &mut Reader<'_>) -> Vec<Voter> {
     let entries = read.list("controller.quorum.voters");
-    entries
-        .iter()
-        .filter_map(|entry| Voter::parse(entry))
-        .collect()
+    entries.iter().filter_map(|entry| Voter::parse(entry)).collect()
 }
 
 #[cfg(test)]
@@ -429,28 +403,19 @@ mod tests {
         check("PLAINTEXT://host:70000", Err("Unable to parse"));
         check("PLAINTEXT://ho st:1", Err("Unable to parse"));
         check("PLAINTEXT://[::1:1", Err("Unable to parse"));
-        check(
-            "OTHER://:9092",
-            Err("No security protocol defined for listener OTHER"),
-        );
+        check("OTHER://:9092", Err("No security protocol defined for listener OTHER"));
         check("PLAINTEXT://:1,plaintext://:2", Err("different name"));
         check("PLAINTEXT://:1,SSL://:1", Err("different port"));
     }
 
     #[test]
     fn an_ipv4_and_an_ipv6_listener_may_share_a_port() {
-        check(
-            "PLAINTEXT://0.0.0.0:1,SSL://[::]:1",
-            Ok("PLAINTEXT://0.0.0.0:1 SSL://[::]:1"),
-        );
+        check("PLAINTEXT://0.0.0.0:1,SSL://[::]:1", Ok("PLAINTEXT://0.0.0.0:1 SSL://[::]:1"));
     }
 
     #[test]
     fn a_protocol_map_is_read_and_checked() {
-        assert_eq!(
-            protocols("TC-0:plaintext").expect("a map")["TC-0"],
-            Protocol::Plaintext
-        );
+        assert_eq!(protocols("TC-0:plaintext").expect("a map")["TC-0"], Protocol::Plaintext);
         assert!(protocols("A:B").is_err_and(|why| why.contains("`B` is no security protocol")));
         assert!(protocols("A").is_err_and(|why| why.contains("NAME:PROTOCOL")));
     }
@@ -458,10 +423,7 @@ mod tests {
     #[test]
     fn a_voter_has_an_id_a_host_and_a_port() {
         let voter = Voter::parse("1@[::1]:9093").expect("a voter");
-        assert_eq!(
-            (voter.id, voter.host.as_str(), voter.port),
-            (1, "::1", 9093)
-        );
+        assert_eq!((voter.id, voter.host.as_str(), voter.port), (1, "::1", 9093));
         for bad in ["1", "@h:1", "-1@h:1", "1@h", "1@:1", "1@h:x"] {
             assert_eq!(Voter::parse(bad), None, "{bad}");
         }
@@ -470,10 +432,7 @@ mod tests {
     #[track_caller]
     fn check(text: &str, want: Result<&str, &str>) {
         let map = protocols(MAP).expect("a map");
-        match (
-            parse(&super::super::key::split(text), &map, List::Bound),
-            want,
-        ) {
+        match (parse(&super::super::key::split(text), &map, List::Bound), want) {
             (Ok(got), Ok(want)) => {
                 let got: Vec<String> = got.iter().map(Listener::to_string).collect();
                 assert_eq!(got.join(" "), want);

@@ -74,10 +74,7 @@ mod tests {
         assert_eq!(fixed.len(), 1);
         shrink_defaults(&mut fixed, |it| it / 8);
         assert_eq!(fixed.len(), KEYS.len());
-        assert_eq!(
-            [&fixed[KEYS[0]].value, &fixed[KEYS[1]].value],
-            ["7", "16777216"]
-        );
+        assert_eq!([&fixed[KEYS[0]].value, &fixed[KEYS[1]].value], ["7", "16777216"]);
     }
 
     #[test]

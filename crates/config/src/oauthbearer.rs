@@ -28,10 +28,8 @@ const HANDLER: &str = "sasl.server.callback.handler.class";
 pub(super) const PACKAGE: &str = "org.apache.kafka.common.security.oauthbearer.";
 
 /// Java's classes that check signed tokens. The second name is that of Kafka before 4.0.
-const SIGNED: [&str; 2] = [
-    "OAuthBearerValidatorCallbackHandler",
-    "secured.OAuthBearerValidatorCallbackHandler",
-];
+const SIGNED: [&str; 2] =
+    ["OAuthBearerValidatorCallbackHandler", "secured.OAuthBearerValidatorCallbackHandler"];
 
 const UNSECURED: &str = "internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
 
@@ -155,9 +153,7 @@ fn issuer(read: &mut Reader<'_>, entry: &Entry) -> Option<Issuer> {
 
 fn source(read: &Reader<'_>, url: &str, entry: &Entry) -> Result<Source, String> {
     if url.is_empty() {
-        return Err(
-            "it is to say where the keys are by which signed tokens are checked".to_owned(),
-        );
+        return Err("it is to say where the keys are by which signed tokens are checked".to_owned());
     }
     if !read.may_read_from(URL, url) {
         return Err(format!(
@@ -192,10 +188,7 @@ mod tests {
         }
         assert_eq!(check(&[(URL, "file:/keys")]), Ok(1));
         assert_eq!(check(&[]), Ok(0));
-        assert_eq!(
-            check(&[(&handler, &format!("{PACKAGE}{UNSECURED}"))]),
-            Ok(0)
-        );
+        assert_eq!(check(&[(&handler, &format!("{PACKAGE}{UNSECURED}"))]), Ok(0));
     }
 
     #[test]
@@ -207,25 +200,13 @@ mod tests {
             (&[(&*handler, CLASS)], "where the keys are"),
             (&[(&*handler, "com.acme.Handler")], "Java class"),
             (&[url, (&*own_url, "ftp://x/y")], "does not begin with"),
+            (&[url, ("sasl.oauthbearer.expected.audience", "")], "allow.unverified.audience"),
+            (&[url, ("sasl.oauthbearer.expected.issuer", "")], "allow.unverified.issuer"),
             (
-                &[url, ("sasl.oauthbearer.expected.audience", "")],
-                "allow.unverified.audience",
-            ),
-            (
-                &[url, ("sasl.oauthbearer.expected.issuer", "")],
-                "allow.unverified.issuer",
-            ),
-            (
-                &[
-                    url,
-                    ("sasl.oauthbearer.jwt.validator.class", "com.acme.Validator"),
-                ],
+                &[url, ("sasl.oauthbearer.jwt.validator.class", "com.acme.Validator")],
                 "Java classes",
             ),
-            (
-                &[url, ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "0")],
-                "at least 1",
-            ),
+            (&[url, ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "0")], "at least 1"),
         ];
         for (settings, why) in cases {
             let refused = check(settings).expect_err(why);
@@ -243,10 +224,8 @@ mod tests {
 
     #[test]
     fn a_list_for_java_limits_the_addresses() {
-        let options = format!(
-            "-D{}=http://a/keys,http://b/keys",
-            super::super::settings::ALLOWED_URLS
-        );
+        let options =
+            format!("-D{}=http://a/keys,http://b/keys", super::super::settings::ALLOWED_URLS);
         let environment = [("KAFKA_OPTS".to_owned(), options)];
         assert_eq!(check_with(&environment, &[(URL, "http://b/keys")]), Ok(1));
         let refused =
@@ -275,9 +254,8 @@ mod tests {
             ("sasl.oauthbearer.expected.issuer", "https://issuer"),
         ];
         let all = own.iter().chain(settings);
-        let all: Vec<_> = all
-            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-            .collect();
+        let all: Vec<_> =
+            all.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         match Config::of(crate::tiering::Build::THIS, Vec::new(), environment, &all) {
             Ok(config) => Ok(config.issuers().count()),
             Err(Error::Invalid(problems)) => {

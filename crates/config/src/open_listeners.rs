@@ -13,11 +13,8 @@ use crate::{
 };
 
 /// The keys that can be set for an open listener, besides stores of certificates.
-pub(super) const CHANGEABLE: [&str; 3] = [
-    "max.connection.creation.rate",
-    "max.connections",
-    "num.network.threads",
-];
+pub(super) const CHANGEABLE: [&str; 3] =
+    ["max.connection.creation.rate", "max.connections", "num.network.threads"];
 
 /// Only the broker itself can judge these keys: they must fit its static configuration.
 pub(super) const JUDGED_BY_THE_BROKER: [&str; 2] = ["listener.security.protocol.map", "listeners"];
@@ -34,16 +31,10 @@ impl Config {
         let is_added = |it: &&Listener| find(&self.listeners, &it.name).is_none();
         let added = next.listeners.iter().filter(is_added);
         let added = added.map(|it| listeners::reachable(it.clone(), &self.settings));
-        next.advertised_listeners = self
-            .advertised_listeners
-            .iter()
-            .cloned()
-            .chain(added)
-            .collect();
-        next.controller_listeners
-            .clone_from(&self.controller_listeners);
-        next.advertised_controller_listeners
-            .clone_from(&self.advertised_controller_listeners);
+        next.advertised_listeners =
+            self.advertised_listeners.iter().cloned().chain(added).collect();
+        next.controller_listeners.clone_from(&self.controller_listeners);
+        next.advertised_controller_listeners.clone_from(&self.advertised_controller_listeners);
         next.keeping(self)
     }
 
@@ -95,10 +86,7 @@ impl Config {
         let protocols = next.protocols();
         for listener in now.listeners.iter().filter(|it| named.contains(&it.name)) {
             let name = &listener.name;
-            if protocols
-                .get(name)
-                .is_some_and(|it| *it != listener.protocol)
-            {
+            if protocols.get(name).is_some_and(|it| *it != listener.protocol) {
                 return check::dynamic(&format!(
                     "Security protocol cannot be updated for existing listener ListenerName({name})"
                 ));
@@ -111,12 +99,7 @@ impl Config {
                 own.is_some_and(is_fixed)
                     && now.settings.set_value(key) != next.settings.set_value(key)
             };
-            if now
-                .settings
-                .names()
-                .chain(next.settings.names())
-                .any(is_changed)
-            {
+            if now.settings.names().chain(next.settings.names()).any(is_changed) {
                 return check::dynamic(&format!(
                     "Configs cannot be updated dynamically for existing listener ListenerName({name}), restart broker or create a \
                      new listener for update"
@@ -135,8 +118,7 @@ impl Config {
 
     fn protocols(&self) -> BTreeMap<String, Protocol> {
         let map = self.settings.set_value("listener.security.protocol.map");
-        map.and_then(|map| listeners::protocols(map).ok())
-            .unwrap_or_default()
+        map.and_then(|map| listeners::protocols(map).ok()).unwrap_or_default()
     }
 }
 
@@ -158,10 +140,7 @@ mod tests {
         // While it is open, an added one stays where it is, too.
         let moved = with(&fixed, "A://:5,C://other:4", &[]).keeping(&more);
         assert_eq!(shown(&moved.advertised_listeners), "A://a:1 C://h:3");
-        assert_eq!(
-            shown(&with(&fixed, "A://:1", &[]).keeping(&moved).listeners),
-            "A://:1"
-        );
+        assert_eq!(shown(&with(&fixed, "A://:1", &[]).keeping(&moved).listeners), "A://:1");
     }
 
     #[test]
@@ -184,17 +163,10 @@ mod tests {
             fixed.check_listeners(&fixed, &next)
         };
         assert_eq!(check(&[]), Ok(()));
-        assert_eq!(
-            check(&[("listener.name.c.sasl.enabled.mechanisms", "PLAIN")]),
-            Ok(())
-        );
+        assert_eq!(check(&[("listener.name.c.sasl.enabled.mechanisms", "PLAIN")]), Ok(()));
         assert_eq!(check(&[("listener.name.a.max.connections", "5")]), Ok(()));
         for (key, value, why) in [
-            (
-                "listener.name.a.sasl.enabled.mechanisms",
-                "PLAIN",
-                "create a new listener",
-            ),
+            ("listener.name.a.sasl.enabled.mechanisms", "PLAIN", "create a new listener"),
             (
                 "listener.security.protocol.map",
                 "A:SASL_PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT",
@@ -209,10 +181,7 @@ mod tests {
     fn fixed(settings: &[(&str, &str)]) -> Config {
         let own = [
             ("listeners", "A://:1,B://:2"),
-            (
-                "listener.security.protocol.map",
-                "A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT",
-            ),
+            ("listener.security.protocol.map", "A:PLAINTEXT,B:PLAINTEXT,C:PLAINTEXT"),
             ("sasl.enabled.mechanisms", "SCRAM-SHA-256"),
         ];
         Config::single_node(&[&own, settings].concat()).expect("a configuration")
@@ -221,9 +190,7 @@ mod tests {
     fn with(fixed: &Config, listeners: &str, settings: &[(&str, &str)]) -> Config {
         let own = [&[("listeners", listeners)], settings].concat();
         let own = own.iter();
-        let own = own
-            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-            .collect();
+        let own = own.map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         let next = fixed.with_dynamic(&BTreeMap::new(), &own);
         next.expect("a configuration")
     }

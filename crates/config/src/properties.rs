@@ -100,10 +100,7 @@ mod tests {
         check("a 1 2", &[("a", "1 2", 1)]);
         check("a==1", &[("a", "=1", 1)]);
         check("a\\=b=1 ", &[("a=b", "1 ", 1)]);
-        check(
-            "listeners=PLAINTEXT://:9092",
-            &[("listeners", "PLAINTEXT://:9092", 1)],
-        );
+        check("listeners=PLAINTEXT://:9092", &[("listeners", "PLAINTEXT://:9092", 1)]);
         check("alone", &[("alone", "", 1)]);
     }
 
@@ -114,10 +111,7 @@ mod tests {
 
     #[test]
     fn a_backslash_joins_lines_unless_it_is_escaped() {
-        check(
-            "a=1,\\\n   2,\\\n   3\nb=4",
-            &[("a", "1,2,3", 1), ("b", "4", 4)],
-        );
+        check("a=1,\\\n   2,\\\n   3\nb=4", &[("a", "1,2,3", 1), ("b", "4", 4)]);
         check("a=c:\\\\\nb=4", &[("a", "c:\\", 1), ("b", "4", 2)]);
         check("a=1\\", &[("a", "1", 1)]);
     }
@@ -130,19 +124,13 @@ mod tests {
             parse("b=1\na=\\u12"),
             Err((2, "\\u is not followed by four hexadecimal digits"))
         );
-        assert_eq!(
-            parse("a=\\u+123"),
-            Err((1, "\\u is not followed by four hexadecimal digits"))
-        );
+        assert_eq!(parse("a=\\u+123"), Err((1, "\\u is not followed by four hexadecimal digits")));
     }
 
     #[track_caller]
     fn check(text: &str, want: &[(&str, &str, usize)]) {
         let got = parse(text).expect("a readable file");
-        let got: Vec<_> = got
-            .iter()
-            .map(|p| (p.key.as_str(), p.value.as_str(), p.line))
-            .collect();
+        let got: Vec<_> = got.iter().map(|p| (p.key.as_str(), p.value.as_str(), p.line)).collect();
         assert_eq!(got, want, "in {text:?}");
     }
 }

@@ -62,10 +62,7 @@ pub(super) fn refuse_dynamic(read: &mut Reader<'_>) {
         return;
     };
     for (name, value) in settings.cluster.iter().chain(&settings.broker) {
-        if REFERENCE
-            .captures_iter(value)
-            .any(|it| is_listed(&it, listed))
-        {
+        if REFERENCE.captures_iter(value).any(|it| is_listed(&it, listed)) {
             let why = "refers to a config provider. Providers are asked only when the node starts: give the value itself";
             read.refuse_secret(name, why);
         }
@@ -73,9 +70,7 @@ pub(super) fn refuse_dynamic(read: &mut Reader<'_>) {
 }
 
 fn is_listed(reference: &Captures<'_>, listed: &str) -> bool {
-    listed
-        .split(',')
-        .any(|name| name.trim() == &reference["provider"])
+    listed.split(',').any(|name| name.trim() == &reference["provider"])
 }
 
 fn look_up(

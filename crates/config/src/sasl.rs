@@ -130,10 +130,7 @@ fn offer(
     };
     let (session_max, handler) = read.of_mechanism(listener, mechanism.name(), |read| {
         let session_max = read.duration("connections.max.reauth.ms");
-        (
-            session_max,
-            read.own_text("sasl.server.callback.handler.class"),
-        )
+        (session_max, read.own_text("sasl.server.callback.handler.class"))
     });
     if handler.is_some_and(|class| class != PLAIN_HANDLER) && mechanism != Mechanism::OAuthBearer {
         let why = "is not all: sasl.server.callback.handler.class names a Java class, which cannot be loaded, so others could \
@@ -243,9 +240,7 @@ fn entry(
     mechanism: Mechanism,
 ) -> Option<Entry> {
     let parsed = parsed_entry(read, settings, listener, mechanism);
-    parsed
-        .map_err(|why| read.refuse_login(listener, mechanism, &why))
-        .ok()?
+    parsed.map_err(|why| read.refuse_login(listener, mechanism, &why)).ok()?
 }
 
 fn parsed_entry(

@@ -27,27 +27,15 @@ struct Names {
 }
 
 const KEY: Names = Names {
-    id: [
-        "confluent.key.schema.validation",
-        "redpanda.key.schema.id.validation",
-    ],
-    strategy: [
-        "confluent.key.subject.name.strategy",
-        "redpanda.key.subject.name.strategy",
-    ],
+    id: ["confluent.key.schema.validation", "redpanda.key.schema.id.validation"],
+    strategy: ["confluent.key.subject.name.strategy", "redpanda.key.subject.name.strategy"],
     payload: "sordini.key.payload.validation",
     contract: "sordini.key.schema.contract",
 };
 
 const VALUE: Names = Names {
-    id: [
-        "confluent.value.schema.validation",
-        "redpanda.value.schema.id.validation",
-    ],
-    strategy: [
-        "confluent.value.subject.name.strategy",
-        "redpanda.value.subject.name.strategy",
-    ],
+    id: ["confluent.value.schema.validation", "redpanda.value.schema.id.validation"],
+    strategy: ["confluent.value.subject.name.strategy", "redpanda.value.subject.name.strategy"],
     payload: "sordini.value.payload.validation",
     contract: "sordini.value.schema.contract",
 };
@@ -102,9 +90,7 @@ fn agree<T: PartialEq>(
     value: impl Fn(&str) -> T,
 ) -> Result<(), String> {
     if topic.is_set(one) && topic.is_set(other) && value(one) != value(other) {
-        return Err(format!(
-            "{one} and {other} are the same setting, and have different values"
-        ));
+        return Err(format!("{one} and {other} are the same setting, and have different values"));
     }
     Ok(())
 }
@@ -123,12 +109,9 @@ mod tests {
 
     /// `settings` is `name=value`, separated by spaces.
     fn validation(settings: &str) -> Option<Validation> {
-        let pairs = settings
-            .split_whitespace()
-            .filter_map(|it| it.split_once('='));
-        let overrides: BTreeMap<String, String> = pairs
-            .map(|(name, value)| (name.into(), value.into()))
-            .collect();
+        let pairs = settings.split_whitespace().filter_map(|it| it.split_once('='));
+        let overrides: BTreeMap<String, String> =
+            pairs.map(|(name, value)| (name.into(), value.into())).collect();
         let config = Config::single_node(&[]).expect("a configuration");
         config.check_topic(&overrides).ok()?;
         let described = config.describe_topic(&overrides);
@@ -139,30 +122,13 @@ mod tests {
     #[test]
     fn each_setting_works_under_each_of_its_names() {
         use Strategy::{RecordName, TopicName, TopicRecordName};
-        let check = |strategy, includes_payload| {
-            Some(Check {
-                strategy,
-                includes_payload,
-            })
-        };
+        let check = |strategy, includes_payload| Some(Check { strategy, includes_payload });
         let cases = [
             ("", None),
-            (
-                "confluent.PART.subject.name.strategy=RecordNameStrategy",
-                None,
-            ),
-            (
-                "confluent.PART.schema.validation=true",
-                check(TopicName, false),
-            ),
-            (
-                "redpanda.PART.schema.id.validation=TRUE",
-                check(TopicName, false),
-            ),
-            (
-                "sordini.PART.payload.validation=true",
-                check(TopicName, true),
-            ),
+            ("confluent.PART.subject.name.strategy=RecordNameStrategy", None),
+            ("confluent.PART.schema.validation=true", check(TopicName, false)),
+            ("redpanda.PART.schema.id.validation=TRUE", check(TopicName, false)),
+            ("sordini.PART.payload.validation=true", check(TopicName, true)),
             ("sordini.PART.schema.contract=true", check(TopicName, true)),
             (
                 "confluent.PART.schema.validation=true redpanda.PART.subject.name.strategy=TopicRecordNameStrategy",

@@ -59,10 +59,7 @@ pub(super) struct Setting {
 
 impl Setting {
     pub(super) fn new(value: &str, origin: Origin) -> Setting {
-        Setting {
-            value: value.to_owned(),
-            origin,
-        }
+        Setting { value: value.to_owned(), origin }
     }
 }
 
@@ -95,10 +92,7 @@ impl fmt::Debug for Settings {
 
 impl Settings {
     pub(super) fn new(fixed: BTreeMap<String, Setting>) -> Settings {
-        Settings {
-            fixed,
-            ..Settings::default()
-        }
+        Settings { fixed, ..Settings::default() }
     }
 
     pub(super) fn with_dynamic(
@@ -125,9 +119,7 @@ impl Settings {
 
     pub(super) fn set_value(&self, name: &str) -> Option<&str> {
         let dynamic = self.broker.get(name).or_else(|| self.cluster.get(name));
-        dynamic
-            .or_else(|| self.fixed.get(name).map(|setting| &setting.value))
-            .map(String::as_str)
+        dynamic.or_else(|| self.fixed.get(name).map(|setting| &setting.value)).map(String::as_str)
     }
 
     pub(super) fn is_set(&self, name: &str) -> bool {
@@ -141,9 +133,7 @@ impl Settings {
     }
 
     pub(super) fn is_built_in(&self, name: &str) -> bool {
-        self.fixed
-            .get(name)
-            .is_some_and(|setting| setting.origin == Origin::BuiltIn)
+        self.fixed.get(name).is_some_and(|setting| setting.origin == Origin::BuiltIn)
     }
 
     pub(super) fn origin(&self, name: &str) -> Option<Origin> {
@@ -163,9 +153,7 @@ impl Settings {
             .find_map(|synonym| self.set_value(synonym).map(|value| text(synonym, value)))
             .or_else(|| {
                 let default = |synonym: &&str| {
-                    table::broker(synonym)?
-                        .default
-                        .map(|value| text(synonym, value))
+                    table::broker(synonym)?.default.map(|value| text(synonym, value))
                 };
                 names.iter().find_map(default)
             })
@@ -264,10 +252,8 @@ impl Settings {
             ));
         }
         if !idle.is_empty() {
-            warnings.push(format!(
-                "configuration keys that have no effect here: {}",
-                idle.join(", ")
-            ));
+            warnings
+                .push(format!("configuration keys that have no effect here: {}", idle.join(", ")));
         }
         warnings
     }
@@ -316,17 +302,10 @@ pub(super) struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     pub(super) fn new(settings: &'a Settings) -> Reader<'a> {
-        let mut reader = Reader {
-            settings,
-            prefixes: Vec::new(),
-            used: Used::new(),
-            problems: Vec::new(),
-        };
-        let names = settings
-            .fixed
-            .keys()
-            .chain(settings.cluster.keys())
-            .chain(settings.broker.keys());
+        let mut reader =
+            Reader { settings, prefixes: Vec::new(), used: Used::new(), problems: Vec::new() };
+        let names =
+            settings.fixed.keys().chain(settings.cluster.keys()).chain(settings.broker.keys());
         for name in names.collect::<BTreeSet<_>>() {
             let Some(key) = table::broker(name).or_else(|| table::of_listener(name)) else {
                 continue;
@@ -422,11 +401,7 @@ impl<'a> Reader<'a> {
 
     /// Records a problem with the key `name`, which need not be in the table. `reason` is the whole sentence.
     pub(super) fn record(&mut self, name: &str, reason: String, allowed: Option<String>) {
-        self.problems.push(Problem {
-            reason,
-            origin: self.settings.origin(name),
-            allowed,
-        });
+        self.problems.push(Problem { reason, origin: self.settings.origin(name), allowed });
     }
 
     /// Notes that a key which is in no table has an effect.
@@ -507,8 +482,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn optional_int(&mut self, name: &'static str) -> Option<i32> {
-        self.optional_long(name)
-            .and_then(|number| number.try_into().ok())
+        self.optional_long(name).and_then(|number| number.try_into().ok())
     }
 
     pub(super) fn int(&mut self, name: &'static str) -> i32 {

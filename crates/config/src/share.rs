@@ -136,10 +136,7 @@ mod tests {
         assert_eq!(group.delivery_count_limit, 5);
         assert!(group.is_read_committed && group.renew_acknowledge_enable);
         let day_and_more = ((25 * 60 + 1) * 60 + 1) * 1000 + 500;
-        assert_eq!(
-            group.auto_offset_reset,
-            OffsetReset::ByDuration(day_and_more)
-        );
+        assert_eq!(group.auto_offset_reset, OffsetReset::ByDuration(day_and_more));
         let plain = config.share_group(&BTreeMap::new());
         assert_eq!(plain.auto_offset_reset, OffsetReset::Latest);
     }

@@ -63,9 +63,7 @@ impl Sources {
         let variables = std::env::vars_os();
         Sources {
             file,
-            environment: variables
-                .map(|(name, value)| (text(name), text(value)))
-                .collect(),
+            environment: variables.map(|(name, value)| (text(name), text(value))).collect(),
             overrides,
         }
     }
@@ -110,9 +108,7 @@ impl Config {
         if !from_file && !from_environment {
             let unreplicated = UNREPLICATED.iter().filter(|_| !expect_replicas(overrides));
             for (key, value) in SINGLE_NODE.iter().chain(unreplicated) {
-                fixed
-                    .entry((*key).to_owned())
-                    .or_insert(Setting::new(value, Origin::BuiltIn));
+                fixed.entry((*key).to_owned()).or_insert(Setting::new(value, Origin::BuiltIn));
             }
         }
         for (key, value) in overrides {
@@ -120,11 +116,7 @@ impl Config {
         }
         let volume = told.defaults.get("log.dirs").map(|(dir, _)| dir.clone());
         for (key, (value, variable)) in told.defaults {
-            let is_set = |key: &str| {
-                fixed
-                    .get(key)
-                    .is_some_and(|it| it.origin != Origin::BuiltIn)
-            };
+            let is_set = |key: &str| fixed.get(key).is_some_and(|it| it.origin != Origin::BuiltIn);
             if !(is_set(&key) || key == "log.dirs" && is_set("log.dir")) {
                 fixed.insert(key, Setting::new(&value, Origin::Environment(variable)));
             }
@@ -168,10 +160,7 @@ impl Config {
 /// The lines of a client's file, with references to config providers resolved.
 pub fn client_properties(path: &Path) -> Result<Vec<(String, String)>, Error> {
     let mut lines = read(path)?.into_iter().collect();
-    providers::resolve(
-        &mut lines,
-        &Sources::of_process(None, Vec::new()).environment,
-    )?;
+    providers::resolve(&mut lines, &Sources::of_process(None, Vec::new()).environment)?;
     Ok(lines.into_iter().map(|(key, it)| (key, it.value)).collect())
 }
 
@@ -179,9 +168,7 @@ pub fn client_properties(path: &Path) -> Result<Vec<(String, String)>, Error> {
 fn warning_of_unused_data(volume: &Path, config: &Config) -> Option<String> {
     let identity = |dir: &Path| dir.join("meta.properties").canonicalize().ok();
     let data = Some(identity(volume)?);
-    let origin = config
-        .origin("log.dirs")
-        .filter(|it| *it != Origin::BuiltIn);
+    let origin = config.origin("log.dirs").filter(|it| *it != Origin::BuiltIn);
     let origin = origin.or_else(|| config.origin("log.dir"))?;
     config.all_dirs().all(|dir| identity(dir) != data).then(|| {
         format!(
@@ -195,10 +182,7 @@ fn warning_of_unused_data(volume: &Path, config: &Config) -> Option<String> {
 /// A stray backslash makes the next line a part of the value. If that line has a secret, any error message about the value would
 /// show it.
 fn refuse_swallowed(file: &[(String, Setting)]) -> Result<(), Error> {
-    let secrets = table::BROKER
-        .iter()
-        .chain(table::SORDINI)
-        .filter(|key| key.is_sensitive());
+    let secrets = table::BROKER.iter().chain(table::SORDINI).filter(|key| key.is_sensitive());
     let settings = Settings::new(file.iter().cloned().collect());
     let swallowed = |(name, setting): &(String, Setting)| {
         let (before, _) = setting.value.split_once('=')?;
@@ -214,9 +198,7 @@ fn refuse_swallowed(file: &[(String, Setting)]) -> Result<(), Error> {
             allowed: None,
         })
     };
-    file.iter()
-        .find_map(swallowed)
-        .map_or(Ok(()), |problem| Err(Error::Invalid(vec![problem])))
+    file.iter().find_map(swallowed).map_or(Ok(()), |problem| Err(Error::Invalid(vec![problem])))
 }
 
 /// Fills in the implied settings: a node's id under both of its names, and its roles.
@@ -228,40 +210,31 @@ fn complete(fixed: &mut BTreeMap<String, Setting>) {
     }
     crate::zookeeper::unset_generated_id(fixed);
     for (key, other) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
-        let is_set = fixed
-            .get(key)
-            .is_some_and(|setting| setting.origin != Origin::BuiltIn);
+        let is_set = fixed.get(key).is_some_and(|setting| setting.origin != Origin::BuiltIn);
         if let Some(setting) = fixed.get(other).filter(|_| !is_set) {
             let setting = setting.clone();
             fixed.insert(key.to_owned(), setting);
         }
     }
     // Kafka demands these. A configuration without them, such as a Compose file for older brokers, means one node.
-    for (key, value) in [
-        ("node.id", "1"),
-        ("broker.id", "1"),
-        ("process.roles", "broker,controller"),
-    ] {
+    for (key, value) in
+        [("node.id", "1"), ("broker.id", "1"), ("process.roles", "broker,controller")]
+    {
         let built_in = || Setting::new(value, Origin::BuiltIn);
         fixed.entry(key.to_owned()).or_insert_with(built_in);
     }
 }
 
 fn read(path: &Path) -> Result<Vec<(String, Setting)>, Error> {
-    let text = text_file::read_properties(path).map_err(|source| Error::Unreadable {
-        path: path.to_owned(),
-        source,
-    })?;
+    let text = text_file::read_properties(path)
+        .map_err(|source| Error::Unreadable { path: path.to_owned(), source })?;
     let properties = properties::parse(&text).map_err(|(line, reason)| Error::Malformed {
         path: path.to_owned(),
         line,
         reason,
     })?;
     let setting = |property: properties::Property| {
-        let origin = Origin::File {
-            path: path.to_owned(),
-            line: property.line,
-        };
+        let origin = Origin::File { path: path.to_owned(), line: property.line };
         (property.key, Setting::new(&property.value, origin))
     };
     Ok(properties.into_iter().map(setting).collect())

@@ -41,10 +41,7 @@ impl StreamsGroups {
 
 /// The broker's keys that apply to streams groups: as defaults for groups without an override, and as bounds for the overrides.
 pub(super) fn keys() -> impl Iterator<Item = &'static str> {
-    let all = table::BROKER
-        .iter()
-        .chain(table::INTERNAL)
-        .map(|key| key.name);
+    let all = table::BROKER.iter().chain(table::INTERNAL).map(|key| key.name);
     let is_inherited = |name: &&str| {
         name.starts_with("group.streams.")
             && !name.ends_with(".max.size")

@@ -1096,9 +1096,7 @@ pub(super) static REMOTE_METADATA: &[Key] = keys! {
 
 /// The rows of all keys of a broker, ours included.
 pub(super) fn broker_keys() -> impl Iterator<Item = &'static Key> {
-    [BROKER, INTERNAL, DYNAMIC_ONLY, SORDINI]
-        .into_iter()
-        .flatten()
+    [BROKER, INTERNAL, DYNAMIC_ONLY, SORDINI].into_iter().flatten()
 }
 
 /// The row of a broker's key, ours included.
@@ -1111,9 +1109,7 @@ pub(super) fn broker(name: &str) -> Option<&'static Key> {
 
 /// Whether DescribeConfigs leaves out this key of a topic or a group unless it is set: Apache Kafka does so, or lacks the key.
 pub(super) fn is_internal(key: &Key) -> bool {
-    let has_internal_default = key
-        .broker
-        .is_some_and(|name| find(INTERNAL, name).is_some());
+    let has_internal_default = key.broker.is_some_and(|name| find(INTERNAL, name).is_some());
     let prefixes = ["internal.", "confluent.", "redpanda.", "sordini."];
     has_internal_default || prefixes.iter().any(|prefix| key.name.starts_with(prefix))
 }
@@ -1134,19 +1130,13 @@ pub(super) fn of_listener(name: &str) -> Option<&'static Key> {
 
 pub(super) fn find(table: &'static [Key], name: &str) -> Option<&'static Key> {
     // Invariant: the rows are in the order of their names; a test holds it.
-    table
-        .binary_search_by(|key| key.name.cmp(name))
-        .ok()
-        .map(|index| &table[index])
+    table.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &table[index])
 }
 
 /// The broker's keys that say the same in other units, the one that goes first first.
 pub(super) fn broker_synonyms(name: &str) -> &'static [&'static str] {
-    const RETENTION: &[&str] = &[
-        "log.retention.ms",
-        "log.retention.minutes",
-        "log.retention.hours",
-    ];
+    const RETENTION: &[&str] =
+        &["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
     const ROLL: &[&str] = &["log.roll.ms", "log.roll.hours"];
     const ROLL_JITTER: &[&str] = &["log.roll.jitter.ms", "log.roll.jitter.hours"];
     const FLUSH: &[&str] = &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"];

@@ -16,10 +16,7 @@ fn a_node_that_is_told_nothing_serves_plaintext_on_9092_from_the_working_directo
     assert_eq!(config.log_dirs, [PathBuf::from("./data")]);
     assert_eq!(config.metadata_log_dir, PathBuf::from("./data"));
     assert_eq!(addresses(&config.listeners), "PLAINTEXT://:9092");
-    assert_eq!(
-        addresses(&config.advertised_listeners),
-        "PLAINTEXT://localhost:9092"
-    );
+    assert_eq!(addresses(&config.advertised_listeners), "PLAINTEXT://localhost:9092");
     assert_eq!(config.metrics_listener, "0.0.0.0:9404".parse().ok());
     assert_eq!(config.warnings(), [""; 0]);
 }
@@ -48,11 +45,8 @@ fn built_in_values_count_only_while_nothing_is_set() {
     assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
     let config = load("num.partitions=3", &[], &[]).expect("a configuration");
     assert_eq!(config.log_dirs, [PathBuf::from("/tmp/kafka-logs")]);
-    let config = load(
-        "",
-        &["KAFKA_HEAP_OPTS=-Xmx1g", "KAFKA_HOME=/opt/kafka"],
-        &["num.partitions=3"],
-    );
+    let config =
+        load("", &["KAFKA_HEAP_OPTS=-Xmx1g", "KAFKA_HOME=/opt/kafka"], &["num.partitions=3"]);
     let config = config.expect("a configuration");
     assert_eq!(config.log_dirs, [PathBuf::from("./data")]);
     assert_eq!(config.num_partitions, 3);
@@ -61,11 +55,7 @@ fn built_in_values_count_only_while_nothing_is_set() {
 #[test]
 fn the_environment_goes_over_the_file_and_an_override_over_both() {
     let file = "num.partitions=2\nfetch.max.bytes=2048\nbroker.rack=a";
-    let environment = [
-        "KAFKA_NUM_PARTITIONS=3",
-        "KAFKA_FETCH_MAX_BYTES=3072",
-        "CLUSTER_ID=abc",
-    ];
+    let environment = ["KAFKA_NUM_PARTITIONS=3", "KAFKA_FETCH_MAX_BYTES=3072", "CLUSTER_ID=abc"];
     let config = load(file, &environment, &["num.partitions=4"]).expect("a configuration");
     assert_eq!(config.num_partitions, 4);
     assert_eq!(config.fetch_max_bytes, 3072);
@@ -111,19 +101,10 @@ fn a_testcontainers_environment_starts_one_node() {
         &[],
     )
     .expect("a configuration");
-    assert_eq!(
-        addresses(&config.listeners),
-        "PLAINTEXT://:9092 BROKER://:9093 TC-0://:19092"
-    );
-    assert_eq!(
-        addresses(&config.controller_listeners),
-        "CONTROLLER://:9094"
-    );
+    assert_eq!(addresses(&config.listeners), "PLAINTEXT://:9092 BROKER://:9093 TC-0://:19092");
+    assert_eq!(addresses(&config.controller_listeners), "CONTROLLER://:9094");
     let advertised = &config.advertised_controller_listeners[0];
-    assert!(
-        !advertised.host.is_empty() && advertised.port == 9094,
-        "{advertised:?}"
-    );
+    assert!(!advertised.host.is_empty() && advertised.port == 9094, "{advertised:?}");
     assert_eq!(
         addresses(&config.advertised_listeners),
         "PLAINTEXT://localhost:32801 BROKER://a1b2:9093 TC-0://kafka:19092"
@@ -133,24 +114,14 @@ fn a_testcontainers_environment_starts_one_node() {
 
 #[test]
 fn listeners_follow_the_advertised_listeners_of_the_environment() {
-    let config = load(
-        "",
-        &["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:19092"],
-        &[],
-    );
-    assert_eq!(
-        addresses(&config.expect("a configuration").listeners),
-        "PLAINTEXT://0.0.0.0:19092"
-    );
+    let config = load("", &["KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://broker:19092"], &[]);
+    assert_eq!(addresses(&config.expect("a configuration").listeners), "PLAINTEXT://0.0.0.0:19092");
 }
 
 #[test]
 fn older_names_and_units_are_understood() {
-    let config = load(
-        "broker.id=3\nlog.dir=/a\nlog.retention.minutes=2\nlog.roll.hours=1",
-        &[],
-        &[],
-    );
+    let config =
+        load("broker.id=3\nlog.dir=/a\nlog.retention.minutes=2\nlog.roll.hours=1", &[], &[]);
     let config = config.expect("a configuration");
     assert_eq!(config.node_id, 3);
     assert_eq!(config.log_dirs, [PathBuf::from("/a")]);
@@ -177,15 +148,8 @@ fn each_listener_has_the_tls_that_was_set_for_it() {
         ("listener.name.b.ssl.client.auth", "requested"),
     ]);
     let config = config.expect("it is right");
-    let asked: Vec<_> = config
-        .tls
-        .iter()
-        .map(|(name, tls)| (&**name, tls.client_auth))
-        .collect();
-    assert_eq!(
-        asked,
-        [("A", ClientAuth::Required), ("B", ClientAuth::Requested)]
-    );
+    let asked: Vec<_> = config.tls.iter().map(|(name, tls)| (&**name, tls.client_auth)).collect();
+    assert_eq!(asked, [("A", ClientAuth::Required), ("B", ClientAuth::Requested)]);
 }
 
 #[test]
@@ -208,10 +172,7 @@ fn javas_revocation_options_cause_a_warning_until_each_listener_has_lists() {
     ] {
         let (on, off) = (format!("-Xmx1g -D{name}=TRUE"), format!("-D{name}=false"));
         let warned = warnings(variable, &on, "").concat();
-        assert!(
-            warned.contains(&format!("{name} in {variable}")),
-            "{warned}"
-        );
+        assert!(warned.contains(&format!("{name} in {variable}")), "{warned}");
         assert_eq!(warnings(variable, &off, ""), [""; 0]);
         let of_a = "listener.name.a.sordini.ssl.crl.location=/a.crl";
         assert_eq!(warnings(variable, &on, of_a).len(), 1);
@@ -290,10 +251,8 @@ fn everything_that_is_wrong_is_said_at_once() {
 fn a_secret_is_not_shown_where_it_is_wrong_or_listed() {
     let config = load("ssl.keystore.password=hunter2", &[], &[]).expect("a configuration");
     assert!(!format!("{:?}", config.effective()).contains("hunter2"));
-    let entry = config
-        .describe_broker()
-        .into_iter()
-        .find(|entry| entry.name == "ssl.keystore.password");
+    let entry =
+        config.describe_broker().into_iter().find(|entry| entry.name == "ssl.keystore.password");
     let entry = entry.expect("a described key");
     assert!(entry.is_sensitive && entry.value.is_none());
     assert!(entry.synonyms.iter().all(|synonym| synonym.value.is_none()));
@@ -306,9 +265,7 @@ fn keys_outside_of_kafkas_documented_table_are_listed_without_their_secrets() {
     let config = load(file, &[], &[]).expect("a configuration");
     let set = config.effective().into_iter();
     let set = set.filter(|(.., origin)| matches!(origin, Some(Origin::File { .. })));
-    let set: Vec<String> = set
-        .map(|(name, value, _)| format!("{name}={value}"))
-        .collect();
+    let set: Vec<String> = set.map(|(name, value, _)| format!("{name}={value}")).collect();
     assert_eq!(
         set,
         [
@@ -362,26 +319,17 @@ fn dynamic_values_go_over_static_ones_and_a_brokers_own_over_the_clusters() {
         load("message.max.bytes=1000\nlog.retention.ms=5000", &[], &[]).expect("a configuration");
     let cluster = map(&[("message.max.bytes", "2000"), ("log.retention.ms", "6000")]);
     let broker = map(&[("message.max.bytes", "3000")]);
-    let config = config
-        .with_dynamic(&cluster, &broker)
-        .expect("a configuration");
+    let config = config.with_dynamic(&cluster, &broker).expect("a configuration");
     let topic = config.topic(&BTreeMap::new());
-    assert_eq!(
-        (topic.max_message_bytes, topic.log.retention_ms),
-        (3000, 6000)
-    );
+    assert_eq!((topic.max_message_bytes, topic.log.retention_ms), (3000, 6000));
 
-    let own = config.topic(&map(&[
-        ("max.message.bytes", "4000"),
-        ("cleanup.policy", "compact,delete"),
-    ]));
+    let own =
+        config.topic(&map(&[("max.message.bytes", "4000"), ("cleanup.policy", "compact,delete")]));
     assert_eq!(own.max_message_bytes, 4000);
     assert!(own.log.compact && own.log.delete);
     assert!(!config.topic(&map(&[("cleanup.policy", "")])).log.delete);
 
-    let back = config
-        .with_dynamic(&BTreeMap::new(), &BTreeMap::new())
-        .expect("a configuration");
+    let back = config.with_dynamic(&BTreeMap::new(), &BTreeMap::new()).expect("a configuration");
     assert_eq!(back.topic(&BTreeMap::new()).max_message_bytes, 1000);
 }
 
@@ -432,17 +380,11 @@ fn a_value_for_one_listener_is_checked_like_any_other() {
 #[test]
 fn the_defaults_of_topics_are_those_of_the_log() {
     let config = load("", &[], &[]).expect("a configuration");
-    assert_eq!(
-        config.topic(&BTreeMap::new()).log,
-        storage::config::Config::default()
-    );
+    assert_eq!(config.topic(&BTreeMap::new()).log, storage::config::Config::default());
 }
 
 fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    pairs
-        .iter()
-        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-        .collect()
+    pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
 }
 
 fn addresses(listeners: &[Listener]) -> String {
@@ -452,9 +394,7 @@ fn addresses(listeners: &[Listener]) -> String {
 
 #[track_caller]
 fn refused(file: &str, environment: &[&str], overrides: &[&str], want: &str) {
-    let got = load(file, environment, overrides)
-        .expect_err("a refusal")
-        .to_string();
+    let got = load(file, environment, overrides).expect_err("a refusal").to_string();
     let want: Vec<&str> = want.lines().map(str::trim).collect();
     assert_eq!(got.lines().collect::<Vec<_>>(), want);
 }
@@ -463,17 +403,13 @@ fn refused(file: &str, environment: &[&str], overrides: &[&str], want: &str) {
 fn load(file: &str, environment: &[&str], overrides: &[&str]) -> Result<Config, Error> {
     let pairs = |words: &[&str]| -> Vec<(String, String)> {
         let pair = |word: &&str| {
-            word.split_once('=')
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
         };
         words.iter().filter_map(pair).collect()
     };
     let file = properties::parse(file).expect("readable properties");
     let setting = |property: properties::Property| {
-        let origin = Origin::File {
-            path: PathBuf::from("server.properties"),
-            line: property.line,
-        };
+        let origin = Origin::File { path: PathBuf::from("server.properties"), line: property.line };
         (property.key, Setting::new(&property.value, origin))
     };
     Config::of(
@@ -508,10 +444,7 @@ fn unreadable_jaas_text_is_refused_with_its_key_and_without_the_password() {
     assert!(!error.contains("geheim"), "{error}");
     // One that is set for all listeners counts for none.
     let error = refused(&[&format!("sasl.jaas.config={PLAIN} user_a=\"geheim\";")]);
-    assert!(
-        error.contains(&format!("{key} must say who may log in")),
-        "{error}"
-    );
+    assert!(error.contains(&format!("{key} must say who may log in")), "{error}");
     let error = refused(&["sasl.enabled.mechanisms=GSSAPI"]);
     let why = match security::sasl::gssapi::IS_PRESENT {
         true => "gssapi.sasl.jaas.config must say who may log in by GSSAPI",
@@ -528,17 +461,11 @@ fn unreadable_jaas_text_is_refused_with_its_key_and_without_the_password() {
 fn a_jaas_file_may_list_the_users() {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("jaas.conf");
-    let options = format!(
-        "KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config={}",
-        path.display()
-    );
+    let options = format!("KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config={}", path.display());
     let missing = with_login(&[], &[&options]).expect_err("there is no file");
     assert!(missing.contains("jaas.conf cannot be used"), "{missing}");
-    std::fs::write(
-        &path,
-        format!("KafkaServer {{\n {PLAIN} user_a=\"b\";\n}};\n"),
-    )
-    .expect("written");
+    std::fs::write(&path, format!("KafkaServer {{\n {PLAIN} user_a=\"b\";\n}};\n"))
+        .expect("written");
     let config = with_login(&[], &[&options]).expect("a configuration");
     assert_eq!(config.sasl["SASL_PLAINTEXT"].mechanisms.len(), 1);
 }

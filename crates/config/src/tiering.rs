@@ -98,10 +98,8 @@ impl TieringConfig {
         check_metadata_manager(read);
         let bucket = bucket(read);
         // Apache Kafka's name for this pool before 4.2.
-        let follower_pool = [
-            "remote.log.manager.follower.thread.pool.size",
-            "remote.log.manager.thread.pool.size",
-        ];
+        let follower_pool =
+            ["remote.log.manager.follower.thread.pool.size", "remote.log.manager.thread.pool.size"];
         let is_renamed = read.settings().is_set(follower_pool[0]);
         let short = |number: i64| i16::try_from(number).ok();
         let partitions = metadata_number(read, "remote.log.metadata.topic.num.partitions");
@@ -190,8 +188,7 @@ fn is_enabled(settings: &Settings) -> bool {
 fn text<'a>(settings: &'a Settings, name: &str) -> &'a str {
     let set = settings.set_value(name).map(str::trim);
     let set = set.filter(|text| !text.is_empty());
-    set.or_else(|| table::broker(name)?.default)
-        .unwrap_or_default()
+    set.or_else(|| table::broker(name)?.default).unwrap_or_default()
 }
 
 fn bucket(read: &mut Reader<'_>) -> Option<bucket::Settings> {
@@ -213,11 +210,7 @@ fn bucket(read: &mut Reader<'_>) -> Option<bucket::Settings> {
             // The message has no value, because even an endpoint may hold a password.
             key => {
                 let name = format!("{prefix}{key}");
-                read.record(
-                    &name,
-                    format!("Invalid configuration {name}: {}", invalid.why),
-                    None,
-                );
+                read.record(&name, format!("Invalid configuration {name}: {}", invalid.why), None);
             }
         }
     }
@@ -250,11 +243,7 @@ fn metadata_number(read: &mut Reader<'_>, name: &str) -> Option<i64> {
         Ok(Value::Integer(number)) => Some(number),
         Ok(_) => None,
         Err(reason) => {
-            read.record(
-                &name,
-                reason.replacen(key.name, &name, 1),
-                Some(key.allowed()),
-            );
+            read.record(&name, reason.replacen(key.name, &name, 1), Some(key.allowed()));
             None
         }
     }

@@ -29,22 +29,15 @@ const SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
 const URLENCODE: &str = "sasl.oauthbearer.header.urlencode";
 
 /// Either key makes Kafka show the issuer an assertion in place of a secret.
-const ASSERTIONS: [&str; 2] = [
-    "sasl.oauthbearer.assertion.file",
-    "sasl.oauthbearer.assertion.claim.iss",
-];
+const ASSERTIONS: [&str; 2] =
+    ["sasl.oauthbearer.assertion.file", "sasl.oauthbearer.assertion.claim.iss"];
 
 /// Java's classes that get tokens from an issuer. The second name is that of Kafka before 4.0.
-const HANDLERS: [&str; 2] = [
-    "OAuthBearerLoginCallbackHandler",
-    "secured.OAuthBearerLoginCallbackHandler",
-];
+const HANDLERS: [&str; 2] =
+    ["OAuthBearerLoginCallbackHandler", "secured.OAuthBearerLoginCallbackHandler"];
 
-const RETRIEVERS: [&str; 3] = [
-    "DefaultJwtRetriever",
-    "ClientCredentialsJwtRetriever",
-    "FileJwtRetriever",
-];
+const RETRIEVERS: [&str; 3] =
+    ["DefaultJwtRetriever", "ClientCredentialsJwtRetriever", "FileJwtRetriever"];
 
 const ONLY_GRANT: &str = "only the grant client_credentials with a client secret is supported";
 
@@ -107,9 +100,7 @@ fn issued(
         ));
     }
     if value(RETRIEVER).is_some_and(|class| !is_among(&class, &RETRIEVERS)) {
-        return Err(format!(
-            "{RETRIEVER} asks for another grant, and {ONLY_GRANT}"
-        ));
+        return Err(format!("{RETRIEVER} asks for another grant, and {ONLY_GRANT}"));
     }
     let source = Source::parse(&url, trust(entry, default_trust)?);
     let source = source.map_err(|why| format!("{URL} cannot be used: {why}"))?;
@@ -147,9 +138,7 @@ fn filled(text: &str) -> Option<String> {
 }
 
 fn is_among(class: &str, known: &[&str]) -> bool {
-    class
-        .strip_prefix(PACKAGE)
-        .is_some_and(|name| known.contains(&name))
+    class.strip_prefix(PACKAGE).is_some_and(|name| known.contains(&name))
 }
 
 fn not_allowed() -> String {
@@ -167,10 +156,8 @@ mod tests {
 
     const GOOD: &str = "clientId=node clientSecret=geheim";
     const ISSUER: &str = "http://127.0.0.1:26000/token?key=geheim";
-    const IN_CLUSTER: (&str, &str) = (
-        "controller.quorum.voters",
-        "1@127.0.0.1:26002,2@127.0.0.1:26003",
-    );
+    const IN_CLUSTER: (&str, &str) =
+        ("controller.quorum.voters", "1@127.0.0.1:26002,2@127.0.0.1:26003");
 
     #[test]
     fn settings_that_give_no_token_stop_only_a_node_that_needs_one() {
@@ -187,10 +174,7 @@ mod tests {
             ("", (CLIENT_ID, "node"), "clientSecret"),
         ] {
             let refused = check(options, &[IN_CLUSTER, setting]).expect_err(why);
-            assert!(
-                refused.contains(why) && !refused.contains("geheim"),
-                "{refused}"
-            );
+            assert!(refused.contains(why) && !refused.contains("geheim"), "{refused}");
             assert_eq!(check(options, &[setting]), Ok(None));
         }
     }
@@ -200,10 +184,7 @@ mod tests {
         let both = format!("{GOOD} unsecuredLoginStringClaim_sub=anybody");
         let signed = ("sasl.oauthbearer.jwks.endpoint.url", ISSUER);
         assert_eq!(check(&both, &[IN_CLUSTER]), Ok(Some("anybody".to_owned())));
-        assert_eq!(
-            check(&both, &[IN_CLUSTER, signed]),
-            Ok(Some("node".to_owned()))
-        );
+        assert_eq!(check(&both, &[IN_CLUSTER, signed]), Ok(Some("node".to_owned())));
     }
 
     /// The user as which a node authenticates at other brokers, or the error.
@@ -213,10 +194,7 @@ mod tests {
             ("node.id", "1"),
             ("process.roles", "broker,controller"),
             ("listeners", "IN://127.0.0.1:26001,C://127.0.0.1:26002"),
-            (
-                "listener.security.protocol.map",
-                "IN:SASL_PLAINTEXT,C:PLAINTEXT",
-            ),
+            ("listener.security.protocol.map", "IN:SASL_PLAINTEXT,C:PLAINTEXT"),
             ("controller.listener.names", "C"),
             ("inter.broker.listener.name", "IN"),
             ("sasl.enabled.mechanisms", "OAUTHBEARER"),

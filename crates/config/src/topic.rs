@@ -109,11 +109,7 @@ impl<'a> Resolved<'a> {
         settings: &'a Settings,
         overrides: &'a BTreeMap<String, String>,
     ) -> Self {
-        Self {
-            keys,
-            settings,
-            overrides,
-        }
+        Self { keys, settings, overrides }
     }
 
     /// Whether the topic or group has a value of its own.
@@ -123,10 +119,7 @@ impl<'a> Resolved<'a> {
 
     fn value(&self, name: &str) -> Option<Value> {
         let key = table::find(self.keys, name)?;
-        let own = self
-            .overrides
-            .get(name)
-            .and_then(|text| key.parse(text).ok());
+        let own = self.overrides.get(name).and_then(|text| key.parse(text).ok());
         own.or_else(|| key.parse(&inherited(self.settings, key)?).ok())
     }
 
@@ -167,9 +160,7 @@ impl<'a> Resolved<'a> {
     }
 
     pub(super) fn text(&self, name: &str) -> String {
-        self.value(name)
-            .map(|value| value.to_string())
-            .unwrap_or_default()
+        self.value(name).map(|value| value.to_string()).unwrap_or_default()
     }
 
     pub(super) fn list(&self, name: &str) -> Vec<String> {
@@ -198,25 +189,15 @@ impl<'a> Resolved<'a> {
 
 /// The text a topic's key has when the topic itself says nothing.
 pub(super) fn inherited(settings: &Settings, key: &Key) -> Option<String> {
-    let from_broker = key
-        .broker
-        .and_then(|broker| settings.value_of_synonyms(broker));
+    let from_broker = key.broker.and_then(|broker| settings.value_of_synonyms(broker));
     from_broker.or_else(|| key.default.map(str::to_owned))
 }
 
 /// Limits on the broker's log keys that only hold once hours, minutes and milliseconds have been weighed up.
 pub(super) fn check_broker(read: &mut Reader<'_>) {
     let limits = [
-        (
-            "log.roll.ms",
-            1,
-            "log.roll.ms must be greater than or equal to 1",
-        ),
-        (
-            "log.roll.jitter.ms",
-            0,
-            "log.roll.jitter.ms must be greater than or equal to 0",
-        ),
+        ("log.roll.ms", 1, "log.roll.ms must be greater than or equal to 1"),
+        ("log.roll.jitter.ms", 0, "log.roll.jitter.ms must be greater than or equal to 0"),
     ];
     let effective = |read: &Reader<'_>, name| {
         let text = read.settings().value_of_synonyms(name)?;
@@ -234,12 +215,9 @@ pub(super) fn check_broker(read: &mut Reader<'_>) {
         );
     }
     // The topics read these through their synonyms.
-    for name in [
-        "log.retention.minutes",
-        "log.retention.hours",
-        "log.roll.hours",
-        "log.roll.jitter.hours",
-    ] {
+    for name in
+        ["log.retention.minutes", "log.retention.hours", "log.roll.hours", "log.roll.jitter.hours"]
+    {
         read.optional_long(name);
     }
     read.optional_long("log.flush.scheduler.interval.ms");

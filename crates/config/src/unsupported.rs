@@ -9,11 +9,7 @@ pub(super) fn refuse(read: &mut Reader<'_>, config: &Config) {
     const OTHER_NAMES: &str = "users would have other names";
     const ALLOWED: &str = "everything that it forbids would be allowed";
     refuse_class(read, "alter.config.policy.class.name", ALLOWED);
-    refuse_class(
-        read,
-        "client.quota.callback.class",
-        "clients would have no limits",
-    );
+    refuse_class(read, "client.quota.callback.class", "clients would have no limits");
     refuse_class(read, "create.topic.policy.class.name", ALLOWED);
     refuse_class(read, PRINCIPALS, OTHER_NAMES);
     for listener in config.listeners.iter().chain(&config.controller_listeners) {

@@ -128,10 +128,7 @@ impl ZooKeeper {
             .or((is_later_broker && value(OFFSETS).is_empty()).then_some(OFFSETS));
         let hosts = Vec::from_iter(servers.iter().filter_map(|it| Some(host_and_port(it)?.0)));
         let may_be_embedded = timeout_ms.is_none() && hosts.iter().all(|it| is_loopback(it));
-        let advertised = config
-            .advertised_listeners
-            .iter()
-            .filter(|_| !may_be_embedded);
+        let advertised = config.advertised_listeners.iter().filter(|_| !may_be_embedded);
         let own_host = dns_lookup::get_hostname().unwrap_or_default();
         let is_own = |host: &str| {
             host == own_host || config.advertised_listeners.iter().any(|it| it.host == host)
@@ -140,13 +137,10 @@ impl ZooKeeper {
         let of_variables = Some(value("zookeeper.user")).filter(|it| !it.is_empty());
         let of_variables =
             of_variables.map(|it| (it.to_owned(), Secret::new(value("zookeeper.password"))));
-        let of_file = settings
-            .jaas_file
-            .as_ref()
-            .and_then(|it| it.zookeeper.as_ref()?.credentials());
-        let credentials = of_file
-            .map(|(user, password)| (user.to_owned(), password.clone()))
-            .or(of_variables);
+        let of_file =
+            settings.jaas_file.as_ref().and_then(|it| it.zookeeper.as_ref()?.credentials());
+        let credentials =
+            of_file.map(|(user, password)| (user.to_owned(), password.clone())).or(of_variables);
         if credentials.is_some() {
             for key in ["zookeeper.user", "zookeeper.password", SET_ACL] {
                 read.mark_used(key);
@@ -210,12 +204,8 @@ fn siblings(host: &str) -> Vec<String> {
     let Some(number) = digits.parse::<u8>().ok().filter(|_| is_service_name(host)) else {
         return Vec::new();
     };
-    let others = [number.checked_sub(1), number.checked_add(1)]
-        .into_iter()
-        .flatten();
-    others
-        .map(|it| format!("{stem}{it:0width$}{domain}", width = digits.len()))
-        .collect()
+    let others = [number.checked_sub(1), number.checked_add(1)].into_iter().flatten();
+    others.map(|it| format!("{stem}{it:0width$}{domain}", width = digits.len())).collect()
 }
 
 /// With ZooKeeper, `broker.id=-1` asks for a generated id.
@@ -236,11 +226,7 @@ fn add_controller_listener(config: &mut Config, port: u16) {
     while find(&name).is_some() {
         name.push('_');
     }
-    let listener = Listener {
-        name: name.clone(),
-        port,
-        ..model.clone()
-    };
+    let listener = Listener { name: name.clone(), port, ..model.clone() };
     let sasl = config.sasl.get(&model.name).cloned();
     let tls = config.tls.get(&model.name).cloned();
     config.sasl.extend(sasl.map(|it| (name.clone(), it)));
@@ -278,14 +264,7 @@ mod tests {
     fn only_a_numbered_name_has_siblings() {
         assert_eq!(siblings("kafka1"), ["kafka0", "kafka2"]);
         assert_eq!(siblings("kafka-00.example.com"), ["kafka-01.example.com"]);
-        for host in [
-            "kafka",
-            "10.0.0.1",
-            "::1",
-            "localhost",
-            "k8s.example2.com",
-            "",
-        ] {
+        for host in ["kafka", "10.0.0.1", "::1", "localhost", "k8s.example2.com", ""] {
             assert_eq!(siblings(host), [""; 0], "{host}");
         }
     }

@@ -15,28 +15,12 @@ const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// Each asset's path below `/assets/`, its content type and its content.
 const ASSETS: [(&str, &str, &str); 5] = [
-    (
-        "console.css",
-        "text/css; charset=utf-8",
-        include_str!("../assets/console.css"),
-    ),
+    ("console.css", "text/css; charset=utf-8", include_str!("../assets/console.css")),
     ("console.js", SCRIPT, include_str!("../assets/console.js")),
-    (
-        "icon.svg",
-        "image/svg+xml",
-        include_str!("../assets/icon.svg"),
-    ),
-    (
-        "uplot/uPlot.esm.js",
-        SCRIPT,
-        include_str!("../assets/uplot/uPlot.esm.js"),
-    ),
+    ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
+    ("uplot/uPlot.esm.js", SCRIPT, include_str!("../assets/uplot/uPlot.esm.js")),
     // The licence requires its text in every copy, and the binary is one.
-    (
-        "uplot/LICENSE",
-        "text/plain; charset=utf-8",
-        include_str!("../assets/uplot/LICENSE"),
-    ),
+    ("uplot/LICENSE", "text/plain; charset=utf-8", include_str!("../assets/uplot/LICENSE")),
 ];
 
 pub(crate) fn routes() -> Router {

@@ -102,17 +102,12 @@ impl Cx {
 
     /// A stream checks this before each step, because it outlasts its request.
     pub(crate) fn is_logged_out(&self) -> bool {
-        self.session
-            .as_ref()
-            .is_some_and(|id| self.console.login(id).is_none())
+        self.session.as_ref().is_some_and(|id| self.console.login(id).is_none())
     }
 
     /// A response that outlasts its handler holds this.
     pub(crate) fn stream_slot(&self) -> Result<Slot, Failure> {
-        let slot = self
-            .console
-            .streams
-            .try_acquire(&self.user.principal, self.user.address.ip());
+        let slot = self.console.streams.try_acquire(&self.user.principal, self.user.address.ip());
         let why = "You or this node have too many searches, tails and exports. Close one, and reload the page.";
         slot.ok_or_else(|| Failure::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
@@ -141,10 +136,7 @@ impl Cx {
 
     /// The transport of a Kafka client that acts as the user. An empty address is this broker.
     pub(crate) fn relay(&self) -> Arc<dyn Relay> {
-        Arc::new(UsersRelay {
-            node: Arc::clone(&self.console.node),
-            user: self.user.clone(),
-        })
+        Arc::new(UsersRelay { node: Arc::clone(&self.console.node), user: self.user.clone() })
     }
 
     /// A Kafka client that acts as the user. It gives up after [`TIMEOUT`], and cannot fetch.
@@ -155,11 +147,8 @@ impl Cx {
     /// Like [`Self::client`], with another timeout.
     pub(crate) fn client_within(&self, timeout: Duration) -> Client {
         let mut settings = Settings::new(CLIENT_ID);
-        (
-            settings.api_timeout,
-            settings.request_timeout,
-            settings.connect_timeout,
-        ) = (timeout, timeout, timeout);
+        (settings.api_timeout, settings.request_timeout, settings.connect_timeout) =
+            (timeout, timeout, timeout);
         Client::relayed(self.relay(), settings)
     }
 
@@ -173,9 +162,7 @@ impl Cx {
         };
         let request = Request::Query {
             name: Q::NAME.to_owned(),
-            body: serde_json::to_vec(query)
-                .map_err(|err| failed(&err))?
-                .into(),
+            body: serde_json::to_vec(query).map_err(|err| failed(&err))?.into(),
         };
         let response =
             tokio::time::timeout(TIMEOUT, self.console.node.call(&self.user, broker, request))
@@ -191,19 +178,13 @@ impl Cx {
         let (image, own_id) = (self.image(), self.config().node_id);
         let queries = image.brokers.iter().map(|(&id, broker)| async move {
             match broker.fenced && id != own_id {
-                true => (
-                    id,
-                    Err(Refusal::Failed(format!(
-                        "Node {id} does not respond: it is fenced."
-                    ))),
-                ),
+                true => {
+                    (id, Err(Refusal::Failed(format!("Node {id} does not respond: it is fenced."))))
+                }
                 false => (id, self.query(id, query).await),
             }
         });
-        let mut gathered = Gathered {
-            reports: Vec::new(),
-            missing: Vec::new(),
-        };
+        let mut gathered = Gathered { reports: Vec::new(), missing: Vec::new() };
         for (id, outcome) in join_all(queries.collect::<Vec<_>>()).await {
             match outcome {
                 Ok(report) => gathered.reports.push((id, report)),
@@ -222,20 +203,14 @@ impl Cx {
         body: Option<&Value>,
     ) -> Result<Value, Failure> {
         let body = body.map_or_else(Bytes::new, |body| body.to_string().into());
-        let request = http::Request::builder()
-            .method(method)
-            .uri(target)
-            .body(body);
+        let request = http::Request::builder().method(method).uri(target).body(body);
         let request = request.map_err(|err| Failure::new(StatusCode::BAD_REQUEST, err))?;
         let response = self.console.node.registry(&self.user, request).await;
         let body: Value = serde_json::from_slice(response.body())
             .map_err(|err| Failure::new(StatusCode::BAD_GATEWAY, err))?;
         match response.status() {
             StatusCode::OK => Ok(body),
-            status => Err(Failure::new(
-                status,
-                body["message"].as_str().unwrap_or_default(),
-            )),
+            status => Err(Failure::new(status, body["message"].as_str().unwrap_or_default())),
         }
     }
 }
@@ -272,9 +247,7 @@ impl Params {
                 format_args!("The {name} \"{text}\" is not a valid number."),
             )
         };
-        (!text.is_empty())
-            .then(|| text.parse().map_err(invalid))
-            .transpose()
+        (!text.is_empty()).then(|| text.parse().map_err(invalid)).transpose()
     }
 }
 
@@ -295,9 +268,6 @@ impl Relay for UsersRelay {
 }
 
 fn address_of(node: &dyn Node, image: &ClusterImage, broker: i32) -> Option<String> {
-    let endpoint = image
-        .brokers
-        .get(&broker)?
-        .endpoint(&node.listener().security.name)?;
+    let endpoint = image.brokers.get(&broker)?.endpoint(&node.listener().security.name)?;
     Some(endpoint.address())
 }

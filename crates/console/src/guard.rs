@@ -35,10 +35,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     (header::REFERRER_POLICY, "same-origin"),
     (header::CACHE_CONTROL, "no-store"),
-    (
-        HeaderName::from_static("cross-origin-resource-policy"),
-        "same-origin",
-    ),
+    (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
 /// Gives the request its [`Cx`], or sends the browser to the login.
@@ -49,10 +46,7 @@ pub(crate) async fn admit(
     next: Next,
 ) -> Response {
     let Some(login) = login::of_request(&console, &visitor, request.headers()).await else {
-        let target = request
-            .uri()
-            .path_and_query()
-            .filter(|_| request.method().is_safe());
+        let target = request.uri().path_and_query().filter(|_| request.method().is_safe());
         let url = ui::url("/login", &[("next", target.map_or("/", |it| it.as_str()))]);
         return Redirect::to(&url).into_response();
     };
@@ -61,9 +55,7 @@ pub(crate) async fn admit(
         return ui::failure_page(&cx, &read_only());
     }
     request.extensions_mut().insert(cx.clone());
-    let mut response = in_turn(&console, &cx.user, request, next)
-        .await
-        .into_response();
+    let mut response = in_turn(&console, &cx.user, request, next).await.into_response();
     match response.extensions_mut().remove::<Failure>() {
         Some(failure) => ui::failure_page(&cx, &failure),
         None => response,
@@ -83,11 +75,8 @@ async fn in_turn(
         let why = "The form is too large, or has not arrived in time.";
         return Err(Failure::new(StatusCode::BAD_REQUEST, why));
     };
-    let Ok(_turn) = timeout(
-        WAIT_MAX,
-        console.pages.acquire(&user.principal, user.address.ip()),
-    )
-    .await
+    let Ok(_turn) =
+        timeout(WAIT_MAX, console.pages.acquire(&user.principal, user.address.ip())).await
     else {
         let why = "The console is busy with other pages. Try again.";
         return Err(Failure::new(StatusCode::SERVICE_UNAVAILABLE, why));

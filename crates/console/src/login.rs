@@ -54,20 +54,14 @@ pub(crate) async fn of_request(
 ) -> Option<Admitted> {
     if !console.has_logins() {
         let login = console.node.authenticate(visitor, None).await?;
-        return Some(Admitted {
-            login: Arc::new(login),
-            session: None,
-        });
+        return Some(Admitted { login: Arc::new(login), session: None });
     }
     let id = console.session_id(headers)?;
     let login = console.login(id)?;
     if !headers.contains_key(REFRESH) {
         console.sessions().touch(id, clock::steady_now());
     }
-    Some(Admitted {
-        login,
-        session: Some(id.to_owned()),
-    })
+    Some(Admitted { login, session: Some(id.to_owned()) })
 }
 
 async fn show(
@@ -77,11 +71,9 @@ async fn show(
 ) -> Response {
     let params = Params::of_uri(&uri);
     match (console.refusal(&visitor), console.has_logins()) {
-        (Some(why), _) => ui::bare_page(
-            StatusCode::FORBIDDEN,
-            "Log in",
-            html! { p.error role="alert" { (why) } },
-        ),
+        (Some(why), _) => {
+            ui::bare_page(StatusCode::FORBIDDEN, "Log in", html! { p.error role="alert" { (why) } })
+        }
         (None, true) => form(&console, StatusCode::OK, &params, None),
         (None, false) => Redirect::to(next(&params)).into_response(),
     }
@@ -122,10 +114,7 @@ async fn log_out(State(console): State<Arc<Console>>, headers: HeaderMap) -> imp
 }
 
 fn form(console: &Console, status: StatusCode, params: &Params, error: Option<&str>) -> Response {
-    let (config, listener) = (
-        console.node.config(),
-        &console.node.listener().security.name,
-    );
+    let (config, listener) = (console.node.config(), &console.node.listener().security.name);
     let sasl = config.sasl.get(listener).into_iter();
     let mechanisms = sasl.flat_map(|sasl| sasl.mechanisms.keys());
     let offers = |is_it: fn(&Mechanism) -> bool| mechanisms.clone().any(is_it);
@@ -156,9 +145,7 @@ fn form(console: &Console, status: StatusCode, params: &Params, error: Option<&s
 /// The page after the login. Only a path of this console passes: browsers read `//host` and `/\host` as other sites.
 fn next(params: &Params) -> &str {
     let next = params.get("next");
-    let is_plain = next
-        .bytes()
-        .all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    let is_plain = next.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
     match is_plain && next.starts_with('/') && !next.starts_with("//") {
         true => next,
         false => "/",
@@ -203,17 +190,12 @@ impl Console {
 
     fn cookie(&self, id: &str) -> String {
         let secure = if self.is_encrypted() { "; Secure" } else { "" };
-        format!(
-            "{}={id}; Path=/; HttpOnly; SameSite=Strict{secure}",
-            self.cookie_name()
-        )
+        format!("{}={id}; Path=/; HttpOnly; SameSite=Strict{secure}", self.cookie_name())
     }
 
     fn session_id<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let values = headers.get_all(header::COOKIE).iter();
-        let mut cookies = values
-            .filter_map(|it| it.to_str().ok())
-            .flat_map(|it| it.split(';'));
+        let mut cookies = values.filter_map(|it| it.to_str().ok()).flat_map(|it| it.split(';'));
         let name = self.cookie_name();
         cookies.find_map(|it| it.trim().strip_prefix(&name)?.strip_prefix('='))
     }

@@ -29,11 +29,7 @@ impl Sessions {
         self.0.retain(|_, session| session.is_alive(now));
         self.make_room(OF_PRINCIPAL_MAX, |other| other.principal == login.principal);
         self.make_room(COUNT_MAX, |_| true);
-        let session = Session {
-            login: Arc::new(login),
-            began_at: now,
-            used_at: now,
-        };
+        let session = Session { login: Arc::new(login), began_at: now, used_at: now };
         self.0.insert(id, session);
     }
 
@@ -104,10 +100,6 @@ mod tests {
     }
 
     fn login(user: &str) -> Login {
-        Login {
-            principal: Principal::user(user),
-            by_token: false,
-            is_valid: Box::new(|| true),
-        }
+        Login { principal: Principal::user(user), by_token: false, is_valid: Box::new(|| true) }
     }
 }

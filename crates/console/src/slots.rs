@@ -30,11 +30,7 @@ pub struct Slot {
 impl Slots {
     /// `count` is at least 2.
     pub fn new(count: usize) -> Self {
-        Self {
-            all: Arc::new(Semaphore::new(count)),
-            share: count / 2,
-            shares: Mutex::default(),
-        }
+        Self { all: Arc::new(Semaphore::new(count)), share: count / 2, shares: Mutex::default() }
     }
 
     /// Waits in the order of arrival. A user's surplus waits for that user alone, and not in front of others.
@@ -42,34 +38,25 @@ impl Slots {
         let acquire =
             async |it: Arc<Semaphore>| it.acquire_owned().await.expect("nobody closes it");
         let own = acquire(self.share(principal, address)).await;
-        Slot {
-            _permits: [own, acquire(Arc::clone(&self.all)).await],
-        }
+        Slot { _permits: [own, acquire(Arc::clone(&self.all)).await] }
     }
 
     /// `None` if all slots are taken, or the user's share of them.
     pub fn try_acquire(&self, principal: &Principal, address: IpAddr) -> Option<Slot> {
         let own = self.share(principal, address).try_acquire_owned().ok()?;
-        Some(Slot {
-            _permits: [own, Arc::clone(&self.all).try_acquire_owned().ok()?],
-        })
+        Some(Slot { _permits: [own, Arc::clone(&self.all).try_acquire_owned().ok()?] })
     }
 
     fn share(&self, principal: &Principal, address: IpAddr) -> Arc<Semaphore> {
-        let owner = (
-            principal.to_string(),
-            (*principal == Principal::anonymous()).then_some(address),
-        );
+        let owner =
+            (principal.to_string(), (*principal == Principal::anonymous()).then_some(address));
         let mut shares = lock(&self.shares);
         shares.retain(|_, share| 0 < share.strong_count());
-        shares
-            .get(&owner)
-            .and_then(Weak::upgrade)
-            .unwrap_or_else(|| {
-                let share = Arc::new(Semaphore::new(self.share));
-                shares.insert(owner, Arc::downgrade(&share));
-                share
-            })
+        shares.get(&owner).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let share = Arc::new(Semaphore::new(self.share));
+            shares.insert(owner, Arc::downgrade(&share));
+            share
+        })
     }
 }
 

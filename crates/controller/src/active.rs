@@ -147,11 +147,7 @@ impl Controller {
     pub fn failed(&self) -> impl Future<Output = Failed> + Send + 'static + use<> {
         let mut failed = self.shared.failed.clone();
         async move {
-            let why = failed
-                .wait_for(Option::is_some)
-                .await
-                .ok()
-                .and_then(|why| why.clone());
+            let why = failed.wait_for(Option::is_some).await.ok().and_then(|why| why.clone());
             match why {
                 Some(why) => why,
                 // The controller has shut down cleanly.
@@ -214,11 +210,7 @@ impl Controller {
         let voters = &self.shared.voters;
         let age = |id| match id == self.shared.node_id {
             true => Some(Duration::ZERO),
-            false => voters
-                .peers
-                .progress(id)
-                .acknowledged_at
-                .map(|at| at.elapsed()),
+            false => voters.peers.progress(id).acknowledged_at.map(|at| at.elapsed()),
         };
         let ages: BTreeMap<i32, Duration> =
             voters.ids().filter_map(|id| Some((id, age(id)?))).collect();
@@ -261,9 +253,9 @@ impl Controller {
                 let fetched_from = observed.borrow_and_update().clone().map(|it| it.address);
                 let location = match leader_id {
                     Some(id) if id == voters.node.id => is_active.then_some(Location::Here),
-                    id => fetched_from
-                        .or_else(|| voters.membership.address_of(id?))
-                        .map(Location::To),
+                    id => {
+                        fetched_from.or_else(|| voters.membership.address_of(id?)).map(Location::To)
+                    }
                 };
                 locations.send_if_modified(|known| {
                     let is_changed = *known != location;
@@ -295,20 +287,14 @@ impl Controller {
         let leader = *self.shared.voters.watch_leader().borrow();
         let observed = self.shared.voters.observer.leader();
         let leader = match observed {
-            Some(it) if leader.epoch <= it.epoch => Leader {
-                id: Some(it.id),
-                epoch: it.epoch,
-            },
+            Some(it) if leader.epoch <= it.epoch => Leader { id: Some(it.id), epoch: it.epoch },
             _ => leader,
         };
         // A leader that is not active yet may still have committed entries to apply.
         let is_ready = leader.id != Some(self.shared.node_id) || self.is_active();
         Quorum {
             // Apache Kafka exits if it hears of two leaders of one epoch.
-            leader: leader
-                .id
-                .filter(|_| is_ready && image.epoch <= leader.epoch)
-                .unwrap_or(-1),
+            leader: leader.id.filter(|_| is_ready && image.epoch <= leader.epoch).unwrap_or(-1),
             epoch: leader.epoch.max(image.epoch),
             high_watermark: image.offset + 1,
         }

@@ -35,11 +35,7 @@ pub enum Error {
     #[error("cluster metadata: {0}")]
     Storage(#[from] storage::error::Error),
     #[error("{op} {path}: {source}")]
-    Io {
-        op: &'static str,
-        path: PathBuf,
-        source: io::Error,
-    },
+    Io { op: &'static str, path: PathBuf, source: io::Error },
 }
 
 /// Why the controller rejects one part of a request.
@@ -102,10 +98,7 @@ impl Error {
 
 impl Refusal {
     pub fn new(reason: Reason, message: impl Into<String>) -> Refusal {
-        Refusal {
-            reason,
-            message: Some(message.into()),
-        }
+        Refusal { reason, message: Some(message.into()) }
     }
 
     #[doc(hidden)]
@@ -114,10 +107,7 @@ impl Refusal {
     }
 
     pub fn bare(reason: Reason) -> Refusal {
-        Refusal {
-            reason,
-            message: None,
-        }
+        Refusal { reason, message: None }
     }
 }
 

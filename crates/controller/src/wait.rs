@@ -15,10 +15,7 @@ pub struct Wait {
 
 impl Wait {
     pub fn begin(now: i64) -> Wait {
-        Wait {
-            since: now,
-            polled_at: now,
-        }
+        Wait { since: now, polled_at: now }
     }
 
     /// Returns the time waited so far. Call it every [`LOOK_INTERVAL_MS`]: a much later call restarts the wait.

@@ -25,9 +25,7 @@ pub fn batch_of<M: Machine>(
 ) -> Option<Batch> {
     let batch = match producer {
         None => Builder::new().producer(-1, -1, 0),
-        Some(producer) => Builder::new()
-            .producer(producer.id, producer.epoch, 0)
-            .transactional(),
+        Some(producer) => Builder::new().producer(producer.id, producer.epoch, 0).transactional(),
     };
     let mut batch = batch.compression(compression, None);
     let mut encoded = Encoded::default();

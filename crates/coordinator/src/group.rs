@@ -115,10 +115,7 @@ pub enum Task {
 impl GroupCoordinator {
     /// A partition of which nothing has been replayed yet, and which counts here.
     pub fn counting(stats: Arc<Stats>) -> Self {
-        Self {
-            stats,
-            ..Self::default()
-        }
+        Self { stats, ..Self::default() }
     }
 }
 

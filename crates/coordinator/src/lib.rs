@@ -146,19 +146,12 @@ impl<M: Machine> Default for Effects<M> {
 impl<M: Machine> Effects<M> {
     /// Only this response.
     pub fn respond(ticket: Ticket, response: Outcome<M>) -> Self {
-        Self {
-            responses: vec![(ticket, response)],
-            ..Self::default()
-        }
+        Self { responses: vec![(ticket, response)], ..Self::default() }
     }
 
     /// These records, and this response once they have committed.
     pub fn append(records: Vec<M::Record>, ticket: Ticket, response: M::Response) -> Self {
-        Self {
-            append: records,
-            responses: vec![(ticket, Ok(response))],
-            ..Self::default()
-        }
+        Self { append: records, responses: vec![(ticket, Ok(response))], ..Self::default() }
     }
 
     /// These effects, and this response once their records have committed.
@@ -169,10 +162,7 @@ impl<M: Machine> Effects<M> {
 
     /// Only these records.
     pub(crate) fn write(records: Vec<M::Record>) -> Self {
-        Self {
-            append: records,
-            ..Self::default()
-        }
+        Self { append: records, ..Self::default() }
     }
 
     /// These records, and `follow` if they could be appended. It returns responses that are sent immediately.
@@ -184,10 +174,7 @@ impl<M: Machine> Effects<M> {
             Ok(()) => follow(machine, env),
             Err(_) => Vec::new(),
         });
-        Self {
-            then: Some(then),
-            ..Self::write(records)
-        }
+        Self { then: Some(then), ..Self::write(records) }
     }
 }
 

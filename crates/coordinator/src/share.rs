@@ -126,20 +126,12 @@ impl Machine for ShareCoordinator {
             | ShareRecord::ShareUpdate { key, value: None } => {
                 self.states.remove(&Key::of_record(key));
             }
-            ShareRecord::ShareSnapshot {
-                key,
-                value: Some(value),
-            } => {
-                let kept = Kept {
-                    state: ShareState::of_snapshot(value),
-                    snapshot_offset: origin.offset,
-                };
+            ShareRecord::ShareSnapshot { key, value: Some(value) } => {
+                let kept =
+                    Kept { state: ShareState::of_snapshot(value), snapshot_offset: origin.offset };
                 self.states.insert(Key::of_record(key), kept);
             }
-            ShareRecord::ShareUpdate {
-                key,
-                value: Some(value),
-            } => {
+            ShareRecord::ShareUpdate { key, value: Some(value) } => {
                 // Without its snapshot an update says nothing: that was deleted, and the state with it.
                 if let Some(kept) = self.states.get_mut(&Key::of_record(key)) {
                     kept.state.update(value);
@@ -259,16 +251,10 @@ fn initialize(
 
 /// The state of an undeleted topic went with the deletion, but its group may still count it as initialized.
 fn begin_again(key: &Key, leader_epoch: i32, now: i64) -> Decided {
-    let initial = request::Initial {
-        state_epoch: 0,
-        start_offset: -1,
-    };
+    let initial = request::Initial { state_epoch: 0, start_offset: -1 };
     let value = state::initial(None, initial, now);
-    let (append, response) = read(
-        key,
-        Some(&ShareState::of_snapshot(value.clone())),
-        leader_epoch,
-    )?;
+    let (append, response) =
+        read(key, Some(&ShareState::of_snapshot(value.clone())), leader_epoch)?;
     Ok(([vec![snapshot(key, value)], append].concat(), response))
 }
 
@@ -301,10 +287,7 @@ fn write(
     }
     let update = known.written(write);
     let record = match known.update_count() < updates_max {
-        true => ShareRecord::ShareUpdate {
-            key: key.to_record(),
-            value: Some(update),
-        },
+        true => ShareRecord::ShareUpdate { key: key.to_record(), value: Some(update) },
         false => {
             let mut after = known.clone();
             after.update(update);
@@ -315,15 +298,9 @@ fn write(
 }
 
 fn snapshot(key: &Key, value: ShareSnapshotValue) -> ShareRecord {
-    ShareRecord::ShareSnapshot {
-        key: key.to_record(),
-        value: Some(value),
-    }
+    ShareRecord::ShareSnapshot { key: key.to_record(), value: Some(value) }
 }
 
 fn tombstone(key: &Key) -> ShareRecord {
-    ShareRecord::ShareSnapshot {
-        key: key.to_record(),
-        value: None,
-    }
+    ShareRecord::ShareSnapshot { key: key.to_record(), value: None }
 }

@@ -109,35 +109,17 @@ impl Machine for TransactionCoordinator {
     fn handle(&mut self, ticket: Ticket, request: Request, env: &mut Env<'_>) -> Effects {
         self.clock_offset = env.steady_now - env.now;
         let decided = match request {
-            Request::Init {
-                transactional_id,
-                expected,
-                timeout_ms,
-                new_id,
-            } => self.init(&transactional_id, expected, timeout_ms, new_id, env),
-            Request::Add {
-                transactional_id,
-                producer,
-                partitions,
-                client_version,
-            } => self
+            Request::Init { transactional_id, expected, timeout_ms, new_id } => {
+                self.init(&transactional_id, expected, timeout_ms, new_id, env)
+            }
+            Request::Add { transactional_id, producer, partitions, client_version } => self
                 .find(&transactional_id)
                 .and_then(|known| known.add(producer, &partitions, client_version, env.now))
                 .map(|next| self.carry_out(&transactional_id, next, env, |_| Response::Done)),
-            Request::Verify {
-                transactional_id,
-                producer,
-                partitions,
-            } => self
-                .verify(&transactional_id, producer, partitions)
-                .map(Decided::respond),
-            Request::End {
-                transactional_id,
-                producer,
-                commit,
-                bumps,
-                new_id,
-            } => self
+            Request::Verify { transactional_id, producer, partitions } => {
+                self.verify(&transactional_id, producer, partitions).map(Decided::respond)
+            }
+            Request::End { transactional_id, producer, commit, bumps, new_id } => self
                 .find(&transactional_id)
                 .and_then(|known| match bumps {
                     true => known.end_and_bump(producer, commit, new_id, env.now),
@@ -147,11 +129,9 @@ impl Machine for TransactionCoordinator {
                     let told = |state: &State| Response::Producer(state.producer_afterwards());
                     self.carry_out(&transactional_id, next, env, told)
                 }),
-            Request::MarkersWritten {
-                transactional_id,
-                producer,
-                new_id,
-            } => self.markers_written(&transactional_id, producer, new_id, env),
+            Request::MarkersWritten { transactional_id, producer, new_id } => {
+                self.markers_written(&transactional_id, producer, new_id, env)
+            }
             Request::Describe(transactional_id) => self
                 .describe(&transactional_id)
                 .map(|described| Decided::respond(Response::Described(Box::new(described)))),
@@ -186,8 +166,7 @@ impl Machine for TransactionCoordinator {
         match self.transactions.get_mut(&transactional_id) {
             Some(known) => known.replay(state),
             None => {
-                self.transactions
-                    .insert(transactional_id, Transaction::new(state));
+                self.transactions.insert(transactional_id, Transaction::new(state));
             }
         }
     }
@@ -197,8 +176,7 @@ impl Machine for TransactionCoordinator {
 
     fn loaded(&mut self, env: &mut Env<'_>) -> Effects {
         let check_interval = env.config.transactions.remove_expired_interval_ms;
-        self.timers
-            .set(Timer::Forget, env.steady_now + check_interval);
+        self.timers.set(Timer::Forget, env.steady_now + check_interval);
         self.clock_offset = env.steady_now - env.now;
         for (transactional_id, known) in &self.transactions {
             if let Some(deadline) = deadline(known.state(), self.clock_offset) {
@@ -206,15 +184,10 @@ impl Machine for TransactionCoordinator {
                 self.timers.set(timer, deadline);
             }
         }
-        let prepared = self
-            .transactions
-            .iter()
-            .filter(|(_, known)| known.state().status.is_prepared());
+        let prepared =
+            self.transactions.iter().filter(|(_, known)| known.state().status.is_prepared());
         let tasks = prepared.map(|(id, known)| write_markers(id, known.state()));
-        Effects {
-            tasks: tasks.collect(),
-            ..Effects::default()
-        }
+        Effects { tasks: tasks.collect(), ..Effects::default() }
     }
 
     fn image_changed(&mut self, _env: &mut Env<'_>) {}
@@ -248,10 +221,7 @@ impl Machine for TransactionCoordinator {
                         );
                         Vec::new()
                     };
-                    Effects {
-                        tasks,
-                        ..Effects::write_then(append, then)
-                    }
+                    Effects { tasks, ..Effects::write_then(append, then) }
                 }
                 _ => Effects::default(),
             },
@@ -290,11 +260,7 @@ struct Decided {
 
 impl Decided {
     fn respond(response: Response) -> Self {
-        Self {
-            append: Vec::new(),
-            tasks: Vec::new(),
-            response: Ok(response),
-        }
+        Self { append: Vec::new(), tasks: Vec::new(), response: Ok(response) }
     }
 
     fn effects(self, ticket: Ticket) -> Effects {
@@ -317,9 +283,7 @@ impl TransactionCoordinator {
     }
 
     fn find(&self, transactional_id: &str) -> Result<&Transaction, ErrorCode> {
-        self.transactions
-            .get(transactional_id)
-            .ok_or(ErrorCode::InvalidProducerIdMapping)
+        self.transactions.get(transactional_id).ok_or(ErrorCode::InvalidProducerIdMapping)
     }
 
     fn init(
@@ -377,11 +341,7 @@ impl TransactionCoordinator {
             },
             Next::Write(state) if state.status.is_prepared() => {
                 let (append, tasks) = prepare(transactional_id, &state, env.now);
-                Decided {
-                    append,
-                    tasks,
-                    response: Ok(told(&state)),
-                }
+                Decided { append, tasks, response: Ok(told(&state)) }
             }
             Next::Write(state) => Decided {
                 append: vec![record::row(transactional_id, &state)],
@@ -457,10 +417,7 @@ impl TransactionCoordinator {
                 && filter
                     .longer_than_ms
                     .is_none_or(|ms| ms < env.now.saturating_sub(state.start_timestamp))
-                && filter
-                    .pattern
-                    .as_ref()
-                    .is_none_or(|pattern| pattern.is_match(id))
+                && filter.pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
         });
         let listed = matching.map(|(id, known)| {
             let state = known.state();
@@ -475,18 +432,14 @@ impl TransactionCoordinator {
     /// Deletes the transactional ids that have been idle for too long.
     fn forget_idle(&mut self, env: &Env<'_>) -> Effects {
         let config = &env.config.transactions;
-        let idle_since = env
-            .now
-            .saturating_sub(config.transactional_id_expiration_ms);
+        let idle_since = env.now.saturating_sub(config.transactional_id_expiration_ms);
         let idle = self.transactions.iter().filter(|(_, known)| {
             let state = known.state();
             let is_over = !state.status.is_prepared() && state.status != Status::Ongoing;
             is_over && state.last_update_timestamp <= idle_since
         });
-        let append: Vec<TransactionRecord> = idle
-            .take(FORGOTTEN_MAX)
-            .map(|(id, _)| record::tombstone(id))
-            .collect();
+        let append: Vec<TransactionRecord> =
+            idle.take(FORGOTTEN_MAX).map(|(id, _)| record::tombstone(id)).collect();
         let again = match append.len() {
             FORGOTTEN_MAX => RETRY_MS,
             _ => config.remove_expired_interval_ms,
@@ -502,18 +455,13 @@ impl TransactionCoordinator {
 
     /// Every transactional id with its state.
     pub fn states(&self) -> impl Iterator<Item = (&Arc<str>, &State)> {
-        self.transactions
-            .iter()
-            .map(|(id, known)| (id, known.state()))
+        self.transactions.iter().map(|(id, known)| (id, known.state()))
     }
 
     /// The transactional ids that have aborted since their last commit.
     #[doc(hidden)]
     pub fn aborts(&self) -> impl Iterator<Item = (&Arc<str>, &State, Aborts)> {
-        let aborted = self
-            .transactions
-            .iter()
-            .filter(|(_, it)| 0 < it.aborts.count);
+        let aborted = self.transactions.iter().filter(|(_, it)| 0 < it.aborts.count);
         aborted.map(|(id, known)| (id, known.state(), known.aborts))
     }
 }
@@ -556,10 +504,7 @@ fn prepare(
 }
 
 fn write_markers(transactional_id: &Arc<str>, state: &State) -> WriteMarkers {
-    debug_assert!(
-        state.status.is_prepared(),
-        "markers for the undecided {state:?}"
-    );
+    debug_assert!(state.status.is_prepared(), "markers for the undecided {state:?}");
     WriteMarkers {
         transactional_id: Arc::clone(transactional_id),
         producer: state.producer,

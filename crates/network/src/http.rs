@@ -38,11 +38,7 @@ impl Url {
             None if authority.as_str().trim_end_matches(':') == authority.host() => port,
             None => return Err("its port is not a number up to 65535".to_owned()),
         };
-        Ok(Self {
-            address: format!("{}:{port}", authority.host()),
-            is_https,
-            uri,
-        })
+        Ok(Self { address: format!("{}:{port}", authority.host()), is_https, uri })
     }
 
     pub fn is_https(&self) -> bool {

@@ -120,14 +120,7 @@ impl Peer {
     async fn open(address: &str, caller: &Caller, timeout: Duration) -> Result<Peer, Error> {
         let connected = caller.connect(address).await;
         let (stream, ends_at) = connected.map_err(|failure| unconnected(address, failure))?;
-        Self::greet(
-            address,
-            &caller.client_id,
-            Transport::Stream(stream),
-            ends_at,
-            timeout,
-        )
-        .await
+        Self::greet(address, &caller.client_id, Transport::Stream(stream), ends_at, timeout).await
     }
 
     /// Like [`Self::connect`], through a relay. Such a peer serves no pipeline, and no request that lacks a response.
@@ -137,14 +130,7 @@ impl Peer {
         relay: Arc<dyn Relay>,
         timeout: Duration,
     ) -> Result<Peer, Error> {
-        Self::greet(
-            address,
-            client_id,
-            Transport::Relay(relay, Bytes::new()),
-            None,
-            timeout,
-        )
-        .await
+        Self::greet(address, client_id, Transport::Relay(relay, Bytes::new()), None, timeout).await
     }
 
     async fn greet(
@@ -178,9 +164,7 @@ impl Peer {
         loop {
             let frame = self.encode(version, &request)?;
             let header_version = ApiVersionsResponse::header_version(version);
-            let body = self
-                .exchange(frame, ApiKey::ApiVersions, header_version, timeout)
-                .await?;
+            let body = self.exchange(frame, ApiKey::ApiVersions, header_version, timeout).await?;
             let refused = body.first_chunk::<2>().is_some_and(|code| {
                 i16::from_be_bytes(*code) == ErrorCode::UnsupportedVersion.code()
             });
@@ -245,9 +229,7 @@ impl Peer {
     ) -> Result<R::Response, Error> {
         let frame = self.encode(version, request)?;
         let header_version = R::key().response_header_version(version);
-        let body = self
-            .exchange(frame, R::key(), header_version, timeout)
-            .await?;
+        let body = self.exchange(frame, R::key(), header_version, timeout).await?;
         self.decode::<R>(body, version)
     }
 
@@ -364,10 +346,7 @@ impl Peer {
         let start = out.len();
         out.put_u32(0);
         let encoded = header.encode(out, request.request_header_version(version));
-        encoded
-            .map_err(|err| err.to_string())
-            .and_then(|()| body(out))
-            .map_err(unsendable)?;
+        encoded.map_err(|err| err.to_string()).and_then(|()| body(out)).map_err(unsendable)?;
         let size = i32::try_from(out.len() - start - 4)
             .map_err(|_| unsendable("it is larger than 2 GiB".to_owned()))?;
         out[start..start + 4].copy_from_slice(&size.to_be_bytes());
@@ -394,10 +373,8 @@ impl Peer {
 
     async fn frame(&mut self, request: ApiKey) -> Result<Bytes, Error> {
         loop {
-            let next = self
-                .inbox
-                .next(RESPONSE_MAX)
-                .map_err(|err| self.not_kafka(other_protocol(err)))?;
+            let next =
+                self.inbox.next(RESPONSE_MAX).map_err(|err| self.not_kafka(other_protocol(err)))?;
             if let Some(frame) = next {
                 self.used_at = Instant::now();
                 return Ok(frame);
@@ -412,10 +389,7 @@ impl Peer {
             };
             match read {
                 Ok(0) => {
-                    return Err(Error::Closed {
-                        address: self.address.clone(),
-                        request,
-                    });
+                    return Err(Error::Closed { address: self.address.clone(), request });
                 }
                 Ok(_) => (),
                 Err(err) => return Err(self.broken(err)),
@@ -429,17 +403,11 @@ impl Peer {
     }
 
     fn broken(&self, source: io::Error) -> Error {
-        Error::Io {
-            address: self.address.clone(),
-            source,
-        }
+        Error::Io { address: self.address.clone(), source }
     }
 
     fn not_kafka(&self, reason: String) -> Error {
-        Error::NotKafka {
-            address: self.address.clone(),
-            reason,
-        }
+        Error::NotKafka { address: self.address.clone(), reason }
     }
 }
 
@@ -467,11 +435,7 @@ fn common_version(
         let version = max.min(*known.end());
         (min.max(*known.start()) <= version).then_some(version)
     });
-    common.ok_or_else(|| Error::Unserved {
-        address: address.to_owned(),
-        request,
-        served,
-    })
+    common.ok_or_else(|| Error::Unserved { address: address.to_owned(), request, served })
 }
 
 fn served(versions: &ApiVersionsResponse, key: i16) -> Option<(i16, i16)> {
@@ -493,10 +457,7 @@ fn unconnected(address: &str, failure: Failure) -> Error {
 }
 
 fn silent(address: &str, waited: Duration) -> Error {
-    Error::Silent {
-        address: address.to_owned(),
-        waited,
-    }
+    Error::Silent { address: address.to_owned(), waited }
 }
 
 /// What a peer has sent, by the bytes that were taken for the size of its response.
@@ -542,17 +503,13 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("its address").to_string();
         drop(listener);
-        let refused = Peer::connect(&address, &CALLER, REQUEST_TIMEOUT)
-            .await
-            .unwrap_err();
+        let refused = Peer::connect(&address, &CALLER, REQUEST_TIMEOUT).await.unwrap_err();
         assert_eq!(refused.to_string(), format!("cannot connect to {address}"));
     }
 
     #[tokio::test]
     async fn an_address_without_a_port_is_none() {
-        let refused = Peer::connect("localhost", &CALLER, REQUEST_TIMEOUT)
-            .await
-            .unwrap_err();
+        let refused = Peer::connect("localhost", &CALLER, REQUEST_TIMEOUT).await.unwrap_err();
         assert!(matches!(refused, Error::Address { .. }), "{refused}");
     }
 
@@ -617,10 +574,7 @@ mod tests {
             let (peer, ()) =
                 tokio::join!(Peer::connect(&address, &CALLER, REQUEST_TIMEOUT), server);
             let peer = peer.expect("it is connected");
-            assert_eq!(
-                served(peer.versions(), ApiVersionsRequest::KEY),
-                Some((0, 3))
-            );
+            assert_eq!(served(peer.versions(), ApiVersionsRequest::KEY), Some((0, 3)));
         }
     }
 
@@ -634,11 +588,8 @@ mod tests {
         let size = socket.read_u32().await.expect("a size");
         let mut request = vec![0; size as usize];
         socket.read_exact(&mut request).await.expect("a request");
-        let row = |max| {
-            ApiVersion::default()
-                .with_api_key(ApiVersionsRequest::KEY)
-                .with_max_version(max)
-        };
+        let row =
+            |max| ApiVersion::default().with_api_key(ApiVersionsRequest::KEY).with_max_version(max);
         let response = ApiVersionsResponse::default()
             .with_error_code(code)
             .with_api_keys(understood.into_iter().map(row).collect());

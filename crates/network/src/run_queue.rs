@@ -119,15 +119,11 @@ impl RunQueue {
         let recorded = Arc::clone(&history);
         let (runnable, task) = builder.spawn(
             |()| async move { recorded.record(task).await },
-            WithInfo(
-                move |runnable, info: ScheduleInfo| match info.woken_while_running {
-                    // Its runner is about to take the next task, so it needs no other.
-                    true => self
-                        .state()
-                        .enqueue(runnable, history.expected(), Instant::now()),
-                    false => self.push(runnable, history.expected()),
-                },
-            ),
+            WithInfo(move |runnable, info: ScheduleInfo| match info.woken_while_running {
+                // Its runner is about to take the next task, so it needs no other.
+                true => self.state().enqueue(runnable, history.expected(), Instant::now()),
+                false => self.push(runnable, history.expected()),
+            }),
         );
         runnable.schedule();
         task
@@ -283,9 +279,7 @@ mod tests {
             let turn = std::future::poll_fn(|cx| endless.as_mut().poll(cx).is_pending().into());
             assert!(turn.await);
         };
-        runtime
-            .block_on(runtime.spawn(async { spawn(busy).await.unwrap() }))
-            .unwrap();
+        runtime.block_on(runtime.spawn(async { spawn(busy).await.unwrap() })).unwrap();
     }
 
     #[test]

@@ -79,10 +79,7 @@ pub enum Failure {
 impl Security {
     /// A caller with this `client_id` and these settings.
     pub fn caller(&self, client_id: &str) -> Caller {
-        Caller {
-            client_id: client_id.into(),
-            security: self.clone(),
-        }
+        Caller { client_id: client_id.into(), security: self.clone() }
     }
 }
 
@@ -105,12 +102,8 @@ impl Caller {
         let Some(login) = &self.security.login else {
             return Ok((stream, None));
         };
-        let logging_in = Box::pin(login::log_in(
-            &mut stream,
-            login,
-            host(address),
-            &self.client_id,
-        ));
+        let logging_in =
+            Box::pin(login::log_in(&mut stream, login, host(address), &self.client_id));
         let ends_at = logging_in.await?;
         Ok((stream, ends_at))
     }
@@ -119,9 +112,7 @@ impl Caller {
 impl Stream {
     /// Connects to `host:port`, and agrees on encryption if there is to be any.
     pub async fn connect(address: &str, security: &Security) -> Result<Self, Failure> {
-        let resolved = lookup::addresses_of(address)
-            .await
-            .map_err(Failure::Address)?;
+        let resolved = lookup::addresses_of(address).await.map_err(Failure::Address)?;
         let again = || async { lookup::addresses_of(address).await.unwrap_or_default() };
         let socket = Box::pin(dial::any(resolved, again)).await;
         let socket = socket.map_err(Failure::Connect)?;

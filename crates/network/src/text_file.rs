@@ -136,11 +136,7 @@ mod tests {
 
     #[test]
     fn utf16_is_refused_by_its_name() {
-        for bytes in [
-            &b"\xff\xfea\0=\x001\0"[..],
-            b"\xfe\xff\0a\0=\x001",
-            b"a\0=\x001\0",
-        ] {
+        for bytes in [&b"\xff\xfea\0=\x001\0"[..], b"\xfe\xff\0a\0=\x001", b"a\0=\x001\0"] {
             for read in [read, read_properties] {
                 let why = of(read, bytes).expect_err("not UTF-8").to_string();
                 assert!(why.contains("UTF-16"), "{why}");
@@ -150,11 +146,9 @@ mod tests {
 
     #[test]
     fn the_line_that_is_not_utf8_is_named() {
-        for (bytes, line) in [
-            (&b"\xfc"[..], "line 1 "),
-            (b"a\nb\xfc\n", "line 2 "),
-            (b"a\r\n\r\n\xfc", "line 3 "),
-        ] {
+        for (bytes, line) in
+            [(&b"\xfc"[..], "line 1 "), (b"a\nb\xfc\n", "line 2 "), (b"a\r\n\r\n\xfc", "line 3 ")]
+        {
             let why = of(read, bytes).expect_err("not UTF-8").to_string();
             assert!(why.starts_with(line), "{why}");
         }

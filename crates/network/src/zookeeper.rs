@@ -39,15 +39,9 @@ const REFUSALS: [(i32, &str); 7] = [
     (-8, "it does not allow this path"),
     (-102, "the ACL of a znode does not admit this broker"),
     (-108, "the path leads through an ephemeral znode"),
-    (
-        -114,
-        "zookeeper.set.acl needs a user and a password that it accepts",
-    ),
+    (-114, "zookeeper.set.acl needs a user and a password that it accepts"),
     (-115, "it does not accept this broker's password"),
-    (
-        -124,
-        "it requires authentication, and this broker has no password that it accepts",
-    ),
+    (-124, "it requires authentication, and this broker has no password that it accepts"),
     (-125, "its quota is exceeded"),
 ];
 
@@ -161,10 +155,7 @@ impl Session {
         request.put_i64(0); // session id
         request.extend(sized(&[0; 16])); // password
         request.put_u8(0); // not read-only
-        let mut session = Self {
-            stream,
-            acl: ["world", "anyone"],
-        };
+        let mut session = Self { stream, acl: ["world", "anyone"] };
         session.exchange(&request).await?;
         Ok(session)
     }
@@ -197,10 +188,10 @@ impl Session {
             NO_NODE | BAD_VERSION | NODE_EXISTS => Ok(None),
             code => match REFUSALS.iter().find(|(it, _)| *it == code) {
                 Some((_, why)) => Err(Error::Refused(why)),
-                None => Err(io::Error::other(format!(
-                    "it cannot serve a request now (error {code})"
-                ))
-                .into()),
+                None => {
+                    Err(io::Error::other(format!("it cannot serve a request now (error {code})"))
+                        .into())
+                }
             },
         }
     }

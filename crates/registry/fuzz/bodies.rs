@@ -48,20 +48,14 @@ pub(crate) fn json_schema(data: &[u8]) {
 fn schemas(format: Format, data: &[u8]) {
     let mut parts = data.splitn(3, |byte| *byte == 0);
     let mut next = || parts.next().unwrap_or_default();
-    let (text, other_text) = (
-        String::from_utf8_lossy(next()),
-        String::from_utf8_lossy(next()),
-    );
+    let (text, other_text) = (String::from_utf8_lossy(next()), String::from_utf8_lossy(next()));
     // A stored Protobuf file need not keep protoc's rules.
     let read = match format {
         Format::Protobuf => Schema::parse_stored,
         Format::Avro | Format::Json => Schema::parse,
     };
     let other = read(format, &other_text, &[]).ok();
-    let reference = other.as_ref().map(|_| Source {
-        name: "other",
-        text: &other_text,
-    });
+    let reference = other.as_ref().map(|_| Source { name: "other", text: &other_text });
     let parse = |text: &str| read(format, text, reference.as_slice());
     let Ok(schema) = parse(&text) else {
         return;
@@ -70,10 +64,7 @@ fn schemas(format: Format, data: &[u8]) {
     let (printed, normalized) = (schema.print(), schema.normalized());
     let reparsed = parse(&printed).expect(&printed);
     assert_eq!(reparsed.print(), printed);
-    assert_eq!(
-        parse(&normalized).expect(&normalized).normalized(),
-        normalized
-    );
+    assert_eq!(parse(&normalized).expect(&normalized).normalized(), normalized);
     if format == Format::Protobuf {
         let is_admitted = |text: &str| Schema::parse(format, text, reference.as_slice()).is_ok();
         assert_eq!(is_admitted(&text), is_admitted(&printed), "{printed}");
@@ -100,10 +91,7 @@ fn schemas(format: Format, data: &[u8]) {
 /// A valid payload is still valid after the way through JSON, and so is a payload made from JSON.
 fn payload(schema: &Schema, payload: &[u8]) {
     let indexes = [0];
-    let json = match (
-        schema.validate(&indexes, payload),
-        schema.to_json(&indexes, payload),
-    ) {
+    let json = match (schema.validate(&indexes, payload), schema.to_json(&indexes, payload)) {
         (Ok(()), Ok(json)) => json,
         _ => String::from_utf8_lossy(payload).into_owned(),
     };
@@ -163,9 +151,7 @@ fn count(state: &State, path: &str) -> usize {
         records_size_max: 1 << 20,
     };
     let request = http::Request::get(path).body(Bytes::new()).unwrap();
-    let decision = Request::parse(&request)
-        .unwrap()
-        .decide(state, &server, &Anybody);
+    let decision = Request::parse(&request).unwrap().decide(state, &server, &Anybody);
     let list = serde_json::from_slice::<Vec<serde::de::IgnoredAny>>(decision.response.body());
     list.expect(path).len()
 }

@@ -113,10 +113,7 @@ impl Schema {
         decoder::to_json(&self.model, payload, Style::Readable)
     }
 
-    #[expect(
-        clippy::wrong_self_convention,
-        reason = "it is the reverse of `to_readable_json`"
-    )]
+    #[expect(clippy::wrong_self_convention, reason = "it is the reverse of `to_readable_json`")]
     pub(crate) fn from_readable_json(&self, json: &str) -> Result<Vec<u8>, Invalid> {
         encoder::from_json(&self.model, json, Style::Readable)
     }

@@ -92,11 +92,7 @@ impl<'a> Framed<'a> {
         let Some((id, rest)) = split_id(header.unwrap_or(data)) else {
             return Err(no_id(header.map(|_| part.header()), header.unwrap_or(data)));
         };
-        Ok(Self {
-            id,
-            rest,
-            bare_payload: header.map(|_| data),
-        })
+        Ok(Self { id, rest, bare_payload: header.map(|_| data) })
     }
 
     /// The message indexes, which are empty unless `format` is Protobuf, and the payload.
@@ -139,9 +135,9 @@ fn no_id(header: Option<&str>, bytes: &[u8]) -> Invalid {
             "no schema id{place}: too short, with a size of {}",
             bytes.len()
         )),
-        Some(magic) => Invalid::new(format_args!(
-            "no schema id{place}: unknown magic byte {magic:#04x}"
-        )),
+        Some(magic) => {
+            Invalid::new(format_args!("no schema id{place}: unknown magic byte {magic:#04x}"))
+        }
     }
 }
 
@@ -170,10 +166,7 @@ impl Indexes {
         for index in path.get_mut(..count)? {
             *index = number()?;
         }
-        Some(Self {
-            count: count.max(1),
-            path,
-        })
+        Some(Self { count: count.max(1), path })
     }
 }
 

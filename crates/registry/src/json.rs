@@ -216,9 +216,7 @@ fn without_repeated_keys(mut members: Vec<(String, Json)>) -> Vec<(String, Json)
         last_values.insert(key.clone(), std::mem::replace(value, Json::Null));
     }
     let members = members.iter();
-    members
-        .filter_map(|(key, _)| last_values.remove_entry(key))
-        .collect()
+    members.filter_map(|(key, _)| last_values.remove_entry(key)).collect()
 }
 
 fn has_repeated_keys(members: &[(String, Json)]) -> bool {

@@ -173,11 +173,7 @@ impl Schema {
             }
         }
         let types = Types::link(&files.iter().map(Arc::as_ref).collect::<Vec<_>>())?;
-        Ok(Self {
-            files,
-            types,
-            pool: OnceLock::new(),
-        })
+        Ok(Self { files, types, pool: OnceLock::new() })
     }
 
     fn file(&self) -> &File {
@@ -185,23 +181,15 @@ impl Schema {
     }
 
     fn message(&self, indexes: &[u32]) -> Result<Id, Invalid> {
-        let missing = || {
-            Invalid::new(format_args!(
-                "the schema has no message at the indexes {indexes:?}"
-            ))
-        };
+        let missing =
+            || Invalid::new(format_args!("the schema has no message at the indexes {indexes:?}"));
         self.types.at(indexes).ok_or_else(missing)
     }
 
     fn descriptor(&self, indexes: &[u32]) -> Result<MessageDescriptor, Invalid> {
         let name = &self.types[self.message(indexes)?].name;
-        let pool = self
-            .pool
-            .get_or_init(|| mapping::pool(&self.files, &self.types));
-        let message = pool
-            .as_ref()
-            .map_err(Invalid::clone)?
-            .get_message_by_name(name);
+        let pool = self.pool.get_or_init(|| mapping::pool(&self.files, &self.types));
+        let message = pool.as_ref().map_err(Invalid::clone)?.get_message_by_name(name);
         message.ok_or_else(|| Invalid::new(format_args!("the schema has no message {name}")))
     }
 }

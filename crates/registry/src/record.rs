@@ -76,10 +76,7 @@ impl Record {
     }
 
     pub(crate) fn tombstone(spelling: &[u8]) -> Self {
-        Self {
-            key: Bytes::copy_from_slice(spelling),
-            value: None,
-        }
+        Self { key: Bytes::copy_from_slice(spelling), value: None }
     }
 
     /// In bytes.
@@ -103,9 +100,9 @@ impl Key {
             "MODE" => Self::Item(name, Item::Mode),
             "DELETE_SUBJECT" => Self::DeleteSubject(name),
             "CLEAR_SUBJECT" => Self::ClearSubject(name),
-            "CONTEXT" => Self::Context(subject::context_named(
-                &fields.required("context", Fields::string)?,
-            )),
+            "CONTEXT" => {
+                Self::Context(subject::context_named(&fields.required("context", Fields::string)?))
+            }
             "NOOP" => {
                 let (context, rest) = subject::split(&name);
                 let id = rest.strip_prefix(RETIRED).and_then(|id| id.parse().ok());
@@ -151,13 +148,7 @@ pub(crate) fn context_fields(context: &str) -> Fields {
 
 impl SchemaValue {
     pub(crate) fn new(id: i32, content: Content) -> Self {
-        Self {
-            id,
-            guid: content.guid(),
-            content,
-            is_deleted: false,
-            unknown: Fields::default(),
-        }
+        Self { id, guid: content.guid(), content, is_deleted: false, unknown: Fields::default() }
     }
 
     pub(crate) fn parse(mut fields: Fields) -> Result<Self, Invalid> {

@@ -94,11 +94,7 @@ impl Request {
             return Err(Error::of_status(StatusCode::PAYLOAD_TOO_LARGE));
         }
         let (route, query) = route::parse(request)?;
-        Ok(Self {
-            route,
-            query,
-            media_type: MediaType::accepted(request.headers())?,
-        })
+        Ok(Self { route, query, media_type: MediaType::accepted(request.headers())? })
     }
 
     /// The subject whose schemas the request is about, with its context. That is the target of an alias.
@@ -150,10 +146,9 @@ impl Request {
                 let response = self.media_type.response(status, body);
                 Decision { records, response }
             }
-            Err(error) => Decision {
-                records: Vec::new(),
-                response: error.response_as(self.media_type),
-            },
+            Err(error) => {
+                Decision { records: Vec::new(), response: error.response_as(self.media_type) }
+            }
         }
     }
 
@@ -163,12 +158,7 @@ impl Request {
         server: &'a Server,
         authorizer: &'a dyn Authorizer,
     ) -> Call<'a> {
-        Call {
-            state,
-            server,
-            authorizer,
-            query: &self.query,
-        }
+        Call { state, server, authorizer, query: &self.query }
     }
 }
 
@@ -233,9 +223,6 @@ impl Reply {
     }
 
     fn text(body: impl Into<String>) -> Self {
-        Self {
-            records: Vec::new(),
-            body: body.into(),
-        }
+        Self { records: Vec::new(), body: body.into() }
     }
 }

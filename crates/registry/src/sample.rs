@@ -16,10 +16,7 @@ pub(crate) struct Bounds<K> {
 
 impl<K: PartialEq> Bounds<K> {
     pub(crate) fn new() -> Self {
-        Self {
-            open: Vec::new(),
-            size_left: SIZE_MAX,
-        }
+        Self { open: Vec::new(), size_left: SIZE_MAX }
     }
 
     /// Makes one value. `None` beyond the bounds, and within another value of the type `key`.

@@ -28,10 +28,7 @@ pub enum Format {
 impl Format {
     /// Whether [`Schema::formatted`] knows this value of the parameter `format`.
     pub(crate) fn has_form(self, form: &str) -> bool {
-        matches!(
-            (self, form),
-            (Self::Avro, "resolved") | (Self::Protobuf, "serialized")
-        )
+        matches!((self, form), (Self::Avro, "resolved") | (Self::Protobuf, "serialized"))
     }
 }
 
@@ -89,12 +86,10 @@ impl Schema {
         references: &[Source<'_>],
     ) -> Result<Self, Invalid> {
         match format {
-            Format::Avro => Ok(Self::Avro(
-                avro::Schema::parse_stored(text, references)?.into(),
-            )),
-            Format::Protobuf => Ok(Self::Protobuf(
-                protobuf::Schema::parse(text, references)?.into(),
-            )),
+            Format::Avro => Ok(Self::Avro(avro::Schema::parse_stored(text, references)?.into())),
+            Format::Protobuf => {
+                Ok(Self::Protobuf(protobuf::Schema::parse(text, references)?.into()))
+            }
             Format::Json => Self::parse(format, text, references),
         }
     }

@@ -180,9 +180,7 @@ impl State {
     pub fn is_registered(&self, schema: &Stored, subject: &str) -> bool {
         let name = self.follow_alias(subject::canonical(subject));
         &*schema.id.context == subject::context(name)
-            && self
-                .subject(name)
-                .is_some_and(|it| it.guids.get(&schema.guid).is_some())
+            && self.subject(name).is_some_and(|it| it.guids.get(&schema.guid).is_some())
     }
 
     /// Whether the schema is a version of `subject` itself that is not deleted.

@@ -92,10 +92,7 @@ impl<'a> Validator<'a> {
                 last: None,
             })
         };
-        Self {
-            key: of(Part::Key, validation.key),
-            value: of(Part::Value, validation.value),
-        }
+        Self { key: of(Part::Key, validation.key), value: of(Part::Value, validation.value) }
     }
 
     /// Makes the schemas of those parts a contract for which `is_contract` holds.
@@ -211,9 +208,7 @@ impl<'a> PartValidator<'a> {
             _ => Some(schema.validate(&indexes, payload)),
         };
         verdict.ok_or(Fault::Costly)?.map_err(|err| {
-            self.invalid(Invalid::new(format_args!(
-                "the payload does not fit schema {id}: {err}"
-            )))
+            self.invalid(Invalid::new(format_args!("the payload does not fit schema {id}: {err}")))
         })
     }
 
@@ -221,9 +216,7 @@ impl<'a> PartValidator<'a> {
         if self.is_contract {
             let is_live = self.state.is_live_version(stored, subject);
             let reason = format_args!("schema {id} is not a live version of the subject {subject}");
-            return is_live
-                .then_some(())
-                .ok_or_else(|| self.unregistered(reason));
+            return is_live.then_some(()).ok_or_else(|| self.unregistered(reason));
         }
         if !self.state.is_registered(stored, subject) {
             let reason = format_args!("schema {id} is not registered under the subject {subject}");

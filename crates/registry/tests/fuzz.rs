@@ -110,22 +110,10 @@ const RECORDS: &[(&str, &str)] = &[
         r#"{"keytype":"CONFIG","subject":S,"magic":0}"#,
         r#"{"compatibilityLevel":"FULL","alias":"b"}"#,
     ),
-    (
-        r#"{"keytype":"MODE","subject":S,"magic":0}"#,
-        r#"{"mode":"IMPORT"}"#,
-    ),
-    (
-        r#"{"keytype":"DELETE_SUBJECT","subject":S,"magic":0}"#,
-        r#"{"subject":S,"version":N}"#,
-    ),
-    (
-        r#"{"keytype":"CLEAR_SUBJECT","subject":S,"magic":0}"#,
-        r#"{"subject":S}"#,
-    ),
-    (
-        r#"{"keytype":"CONTEXT","tenant":"default","context":".c","magic":0}"#,
-        "{}",
-    ),
+    (r#"{"keytype":"MODE","subject":S,"magic":0}"#, r#"{"mode":"IMPORT"}"#),
+    (r#"{"keytype":"DELETE_SUBJECT","subject":S,"magic":0}"#, r#"{"subject":S,"version":N}"#),
+    (r#"{"keytype":"CLEAR_SUBJECT","subject":S,"magic":0}"#, r#"{"subject":S}"#),
+    (r#"{"keytype":"CONTEXT","tenant":"default","context":".c","magic":0}"#, "{}"),
     (r#"{"keytype":"NOOP","magic":0}"#, "{}"),
 ];
 
@@ -198,11 +186,7 @@ fn record() -> impl Strategy<Value = String> {
     let subject = select(&[r#":"a""#, r#":"b""#, r#":":.c:a""#, ":null"][..]);
     let parts = (select(RECORDS), subject, vec(1..4u8, 6), 0..4u8);
     parts.prop_map(|((key, value), subject, numbers, tombstone)| {
-        let line = if tombstone == 0 {
-            key.to_owned()
-        } else {
-            format!("{key}\t{value}")
-        };
+        let line = if tombstone == 0 { key.to_owned() } else { format!("{key}\t{value}") };
         let number = |line: String, n| line.replacen(":N", &format!(":{n}"), 1);
         numbers.iter().fold(line.replace(":S", subject), number)
     })
@@ -211,15 +195,9 @@ fn record() -> impl Strategy<Value = String> {
 /// Up to three edits, each with a token of the same text. Most put a word in the place of a word.
 fn edited(texts: impl Strategy<Value = String>) -> impl Strategy<Value = String> {
     (texts, vec(any::<(Index, Index, u8)>(), 0..4)).prop_map(|(text, edits)| {
-        let is_word = |token: &[u8]| {
-            token
-                .iter()
-                .all(|b| b.is_ascii_alphanumeric() || !b.is_ascii())
-        };
-        let mut tokens: Vec<_> = text
-            .as_bytes()
-            .chunk_by(|a, b| is_word(&[*a, *b]))
-            .collect();
+        let is_word =
+            |token: &[u8]| token.iter().all(|b| b.is_ascii_alphanumeric() || !b.is_ascii());
+        let mut tokens: Vec<_> = text.as_bytes().chunk_by(|a, b| is_word(&[*a, *b])).collect();
         for (place, source, kind) in edits {
             let places = (0..tokens.len()).filter(|at| kind < 64 || is_word(tokens[*at]));
             let places: Vec<_> = places.collect();

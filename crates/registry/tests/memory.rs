@@ -16,30 +16,18 @@ fn payloads_and_parsed_schemas_take_bounded_memory() {
         let payload = format!("[{}[]]", "[0],".repeat(size / 4));
         let check = || schema.validate(&[], payload.as_bytes()).is_ok();
         let (verdict, bytes) = measure(check);
-        grown.push((
-            "payload",
-            bytes,
-            (10 * size).min(3 * 16 * MIB),
-            verdict == is_valid,
-        ));
+        grown.push(("payload", bytes, (10 * size).min(3 * 16 * MIB), verdict == is_valid));
     }
 
     let mut state = State::default();
     for id in 0..8 {
         let names = (0..30_000).map(|index| format!(r#""{id}-{index}":{{"enum":["a","b",3]}}"#));
-        let text = format!(
-            r#"{{"properties":{{{}}}}}"#,
-            Vec::from_iter(names).join(",")
-        );
+        let text = format!(r#"{{"properties":{{{}}}}}"#, Vec::from_iter(names).join(","));
         let key = json!({"keytype": "SCHEMA", "subject": "s", "version": id + 1}).to_string();
         let value = json!({"id": id, "schemaType": "JSON", "schema": text}).to_string();
         state.replay(id, 0, Some(key.as_bytes()), Some(value.as_bytes()));
     }
-    let check = |id| {
-        state
-            .parsed(state.by_id(id, "s").unwrap())?
-            .validate(&[], b"{}")
-    };
+    let check = |id| state.parsed(state.by_id(id, "s").unwrap())?.validate(&[], b"{}");
     let (verdict, bytes) = measure(|| (0..8).try_for_each(check));
     grown.push(("schemas", bytes, 160 * MIB, verdict.is_ok()));
     let is_parsed = |id| state.by_id(id, "s").unwrap().is_parsed();

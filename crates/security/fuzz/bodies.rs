@@ -90,10 +90,7 @@ pub(crate) fn certificate(data: &[u8]) {
             ("ssl.endpoint.identification.algorithm", ""),
         ];
         let server = [
-            (
-                "ssl.truststore.certificates",
-                include_str!("../tests/stores/ca.pem"),
-            ),
+            ("ssl.truststore.certificates", include_str!("../tests/stores/ca.pem")),
             ("ssl.client.auth", "required"),
         ];
         let client = settings(&[OWN, client].concat()).and_then(Client::open);

@@ -195,11 +195,7 @@ mod tests {
     fn codes_have_the_names_that_tools_use() {
         assert_eq!(Operation::CLUSTER_ACTION.name(), "CLUSTER_ACTION");
         for text in ["ClusterAction", "CLUSTER_ACTION", "clusteraction"] {
-            assert_eq!(
-                Operation::parse(text),
-                Some(Operation::CLUSTER_ACTION),
-                "{text}"
-            );
+            assert_eq!(Operation::parse(text), Some(Operation::CLUSTER_ACTION), "{text}");
         }
         assert_eq!(Operation::parse("Unknown"), None);
         assert_eq!(Operation(99).name(), "UNKNOWN");

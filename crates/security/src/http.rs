@@ -22,10 +22,7 @@ impl Credentials {
             "basic" => {
                 let pair = String::from_utf8(STANDARD.decode(rest.trim()).ok()?).ok()?;
                 let (user, password) = pair.split_once(':')?;
-                Some(Self::Password {
-                    user: user.to_owned(),
-                    password: Secret::new(password),
-                })
+                Some(Self::Password { user: user.to_owned(), password: Secret::new(password) })
             }
             "bearer" => Some(Self::Token(Secret::new(rest.trim()))),
             _ => None,
@@ -78,9 +75,7 @@ impl Allowed {
             "bearer" => &self.bearer,
             _ => return false,
         };
-        expected
-            .as_ref()
-            .is_some_and(|secret| secret.is(said.trim()))
+        expected.as_ref().is_some_and(|secret| secret.is(said.trim()))
     }
 }
 
@@ -90,10 +85,7 @@ mod tests {
 
     #[test]
     fn a_password_may_have_a_colon() {
-        let password = Credentials::Password {
-            user: "a".to_owned(),
-            password: Secret::new("b:c"),
-        };
+        let password = Credentials::Password { user: "a".to_owned(), password: Secret::new("b:c") };
         assert_eq!(Credentials::parse("basic  YTpiOmM="), Some(password));
         let token = Credentials::Token(Secret::new("t"));
         assert_eq!(Credentials::parse("Bearer t"), Some(token));

@@ -29,10 +29,7 @@ impl Principal {
 
     /// `type` has no colon.
     fn new(kind: &str, name: &str) -> Self {
-        Self {
-            text: format!("{kind}:{name}").into(),
-            name_at: kind.len() + 1,
-        }
+        Self { text: format!("{kind}:{name}").into(), name_at: kind.len() + 1 }
     }
 
     /// Reads `Type:name`. The name may have colons, as subjects of certificates do. `None` if either part is missing.

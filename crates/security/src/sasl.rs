@@ -96,18 +96,12 @@ pub struct Refused {
 impl Refused {
     /// The client learns no more than that it was refused.
     pub fn silently(reason: impl Into<String>) -> Self {
-        Self {
-            told: None,
-            reason: reason.into(),
-        }
+        Self { told: None, reason: reason.into() }
     }
 
     /// The client is told why, in Kafka's words.
     pub fn telling(told: &str) -> Self {
-        Self {
-            told: Some(told.to_owned()),
-            reason: told.to_owned(),
-        }
+        Self { told: Some(told.to_owned()), reason: told.to_owned() }
     }
 
     /// The text that goes with SASL_AUTHENTICATION_FAILED.

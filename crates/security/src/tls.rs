@@ -45,11 +45,7 @@ pub struct Error {
 
 impl Error {
     fn of(key: &'static str, reason: impl Into<String>) -> Self {
-        Self {
-            key,
-            file: None,
-            reason: reason.into(),
-        }
+        Self { key, file: None, reason: reason.into() }
     }
 }
 

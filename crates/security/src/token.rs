@@ -19,10 +19,7 @@ pub struct Key(hmac::Key);
 
 impl Key {
     pub fn new(secret: &Secret) -> Self {
-        Self(hmac::Key::new(
-            hmac::HMAC_SHA512,
-            secret.reveal().as_bytes(),
-        ))
+        Self(hmac::Key::new(hmac::HMAC_SHA512, secret.reveal().as_bytes()))
     }
 
     /// By this a token is named when it is renewed or ended.

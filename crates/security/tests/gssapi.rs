@@ -61,11 +61,7 @@ fn the_ticket_says_who_the_client_is() {
         let alice = realm.owner("alice");
         assert_eq!(log_in(&alice, &service), Ok("alice".to_owned()));
         assert_eq!(log_in(&alice, &service), Ok("alice".to_owned()));
-        fails(
-            &realm.owner("bob"),
-            &service,
-            ["refused", "\"bob@EXAMPLE.COM\""],
-        );
+        fails(&realm.owner("bob"), &service, ["refused", "\"bob@EXAMPLE.COM\""]);
         // The center has forgotten the one, and the other has got new keys since.
         let mallory = realm.owner("mallory");
         realm.forget("mallory");
@@ -91,12 +87,7 @@ fn a_token_is_whole_and_new_and_for_this_service() {
         let (_, token) = alice.begin(HOST).expect("a ticket");
         let mut changed = token.clone();
         *changed.last_mut().expect("it has bytes") ^= 1;
-        for bad in [
-            &[][..],
-            b"\0alice\0geheim",
-            &token[..token.len() / 2],
-            &changed,
-        ] {
+        for bad in [&[][..], b"\0alice\0geheim", &token[..token.len() / 2], &changed] {
             let refused = take(bad).expect_err("no token");
             assert!(refused.starts_with("refused"), "{refused}");
         }
@@ -108,18 +99,13 @@ fn a_token_is_whole_and_new_and_for_this_service() {
 
 #[test]
 fn keys_are_looked_for_before_a_client_comes() {
-    within(
-        "keys_are_looked_for_before_a_client_comes",
-        |realm: &Realm| {
-            service(&realm.keys(PRINCIPAL, "kafka.keytab"))
-                .check()
-                .expect("keys");
-            let missing = service(&realm.path("nowhere")).check();
-            let missing = missing.expect_err("no file").to_string();
-            assert!(missing.contains("nowhere"), "{missing}");
-            let others = service(&realm.keys("kafka/b2.example.com", "others.keytab"));
-            let others = others.check().expect_err("other keys").to_string();
-            assert!(others.contains(PRINCIPAL), "{others}");
-        },
-    );
+    within("keys_are_looked_for_before_a_client_comes", |realm: &Realm| {
+        service(&realm.keys(PRINCIPAL, "kafka.keytab")).check().expect("keys");
+        let missing = service(&realm.path("nowhere")).check();
+        let missing = missing.expect_err("no file").to_string();
+        assert!(missing.contains("nowhere"), "{missing}");
+        let others = service(&realm.keys("kafka/b2.example.com", "others.keytab"));
+        let others = others.check().expect_err("other keys").to_string();
+        assert!(others.contains(PRINCIPAL), "{others}");
+    });
 }

@@ -3,10 +3,7 @@
 //! Each has the contract of the original, and relies on it for the pointers that it gets. A variadic function is declared with its longest
 //! list of integers, which x86-64 and arm64 pass in the same registers. A call that is missing here gets EBADF for a simulated descriptor.
 
-#![allow(
-    unsafe_op_in_unsafe_fn,
-    reason = "the C library's contracts cover every pointer"
-)]
+#![allow(unsafe_op_in_unsafe_fn, reason = "the C library's contracts cover every pointer")]
 
 /// The C library's own function. The lookup takes no lock, because locks call these functions.
 macro_rules! real {
@@ -85,10 +82,7 @@ fn is_simulated(fd: c_int) -> bool {
 }
 
 /// An `int` among variadic arguments.
-#[allow(
-    clippy::cast_possible_truncation,
-    reason = "the rest of its register is undefined"
-)]
+#[allow(clippy::cast_possible_truncation, reason = "the rest of its register is undefined")]
 fn int(register: usize) -> c_int {
     register as c_int
 }

@@ -43,14 +43,7 @@ impl Descriptors {
     pub(crate) fn open(&mut self, object: Object, scheduler: &mut Scheduler) -> RawFd {
         self.count += 1;
         let (fd, process) = (FIRST + self.count, scheduler.thread().process);
-        self.open.insert(
-            fd,
-            Descriptor {
-                process,
-                object,
-                watch: None,
-            },
-        );
+        self.open.insert(fd, Descriptor { process, object, watch: None });
         if let Object::Socket(socket) = object {
             self.of_sockets.entry(socket).or_default().push(fd);
         }

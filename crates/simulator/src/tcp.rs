@@ -120,10 +120,7 @@ impl Socket {
     pub(crate) fn readiness(&self) -> i32 {
         let is_writable = self.state == State::Connected && self.unread_bytes < WINDOW;
         let bits = [
-            (
-                !self.received.is_empty() || !self.backlog.is_empty(),
-                EPOLLIN,
-            ),
+            (!self.received.is_empty() || !self.backlog.is_empty(), EPOLLIN),
             (self.is_read_closed, EPOLLIN | EPOLLRDHUP),
             (is_writable || self.is_write_closed, EPOLLOUT),
             (self.is_read_closed && self.is_write_closed, EPOLLHUP),

@@ -130,9 +130,7 @@ impl Bucket {
     /// The server's reason, and the setting to look at. Also for a storage class that cannot be read at once.
     pub async fn check(&self) -> Result<(), Error> {
         if let Some(why) = self.0.settings.refused_class() {
-            return Err(Error::Unavailable(format!(
-                "the bucket cannot be used: {why}"
-            )));
+            return Err(Error::Unavailable(format!("the bucket cannot be used: {why}")));
         }
         self.0.store.check(&self.0.layout.unused_directory()).await
     }
@@ -168,10 +166,7 @@ impl Bucket {
         files: IndexFiles,
         log: impl Stream<Item = Result<Bytes, Error>> + Send,
     ) -> Result<(), Error> {
-        let source = Source::Stream {
-            pieces: log.fuse().boxed(),
-            rest: Bytes::new(),
-        };
+        let source = Source::Stream { pieces: log.fuse().boxed(), rest: Bytes::new() };
         upload::upload(&self.0, segment, files, source, Some(Checker::new(segment))).await
     }
 
@@ -235,15 +230,10 @@ impl Bucket {
     /// Is not cached.
     pub async fn aux_state(&self, segment: &Segment) -> Result<AuxState, Error> {
         let file = |file| indexes::uncached(&self.0, segment, file);
-        let files = tokio::try_join!(
-            file(IndexFile::ProducerSnapshot),
-            file(IndexFile::LeaderEpochs)
-        );
+        let files =
+            tokio::try_join!(file(IndexFile::ProducerSnapshot), file(IndexFile::LeaderEpochs));
         let (producer_snapshot, leader_epochs) = self.0.forget_if_damaged(segment, files)?;
-        Ok(AuxState {
-            producer_snapshot,
-            leader_epochs,
-        })
+        Ok(AuxState { producer_snapshot, leader_epochs })
     }
 
     /// At most 1,000 of the partition's objects for which `is_wanted(start_offset, segment_id)` holds, in no order. Objects

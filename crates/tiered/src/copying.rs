@@ -59,11 +59,7 @@ mod tests {
                 copy_lag_bytes,
                 copy_disable,
             };
-            assert_eq!(
-                due(&uncopied, stable, &config, 1000).len(),
-                count,
-                "{config:?}"
-            );
+            assert_eq!(due(&uncopied, stable, &config, 1000).len(), count, "{config:?}");
         }
     }
 }

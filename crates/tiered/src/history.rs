@@ -48,18 +48,12 @@ impl History {
                 [_, later] => later.id,
             })
             .collect();
-        let earlier = all
-            .iter()
-            .filter(|it| rank(it) <= rank(last) && !excluded.contains(&it.id));
+        let earlier = all.iter().filter(|it| rank(it) <= rank(last) && !excluded.contains(&it.id));
         let mut segments: Vec<Segment> = earlier.cloned().collect();
         let lineage = lineage(last, &segments, epoch_file);
         segments.retain(|it| !lineage.shared(it).is_empty());
         segments.sort_by_key(|it| it.start_offset);
-        Self {
-            lineage,
-            segments,
-            last: last.clone(),
-        }
+        Self { lineage, segments, last: last.clone() }
     }
 
     /// The segments that have no record of another history, by start offset.
@@ -138,12 +132,9 @@ fn lineage(last: &Segment, segments: &[Segment], epoch_file: &[u8]) -> Lineage {
         lineage.epochs.clone_from(&last.epochs);
     }
     // Going back, the history continues with the latest leader that has written a lower offset. Gaps make no difference to that.
-    let with_records = segments.iter().flat_map(|segment| {
-        segment
-            .epochs
-            .iter()
-            .filter(|it| it.1 <= segment.end_offset)
-    });
+    let with_records = segments
+        .iter()
+        .flat_map(|segment| segment.epochs.iter().filter(|it| it.1 <= segment.end_offset));
     let known: BTreeSet<(i32, i64)> = with_records.copied().collect();
     lineage.epochs.reverse();
     for (epoch, offset) in known.into_iter().rev() {
@@ -192,10 +183,7 @@ mod tests {
         };
         assert_eq!(is_same_batch(header(b"a"), header(b"a")), Some(true));
         assert_eq!(is_same_batch(header(b"a"), header(b"b")), Some(false));
-        let compacted = header(b"b").map(|it| Header {
-            last_offset_delta: 3,
-            ..it
-        });
+        let compacted = header(b"b").map(|it| Header { last_offset_delta: 3, ..it });
         assert_eq!(is_same_batch(header(b"a"), compacted), None);
     }
 }

@@ -58,10 +58,7 @@ pub struct Index {
 }
 
 enum Slot {
-    #[cfg_attr(
-        not(feature = "stores"),
-        allow(dead_code, reason = "no store can be opened")
-    )]
+    #[cfg_attr(not(feature = "stores"), allow(dead_code, reason = "no store can be opened"))]
     Open(Box<dyn Store>),
     /// A rebuild has failed, and may be tried again.
     Removed,
@@ -115,10 +112,7 @@ impl Index {
     #[doc(hidden)]
     pub fn in_memory(dir: &Path) -> Result<Index, Error> {
         #[cfg(feature = "stores")]
-        return Ok(Index {
-            is_in_memory: true,
-            ..Index::new(dir, rocks::in_memory()?)
-        });
+        return Ok(Index { is_in_memory: true, ..Index::new(dir, rocks::in_memory()?) });
         #[cfg(not(feature = "stores"))]
         Index::create(dir)
     }
@@ -130,10 +124,7 @@ impl Index {
 
     /// Whether the disk of `dir` can hold these rows with room to spare, so that an index there would not fail again at once.
     #[doc(hidden)]
-    #[cfg_attr(
-        not(feature = "stores"),
-        allow(unused_variables, reason = "no store can be opened")
-    )]
+    #[cfg_attr(not(feature = "stores"), allow(unused_variables, reason = "no store can be opened"))]
     pub fn fits_into(&self, dir: &Path) -> bool {
         #[cfg(feature = "stores")]
         return self
@@ -174,10 +165,7 @@ impl Index {
         metadata_topic_id: Uuid,
         metadata_partition: i32,
     ) -> Result<i64, Error> {
-        let source = PartitionId {
-            topic_id: metadata_topic_id,
-            index: metadata_partition,
-        };
+        let source = PartitionId { topic_id: metadata_topic_id, index: metadata_partition };
         self.with(|store| rows::next_offset(&*store.snapshot(), source))
     }
 
@@ -189,14 +177,8 @@ impl Index {
         metadata_partition: i32,
         batches: &[Batch],
     ) -> Result<(), Error> {
-        let source = PartitionId {
-            topic_id: metadata_topic_id,
-            index: metadata_partition,
-        };
-        let mut count = self
-            .skipped_count
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let source = PartitionId { topic_id: metadata_topic_id, index: metadata_partition };
+        let mut count = self.skipped_count.lock().unwrap_or_else(PoisonError::into_inner);
         let mut skip = |offset: i64, why: &dyn fmt::Display| {
             *count += 1;
             if *count <= WARNINGS_MAX || count.is_power_of_two() {
@@ -217,9 +199,8 @@ impl Index {
                     let Ok(record) = record.map_err(|err| skip(header.base_offset, &err)) else {
                         break;
                     };
-                    if let Some(value) = record
-                        .value
-                        .filter(|_| pending.next_offset() <= record.offset)
+                    if let Some(value) =
+                        record.value.filter(|_| pending.next_offset() <= record.offset)
                     {
                         if let Err(why) = pending.push(value)? {
                             skip(record.offset, &why);
@@ -348,9 +329,7 @@ impl Index {
 
 impl fmt::Debug for Index {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Index")
-            .field("dir", &self.dir)
-            .finish_non_exhaustive()
+        f.debug_struct("Index").field("dir", &self.dir).finish_non_exhaustive()
     }
 }
 

@@ -65,9 +65,7 @@ impl Lineage {
     pub fn epochs_of(&self, offsets: Range<i64>) -> Vec<(i32, i64)> {
         let spans = spans(&self.epochs, self.end_offset);
         let within = spans.filter(|(_, span)| span.start < offsets.end && offsets.start < span.end);
-        within
-            .map(|(epoch, span)| (epoch, span.start.max(offsets.start)))
-            .collect()
+        within.map(|(epoch, span)| (epoch, span.start.max(offsets.start))).collect()
     }
 
     /// The epochs before the known ones, as far back as `segments` tell them. Segments must come by ascending end.
@@ -79,14 +77,8 @@ impl Lineage {
         };
         let mut earlier = Vec::new();
         loop {
-            while segments
-                .pop_if(|last| offset <= last.start_offset)
-                .is_some()
-            {}
-            let reaching = segments
-                .iter()
-                .rev()
-                .take_while(|it| offset <= it.next_offset());
+            while segments.pop_if(|last| offset <= last.start_offset).is_some() {}
+            let reaching = segments.iter().rev().take_while(|it| offset <= it.next_offset());
             let fitting = reaching.filter_map(|it| {
                 let before = it.epoch_at(offset - 1).filter(|before| *before <= epoch)?;
                 (it.state == State::CopyFinished).then_some((before, it))
@@ -121,10 +113,7 @@ pub(crate) mod tests {
     /// A finished segment of 100 bytes that ends before `next_offset`.
     pub(crate) fn segment(epochs: &[(i32, i64)], next_offset: i64) -> Segment {
         Segment {
-            partition: PartitionId {
-                topic_id: Uuid::nil(),
-                index: 0,
-            },
+            partition: PartitionId { topic_id: Uuid::nil(), index: 0 },
             topic: "t".to_owned(),
             id: Uuid::nil(),
             start_offset: epochs[0].1,
@@ -141,10 +130,7 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn lineage(epochs: &[(i32, i64)], end_offset: i64) -> Lineage {
-        Lineage {
-            epochs: epochs.to_vec(),
-            end_offset,
-        }
+        Lineage { epochs: epochs.to_vec(), end_offset }
     }
 
     #[test]
@@ -173,10 +159,7 @@ pub(crate) mod tests {
     #[test]
     fn only_finished_segments_without_a_gap_count_as_copied() {
         let log = lineage(&[(0, 0)], 100);
-        let unfinished = Segment {
-            state: State::CopyStarted,
-            ..segment(&[(0, 25)], 40)
-        };
+        let unfinished = Segment { state: State::CopyStarted, ..segment(&[(0, 25)], 40) };
         let segments = [
             segment(&[(0, 0)], 10),
             segment(&[(0, 15)], 20),

@@ -77,19 +77,13 @@ pub fn updated(segment: &Segment, state: State, broker_id: i32, now: i64) -> Byt
 #[doc(hidden)]
 pub fn found(segment: &Segment) -> [Bytes; 2] {
     let (broker_id, time) = (segment.broker_id, segment.event_timestamp_ms);
-    [
-        started(segment),
-        updated(segment, State::CopyFinished, broker_id, time),
-    ]
+    [started(segment), updated(segment, State::CopyFinished, broker_id, time)]
 }
 
 /// A whole segment in `state`, which decodes as [`Change::Add`].
 pub(crate) fn encode(segment: &Segment, state: State) -> Bytes {
     let epochs = segment.epochs.iter();
-    let epochs = epochs.map(|&(leader_epoch, offset)| SegmentLeaderEpoch {
-        leader_epoch,
-        offset,
-    });
+    let epochs = epochs.map(|&(leader_epoch, offset)| SegmentLeaderEpoch { leader_epoch, offset });
     let record = RemoteLogSegmentMetadataRecord {
         remote_log_segment_id: record_id(segment),
         start_offset: segment.start_offset,
@@ -175,9 +169,7 @@ impl Change {
 fn segment(record: RemoteLogSegmentMetadataRecord) -> Result<Segment, String> {
     let (start_offset, end_offset) = (record.start_offset, record.end_offset);
     if start_offset < 0 || end_offset < start_offset || end_offset == i64::MAX {
-        return Err(format!(
-            "a segment has the offsets {start_offset} to {end_offset}"
-        ));
+        return Err(format!("a segment has the offsets {start_offset} to {end_offset}"));
     }
     let id = record.remote_log_segment_id;
     // The name becomes a part of the names of objects.
@@ -221,10 +213,7 @@ fn state(number: i8) -> Result<State, String> {
 }
 
 fn partition(id: &RemoteLogSegmentId) -> PartitionId {
-    PartitionId {
-        topic_id: id.topic_id_partition.id,
-        index: id.topic_id_partition.partition,
-    }
+    PartitionId { topic_id: id.topic_id_partition.id, index: id.topic_id_partition.partition }
 }
 
 fn record_id(segment: &Segment) -> RemoteLogSegmentId {
@@ -252,9 +241,7 @@ mod tests {
         ));
         let batches = Batch::split(log.unwrap().into()).unwrap();
         let records = batches.iter().flat_map(|batch| batch.records(0).unwrap());
-        records
-            .map(|record| record.unwrap().value.unwrap())
-            .collect()
+        records.map(|record| record.unwrap().value.unwrap()).collect()
     }
 
     fn sample() -> Segment {
@@ -307,21 +294,9 @@ mod tests {
     #[test]
     fn each_type_of_record_is_as_kafka_serializes_it() {
         let values = values("remote-types");
-        assert_eq!(
-            Change::decode(values[0].clone()),
-            Ok(Some(Change::Add(sample())))
-        );
-        assert_eq!(
-            started(&Segment {
-                state: State::CopyFinished,
-                ..sample()
-            }),
-            values[0]
-        );
-        assert_eq!(
-            updated(&sample(), State::CopyFinished, 3, 1_700_000_000_002),
-            values[1]
-        );
+        assert_eq!(Change::decode(values[0].clone()), Ok(Some(Change::Add(sample()))));
+        assert_eq!(started(&Segment { state: State::CopyFinished, ..sample() }), values[0]);
+        assert_eq!(updated(&sample(), State::CopyFinished, 3, 1_700_000_000_002), values[1]);
         assert_eq!(Change::decode(values[2].clone()), Ok(None));
         assert_eq!(Change::decode(values[3].clone()), Ok(None));
     }

@@ -102,9 +102,7 @@ pub fn chain(history: &History) -> Vec<Link> {
 
 /// The offsets between the links that none has.
 pub fn gaps(chain: &[Link]) -> impl Iterator<Item = Range<i64>> {
-    let between = chain
-        .windows(2)
-        .map(|pair| pair[0].next_offset..pair[1].source.start_offset);
+    let between = chain.windows(2).map(|pair| pair[0].next_offset..pair[1].source.start_offset);
     between.filter(|gap| !gap.is_empty())
 }
 
@@ -114,17 +112,10 @@ pub fn restored<'a>(chain: &'a [Link], target: Target<'_>) -> Vec<Restored<'a>> 
     let mut all: Vec<Restored<'a>> = Vec::new();
     for (at, link) in chain.iter().enumerate() {
         let following = chain.get(at + 1).map(|it| it.source.start_offset);
-        let room = following
-            .unwrap_or(i64::MAX)
-            .saturating_sub(link.next_offset);
+        let room = following.unwrap_or(i64::MAX).saturating_sub(link.next_offset);
         let open = &link.open[..link.open.len().min(usize::try_from(room).unwrap_or(0))];
         let mut push = |segment, content| {
-            all.push(Restored {
-                segment,
-                content,
-                log_start_offset,
-                is_last: false,
-            });
+            all.push(Restored { segment, content, log_start_offset, is_last: false });
         };
         let mut copy = link.source.clone();
         (copy.partition.topic_id, copy.topic) = (target.topic_id, target.topic.to_owned());
@@ -178,13 +169,10 @@ impl Link {
         files: &IndexFiles,
     ) -> Result<Vec<OpenTransaction>, &'static str> {
         let producers = BTreeMap::from_iter(decode_snapshot(&files.producer_snapshot)?);
-        let ongoing = producers
-            .iter()
-            .filter_map(|(id, it)| Some((*id, it.current_txn_first_offset?)));
+        let ongoing =
+            producers.iter().filter_map(|(id, it)| Some((*id, it.current_txn_first_offset?)));
         let aborted = aborted::decode_all(files.txn_index.as_deref().unwrap_or_default());
-        let cut_off = aborted
-            .iter()
-            .filter(|it| self.next_offset <= it.last_offset);
+        let cut_off = aborted.iter().filter(|it| self.next_offset <= it.last_offset);
         let all = ongoing.chain(cut_off.map(|it| (it.producer_id, it.first_offset)));
         let open = all.filter(|(_, first_offset)| *first_offset < self.next_offset);
         let open = open.map(|(producer_id, first_offset)| OpenTransaction {
@@ -216,9 +204,7 @@ impl Restored<'_> {
                 keep(&mut files.offset_index, |it: &OffsetEntry| {
                     i64::from(it.relative_offset) < count
                 });
-                keep(&mut files.time_index, |it: &TimeEntry| {
-                    i64::from(it.relative_offset) < count
-                });
+                keep(&mut files.time_index, |it: &TimeEntry| i64::from(it.relative_offset) < count);
                 if let Some(index) = &mut files.txn_index {
                     let kept = aborted::decode_all(index)
                         .partition_point(|it| it.last_offset < link.next_offset);
@@ -241,31 +227,19 @@ impl Restored<'_> {
             Content::Copy(link) => (0, link.next_offset),
             Content::Markers { .. } => (1, 0),
         };
-        let start = if self.is_last {
-            self.log_start_offset
-        } else {
-            -1
-        };
+        let start = if self.is_last { self.log_start_offset } else { -1 };
         let parts = [kind, next_offset, self.segment.end_offset, start].into_iter();
         let mix = |hash: u64, part: i64| {
-            (hash ^ part.cast_unsigned())
-                .wrapping_mul(0x9e37_79b9_7f4a_7c15)
-                .rotate_left(31)
+            (hash ^ part.cast_unsigned()).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(31)
         };
-        let low = parts.fold(
-            self.segment.id.as_u64_pair().1 ^ topic_id.as_u64_pair().1,
-            mix,
-        );
+        let low = parts.fold(self.segment.id.as_u64_pair().1 ^ topic_id.as_u64_pair().1, mix);
         Uuid::from_u64_pair(origin(self.segment.id, topic_id), low)
     }
 }
 
 /// The segment behind `previous` that aborts these transactions.
 fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'static>) {
-    let (key, value) = ControlRecord::Abort(EndTxnMarker {
-        coordinator_epoch: 0,
-    })
-    .encode();
+    let (key, value) = ControlRecord::Abort(EndTxnMarker { coordinator_epoch: 0 }).encode();
     let (mut batches, mut txn_index) = (Vec::new(), Vec::new());
     let (start_offset, mut end_offset) = (previous.next_offset(), previous.end_offset);
     for (at, transaction) in open.iter().enumerate() {
@@ -284,9 +258,7 @@ fn markers(previous: &Segment, open: &[OpenTransaction]) -> (Segment, Content<'s
             producer_id: transaction.producer_id,
             first_offset: transaction.first_offset,
             last_offset: end_offset,
-            last_stable_offset: open
-                .get(at + 1)
-                .map_or(end_offset + 1, |it| it.first_offset),
+            last_stable_offset: open.get(at + 1).map_or(end_offset + 1, |it| it.first_offset),
         };
         txn_index.extend(aborted.encode());
     }
@@ -313,10 +285,7 @@ mod tests {
     use super::*;
     use crate::{history, lineage::tests::segment};
 
-    const TARGET: Target<'static> = Target {
-        topic: "new",
-        topic_id: Uuid::from_u128(7 << 64 | 7),
-    };
+    const TARGET: Target<'static> = Target { topic: "new", topic_id: Uuid::from_u128(7 << 64 | 7) };
 
     /// Of the history with the highest leader epoch.
     #[allow(clippy::needless_pass_by_value)]
@@ -326,21 +295,13 @@ mod tests {
     }
 
     fn offsets(chain: &[Link]) -> Vec<Range<i64>> {
-        chain
-            .iter()
-            .map(|it| it.source.start_offset..it.next_offset)
-            .collect()
+        chain.iter().map(|it| it.source.start_offset..it.next_offset).collect()
     }
 
     #[test]
     fn a_chain_has_the_fewest_segments_that_leave_no_gap() {
         let segments = [(0, 10), (0, 8), (8, 15), (10, 20), (15, 30), (20, 25)];
-        let chain = chain(
-            segments
-                .map(|(start, next)| segment(&[(0, start)], next))
-                .into(),
-            b"",
-        );
+        let chain = chain(segments.map(|(start, next)| segment(&[(0, start)], next)).into(), b"");
         assert_eq!(offsets(&chain), [0..10, 10..20, 15..30]);
         assert_eq!(gaps(&chain).count(), 0);
     }
@@ -361,22 +322,16 @@ mod tests {
 
     #[test]
     fn the_epoch_file_keeps_a_lost_history_out_of_a_gap() {
-        let segments = vec![
-            segment(&[(0, 0)], 10),
-            segment(&[(1, 10)], 20),
-            segment(&[(2, 20)], 30),
-        ];
+        let segments =
+            vec![segment(&[(0, 0)], 10), segment(&[(1, 10)], 20), segment(&[(2, 20)], 30)];
         let chain = chain(segments, b"0\n2\n0 0\n2 10\n");
         assert_eq!(offsets(&chain), [0..10, 20..30]);
     }
 
     #[test]
     fn markers_follow_each_run_and_a_gap_belongs_to_the_segment_before_it() {
-        let segments = vec![
-            segment(&[(0, 5)], 10),
-            segment(&[(1, 20)], 30),
-            segment(&[(3, 40)], 50),
-        ];
+        let segments =
+            vec![segment(&[(0, 5)], 10), segment(&[(1, 20)], 30), segment(&[(3, 40)], 50)];
         let mut chain = chain(segments, b"");
         assert_eq!(gaps(&chain).collect::<Vec<_>>(), [10..20, 30..40]);
         let open = |first_offset| OpenTransaction {
@@ -386,28 +341,20 @@ mod tests {
         };
         (chain[0].open, chain[2].open) = (vec![open(6)], vec![open(41), open(45)]);
         let restored = restored(&chain, TARGET);
-        let offsets = restored
-            .iter()
-            .map(|it| it.segment.start_offset..it.segment.next_offset());
-        assert_eq!(
-            offsets.collect::<Vec<_>>(),
-            [5..10, 10..20, 20..40, 40..50, 50..52]
-        );
+        let offsets = restored.iter().map(|it| it.segment.start_offset..it.segment.next_offset());
+        assert_eq!(offsets.collect::<Vec<_>>(), [5..10, 10..20, 20..40, 40..50, 50..52]);
         let files = restored[4].index_files(None);
         assert_eq!(files.leader_epochs, "0\n1\n0 5\n");
         let aborted = aborted::decode_all(&files.txn_index.unwrap());
-        let aborted = aborted
-            .iter()
-            .map(|it| (it.first_offset, it.last_offset, it.last_stable_offset));
+        let aborted =
+            aborted.iter().map(|it| (it.first_offset, it.last_offset, it.last_stable_offset));
         assert_eq!(aborted.collect::<Vec<_>>(), [(41, 50, 45), (45, 51, 52)]);
     }
 
     #[test]
     fn an_id_changes_only_with_the_content_of_its_segment() {
         let ids = |starts: &[i64]| {
-            let segments = starts
-                .iter()
-                .map(|start| segment(&[(0, *start)], start + 10));
+            let segments = starts.iter().map(|start| segment(&[(0, *start)], start + 10));
             let chain = chain(segments.collect(), b"");
             Vec::from_iter(restored(&chain, TARGET).iter().map(|it| it.segment.id))
         };
@@ -415,9 +362,6 @@ mod tests {
         assert_eq!(first[1], later[0]);
         // It was the last one, without producer state.
         assert_ne!(first[2], later[1]);
-        assert_eq!(
-            origin(first[2], TARGET.topic_id),
-            origin(Uuid::nil(), Uuid::nil())
-        );
+        assert_eq!(origin(first[2], TARGET.topic_id), origin(Uuid::nil(), Uuid::nil()));
     }
 }

@@ -33,12 +33,7 @@ impl Retention<'_> {
         if segment.end_offset < self.start_offset {
             return ControlFlow::Continue(true);
         }
-        let Config {
-            retention_ms,
-            retention_bytes,
-            delete,
-            ..
-        } = *self.config;
+        let Config { retention_ms, retention_bytes, delete, .. } = *self.config;
         let left = self.size_bytes.saturating_sub(segment.size_bytes);
         let is_old =
             0 <= retention_ms && retention_ms < self.now.saturating_sub(segment.max_timestamp_ms);
@@ -67,11 +62,7 @@ mod tests {
         start_offset: i64,
         (retention_ms, retention_bytes): (i64, i64),
     ) -> (Vec<i64>, i64) {
-        let config = Config {
-            retention_ms,
-            retention_bytes,
-            ..Config::default()
-        };
+        let config = Config { retention_ms, retention_bytes, ..Config::default() };
         let mut pass = Retention {
             lineage,
             config: &config,
@@ -80,9 +71,8 @@ mod tests {
             size_bytes: 450,
             now: 100,
         };
-        let verdicts = segments
-            .iter()
-            .map_while(|it| Some((it, pass.deletes(it).continue_value()?)));
+        let verdicts =
+            segments.iter().map_while(|it| Some((it, pass.deletes(it).continue_value()?)));
         let deleted = verdicts.filter_map(|(it, deletes)| deletes.then_some(it.next_offset()));
         (deleted.collect(), pass.start_offset)
     }
@@ -101,29 +91,16 @@ mod tests {
 
     #[test]
     fn overlapping_and_failed_copies_do_not_stop_retention() {
-        let failed = Segment {
-            state: State::CopyStarted,
-            ..segment(&[(0, 0)], 9)
-        };
-        let segments = [
-            failed,
-            segment(&[(0, 0)], 10),
-            segment(&[(0, 5)], 20),
-            segment(&[(0, 20)], 30),
-        ];
-        assert_eq!(
-            check(&lineage(&[(0, 0)], 45), &segments, 0, (75, -1)),
-            (vec![10, 20], 20)
-        );
+        let failed = Segment { state: State::CopyStarted, ..segment(&[(0, 0)], 9) };
+        let segments =
+            [failed, segment(&[(0, 0)], 10), segment(&[(0, 5)], 20), segment(&[(0, 20)], 30)];
+        assert_eq!(check(&lineage(&[(0, 0)], 45), &segments, 0, (75, -1)), (vec![10, 20], 20));
     }
 
     #[test]
     fn a_former_leader_deletes_nothing_of_its_successor() {
         let successors = [segment(&[(1, 0)], 10)];
-        assert_eq!(
-            check(&lineage(&[(0, 20)], 45), &successors, 20, (0, 0)),
-            (vec![], 20)
-        );
+        assert_eq!(check(&lineage(&[(0, 20)], 45), &successors, 20, (0, 0)), (vec![], 20));
     }
 
     #[test]
@@ -133,9 +110,6 @@ mod tests {
         assert_eq!(check(&log, &losing, 0, (40, 0)), (vec![], 0));
         assert_eq!(check(&log, &losing, 0, (39, 0)), (vec![60], 0));
         // An empty log has replaced the one that the segment is from.
-        assert_eq!(
-            check(&lineage(&[(1, 0)], 0), &losing, 0, (-1, -1)),
-            (vec![], 0)
-        );
+        assert_eq!(check(&lineage(&[(1, 0)], 0), &losing, 0, (-1, -1)), (vec![], 0));
     }
 }

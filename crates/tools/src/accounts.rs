@@ -77,11 +77,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 /// A marker gets a line only where it is the whole change.
 fn lines(step: &Step<'_>) -> Vec<String> {
-    let each = |verb, acls: &[_]| {
-        acls.iter()
-            .map(|acl| format!("{verb} ACL: {acl}"))
-            .collect()
-    };
+    let each = |verb, acls: &[_]| acls.iter().map(|acl| format!("{verb} ACL: {acl}")).collect();
     match step {
         Step::AdoptUser(user) => vec![format!("adopt account: {user}")],
         Step::AddPassword(user, hash, _) => {

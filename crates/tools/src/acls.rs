@@ -114,21 +114,13 @@ pub(crate) struct Binding {
 
 impl Resource {
     /// The filter that matches every resource.
-    pub(crate) const ANY: Self = Self {
-        kind: ResourceType::ANY,
-        name: None,
-        pattern_type: PatternType::ANY,
-    };
+    pub(crate) const ANY: Self =
+        Self { kind: ResourceType::ANY, name: None, pattern_type: PatternType::ANY };
 }
 
 impl fmt::Display for Binding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Entry {
-            principal,
-            host,
-            operation,
-            permission,
-        } = &self.entry;
+        let Entry { principal, host, operation, permission } = &self.entry;
         let (kind, pattern_type) = (self.resource.kind.word(), self.resource.pattern_type);
         let name = self.resource.name.as_deref().unwrap_or_default();
         write!(
@@ -256,10 +248,7 @@ impl Options {
         let operations = self.operations()?;
         for resource in resources {
             let possible = possible(resource.kind);
-            if !operations
-                .iter()
-                .all(|operation| possible.contains(operation))
-            {
+            if !operations.iter().all(|operation| possible.contains(operation)) {
                 let possible: Vec<&str> = possible.iter().map(|it| it.name()).collect();
                 return usage(format!(
                     "ResourceType {} only supports operations [{}]",
@@ -301,9 +290,8 @@ impl Options {
                         "expected a string in format principalType:principalName but got {principal}"
                     ));
                 };
-                for (host, operation) in hosts
-                    .iter()
-                    .flat_map(|host| operations.iter().map(move |it| (host, *it)))
+                for (host, operation) in
+                    hosts.iter().flat_map(|host| operations.iter().map(move |it| (host, *it)))
                 {
                     entries.insert(Entry {
                         principal: principal.to_string(),
@@ -323,31 +311,16 @@ fn possible(kind: ResourceType) -> Vec<Operation> {
     use Operation as O;
     let configs = [O::DESCRIBE_CONFIGS, O::ALTER_CONFIGS];
     let own: &[Operation] = match kind {
-        ResourceType::TOPIC => &[
-            O::READ,
-            O::WRITE,
-            O::CREATE,
-            O::DELETE,
-            O::ALTER,
-            O::DESCRIBE,
-        ],
+        ResourceType::TOPIC => &[O::READ, O::WRITE, O::CREATE, O::DELETE, O::ALTER, O::DESCRIBE],
         ResourceType::GROUP => &[O::READ, O::DELETE, O::DESCRIBE],
-        ResourceType::CLUSTER => &[
-            O::CREATE,
-            O::ALTER,
-            O::DESCRIBE,
-            O::CLUSTER_ACTION,
-            O::IDEMPOTENT_WRITE,
-        ],
+        ResourceType::CLUSTER => {
+            &[O::CREATE, O::ALTER, O::DESCRIBE, O::CLUSTER_ACTION, O::IDEMPOTENT_WRITE]
+        }
         ResourceType::TRANSACTIONAL_ID => &[O::WRITE, O::DESCRIBE, O::TWO_PHASE_COMMIT],
         ResourceType::USER => &[O::CREATE_TOKENS, O::DESCRIBE_TOKENS],
         _ => &[O::DESCRIBE],
     };
-    let has_configs = [
-        ResourceType::TOPIC,
-        ResourceType::GROUP,
-        ResourceType::CLUSTER,
-    ];
+    let has_configs = [ResourceType::TOPIC, ResourceType::GROUP, ResourceType::CLUSTER];
     let configs = configs.iter().filter(|_| has_configs.contains(&kind));
     let all = own.iter().chain(configs).chain(&[O::ALL]);
     all.copied().collect()
@@ -382,10 +355,7 @@ async fn remove(
 }
 
 fn bindings((resource, entries): (&Resource, &BTreeSet<Entry>)) -> Vec<Binding> {
-    let bind = |entry: &Entry| Binding {
-        resource: resource.clone(),
-        entry: entry.clone(),
-    };
+    let bind = |entry: &Entry| Binding { resource: resource.clone(), entry: entry.clone() };
     entries.iter().map(bind).collect()
 }
 

@@ -13,18 +13,13 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let mut client = options
-        .connection
-        .open("sordini-api-versions", console)
-        .await?;
+    let mut client = options.connection.open("sordini-api-versions", console).await?;
     let metadata = client.metadata(Some(&[])).await?;
     for broker in metadata.brokers {
         let rack = broker.rack.as_deref().unwrap_or("null");
         let id = broker.node_id.0;
-        let node = format!(
-            "{}:{} (id: {id} rack: {rack} isFenced: false)",
-            &*broker.host, broker.port
-        );
+        let node =
+            format!("{}:{} (id: {id} rack: {rack} isFenced: false)", &*broker.host, broker.port);
         // As Kafka's tool. Health checks rely on the exit code 0 where brokers advertise addresses for other networks.
         let versions = match client.peer(id).await {
             Ok(peer) => peer.versions(),
@@ -65,10 +60,7 @@ fn lines(versions: &ApiVersionsResponse) -> Vec<String> {
                     false => "none".to_owned(),
                 };
                 let name = format!("{key:?}");
-                format!(
-                    "\t{name}({}): {range} [usable: {usable}]{comma}",
-                    served.api_key
-                )
+                format!("\t{name}({}): {range} [usable: {usable}]{comma}", served.api_key)
             }
             Err(()) => format!("\tUNKNOWN({}): {range}{comma}", served.api_key),
         }
@@ -83,10 +75,7 @@ mod tests {
     #[test]
     fn a_request_that_is_not_known_here_is_shown_by_its_number() {
         let api = |key: i16, min: i16, max: i16| {
-            ApiVersion::default()
-                .with_api_key(key)
-                .with_min_version(min)
-                .with_max_version(max)
+            ApiVersion::default().with_api_key(key).with_min_version(min).with_max_version(max)
         };
         let versions = ApiVersionsResponse::default().with_api_keys(vec![
             api(999, 0, 0),

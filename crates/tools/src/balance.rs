@@ -38,12 +38,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let actions = [
-        options.describe,
-        options.plan,
-        options.execute,
-        options.cancel,
-    ];
+    let actions = [options.describe, options.plan, options.execute, options.cancel];
     one_action(&actions, "--describe, --plan, --execute or --cancel")?;
     let mut client = options.connection.open("sordini-balance", console).await?;
     if options.describe {
@@ -62,9 +57,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 }
 
 async fn plan(client: &mut Client, console: &mut Console) -> Result<Status, Failure> {
-    let call = Call::Plan {
-        moves_max: usize::MAX,
-    };
+    let call = Call::Plan { moves_max: usize::MAX };
     match client.call_balancer(&call).await {
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
             console.error(&format!(
@@ -85,10 +78,7 @@ fn reassignment(status: &Status) -> String {
 
 async fn execute(client: &mut Client, waits: bool, console: &mut Console) -> Result<(), Failure> {
     let status = client.call_balancer(&Call::Execute).await?;
-    console.line(&format!(
-        "The balancing has started: {}.",
-        report::remaining(&status)
-    ))?;
+    console.line(&format!("The balancing has started: {}.", report::remaining(&status)))?;
     if !waits {
         return progress::advise(&status, console);
     }
@@ -101,11 +91,7 @@ async fn execute(client: &mut Client, waits: bool, console: &mut Console) -> Res
 async fn cancel(client: &mut Client, console: &mut Console) -> Result<(), Failure> {
     let status = client.call_balancer(&Call::Cancel).await?;
     console.line("The moves in progress are cancelled. Those that have ended stay.")?;
-    if status
-        .brokers
-        .iter()
-        .any(|it| it.is_decommissioned && 0 < it.now.replicas)
-    {
+    if status.brokers.iter().any(|it| it.is_decommissioned && 0 < it.now.replicas) {
         console.line(
             "A decommission goes on. `sordini cluster decommission --id ID --cancel` ends it.",
         )?;

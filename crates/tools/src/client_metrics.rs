@@ -51,10 +51,7 @@ pub struct Options {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     options.connection.servers()?;
     options.check()?;
-    let client = &mut options
-        .connection
-        .open("sordini-client-metrics", console)
-        .await?;
+    let client = &mut options.connection.open("sordini-client-metrics", console).await?;
     if options.list {
         let names = configs::known(Kind::ClientMetrics, client).await?;
         if names.is_empty() {
@@ -70,10 +67,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         false => ("Deleted", KEYS.map(|_| Some(String::new()))),
     };
     let changes = KEYS.into_iter().zip(values).filter_map(|(key, value)| {
-        Some(configs::change(
-            key,
-            Some(value?).filter(|it| !it.is_empty()),
-        ))
+        Some(configs::change(key, Some(value?).filter(|it| !it.is_empty())))
     });
     let name = options.name.unwrap_or_else(generated_name);
     configs::send_changes(Kind::ClientMetrics, &name, changes.collect(), client).await?;
@@ -82,11 +76,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 impl Options {
     fn check(&self) -> Result<(), Failure> {
-        let (delete, describe, list) = (
-            ("delete", self.delete),
-            ("describe", self.describe),
-            ("list", self.list),
-        );
+        let (delete, describe, list) =
+            (("delete", self.delete), ("describe", self.describe), ("list", self.list));
         one_action(
             &[self.alter, self.delete, self.describe, self.list],
             "--alter, --delete, --describe or --list.",
@@ -118,11 +109,7 @@ impl Options {
     /// For each of [`KEYS`]. `None` leaves the key as it is, and an empty value deletes it.
     fn values(&self) -> [Option<String>; 3] {
         let joined = |values: &[String]| (!values.is_empty()).then(|| values.join(","));
-        [
-            self.interval.clone(),
-            joined(&self.selectors),
-            joined(&self.metrics),
-        ]
+        [self.interval.clone(), joined(&self.selectors), joined(&self.metrics)]
     }
 }
 

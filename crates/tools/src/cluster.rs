@@ -73,16 +73,11 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
                 None => console.line("No cluster ID found. The Kafka version is probably too old."),
             }
         }
-        Action::ListEndpoints {
-            connection,
-            include_fenced_brokers,
-        } => list_endpoints(&connection, include_fenced_brokers, console).await,
+        Action::ListEndpoints { connection, include_fenced_brokers } => {
+            list_endpoints(&connection, include_fenced_brokers, console).await
+        }
         Action::Decommission(options) => decommission::run(options, console).await,
-        Action::Unregister {
-            connection,
-            id,
-            force,
-        } => {
+        Action::Unregister { connection, id, force } => {
             let mut client = connection.open("sordini-cluster", console).await?;
             if !force {
                 confirm_unregister(&mut client, id, console).await?;
@@ -141,10 +136,7 @@ async fn list_endpoints(
     console: &mut Console,
 ) -> Result<(), Failure> {
     not_together(
-        (
-            "bootstrap-controller",
-            connection.bootstrap_controller.is_some(),
-        ),
+        ("bootstrap-controller", connection.bootstrap_controller.is_some()),
         ("include-fenced-brokers", fenced),
     )?;
     let mut client = connection.open("sordini-cluster", console).await?;

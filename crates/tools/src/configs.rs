@@ -97,19 +97,12 @@ pub struct Options {
 impl Options {
     /// How many things are named that are neither users nor clients nor addresses.
     fn others_named(&self) -> usize {
-        let short = [
-            &self.topic,
-            &self.broker,
-            &self.broker_logger,
-            &self.group,
-            &self.client_metrics,
-        ];
+        let short =
+            [&self.topic, &self.broker, &self.broker_logger, &self.group, &self.client_metrics];
         let types = self.entity_type.iter();
         short.into_iter().flatten().count()
             + usize::from(self.broker_defaults)
-            + types
-                .filter(|it| !matches!(&***it, "users" | "clients" | "ips"))
-                .count()
+            + types.filter(|it| !matches!(&***it, "users" | "clients" | "ips")).count()
     }
 }
 
@@ -253,10 +246,7 @@ fn entity(options: &Options) -> Result<Entity, Failure> {
         })
         .collect();
     if options.broker_defaults {
-        entities.push(Entity {
-            kind: Kind::Broker,
-            name: Some(String::new()),
-        });
+        entities.push(Entity { kind: Kind::Broker, name: Some(String::new()) });
     }
     for (at, plural) in options.entity_type.iter().enumerate() {
         entities.push(Entity {
@@ -277,22 +267,16 @@ fn entity(options: &Options) -> Result<Entity, Failure> {
 fn check(entity: &Entity, options: &Options) -> Result<(), Failure> {
     let plural = entity.kind.plural();
     if options.names.has_default && entity.kind != Kind::Broker {
-        let action = if options.alter {
-            "--alter"
-        } else {
-            "--describe"
-        };
-        return refuse(format!(
-            "--entity-default must not be specified with {action} of {plural}"
-        ));
+        let action = if options.alter { "--alter" } else { "--describe" };
+        return refuse(format!("--entity-default must not be specified with {action} of {plural}"));
     }
     match &entity.name {
-        None if options.alter => refuse(format!(
-            "An entity name must be specified with --alter of {plural}"
-        )),
-        None if entity.kind == Kind::Logger => refuse(format!(
-            "An entity name must be specified with --describe of {plural}"
-        )),
+        None if options.alter => {
+            refuse(format!("An entity name must be specified with --alter of {plural}"))
+        }
+        None if entity.kind == Kind::Logger => {
+            refuse(format!("An entity name must be specified with --describe of {plural}"))
+        }
         Some(name) if entity.kind == Kind::Topic => match topic_name::check(name) {
             Ok(()) => Ok(()),
             Err(why) => refuse(format!("Topic name is invalid: {why}")),
@@ -336,9 +320,7 @@ fn deleted(options: &Options) -> Vec<&str> {
 /// The keys that `--alter` sets or resets.
 fn changes(options: &Options, entity: &Entity) -> Result<Vec<AlterableConfig>, Failure> {
     let added = added(options)?.into_iter();
-    let mut changes: Vec<_> = added
-        .map(|(key, value)| change(&key, Some(value)))
-        .collect();
+    let mut changes: Vec<_> = added.map(|(key, value)| change(&key, Some(value))).collect();
     for key in deleted(options) {
         if changes.iter().any(|change| *change.name == *key) {
             return refuse(format!(
@@ -375,10 +357,7 @@ async fn alter(
     if name.is_empty() {
         return console.line("Completed updating default config for brokers in the cluster.");
     }
-    console.line(&format!(
-        "Completed updating config for {} {name}.",
-        entity.kind.singular()
-    ))
+    console.line(&format!("Completed updating config for {} {name}.", entity.kind.singular()))
 }
 
 pub(super) async fn send_changes(
@@ -490,11 +469,7 @@ pub(super) async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>
     let mut names: Vec<String> = match kind {
         Kind::Topic => {
             let topics = client.metadata(None).await?.topics;
-            topics
-                .into_iter()
-                .filter_map(|topic| topic.name)
-                .map(|name| name.to_string())
-                .collect()
+            topics.into_iter().filter_map(|topic| topic.name).map(|name| name.to_string()).collect()
         }
         Kind::Broker | Kind::Logger => {
             let brokers = client.brokers().await?;
@@ -508,9 +483,7 @@ pub(super) async fn known(kind: Kind, client: &mut Client) -> Result<Vec<String>
             let response = client.any(1, &request).await?;
             refused(response.error_code, None)?;
             let resources = response.config_resources.into_iter();
-            resources
-                .map(|resource| resource.resource_name.to_string())
-                .collect()
+            resources.map(|resource| resource.resource_name.to_string()).collect()
         }
     };
     names.sort_unstable();

@@ -25,10 +25,7 @@ pub(super) struct Console {
 
 impl Console {
     pub(super) fn new() -> Console {
-        Console {
-            out: BufWriter::new(io::stdout()),
-            err: io::stderr(),
-        }
+        Console { out: BufWriter::new(io::stdout()), err: io::stderr() }
     }
 
     /// Prints a line of the result.
@@ -95,9 +92,7 @@ impl Console {
     pub(super) fn error(&mut self, text: &str) {
         // If neither stream can be written to, the failure cannot be reported.
         let _ = self.out.flush();
-        let _ = self
-            .err
-            .write_all(format!("{}\n", Escaped(text)).as_bytes());
+        let _ = self.err.write_all(format!("{}\n", Escaped(text)).as_bytes());
     }
 
     /// Prints a blank line on standard error, and then a line.

@@ -41,11 +41,8 @@ const TUNING: [&str; 7] = [
 ];
 
 /// These keep their defaults. The tool sends no heartbeat while its output blocks, so it needs a long session.
-const GROUP_TIMES: [&str; 3] = [
-    "heartbeat.interval.ms",
-    "max.poll.interval.ms",
-    "session.timeout.ms",
-];
+const GROUP_TIMES: [&str; 3] =
+    ["heartbeat.interval.ms", "max.poll.interval.ms", "session.timeout.ms"];
 
 #[derive(Debug, Args)]
 pub struct Options {
@@ -78,11 +75,7 @@ pub struct Options {
     #[command(flatten)]
     formatting: Formatting,
     /// Consumer properties: group.id, auto.offset.reset, isolation.level, client.id...; may be repeated
-    #[arg(
-        long = "command-property",
-        alias = "consumer-property",
-        value_name = "key=value"
-    )]
+    #[arg(long = "command-property", alias = "consumer-property", value_name = "key=value")]
     command_property: Vec<String>,
     /// The same from a file
     #[arg(long = "consumer.config", value_name = "file", hide = true)]
@@ -103,11 +96,7 @@ pub struct Options {
 pub(super) struct Formatting {
     /// What to print of a record: print.key, print.value, print.timestamp, print.partition, print.offset,
     /// print.headers, key.separator, line.separator, headers.separator, null.literal; may be repeated
-    #[arg(
-        long = "formatter-property",
-        alias = "property",
-        value_name = "key=value"
-    )]
+    #[arg(long = "formatter-property", alias = "property", value_name = "key=value")]
     formatter_property: Vec<String>,
     /// The same from a file
     #[arg(long, value_name = "file")]
@@ -337,9 +326,8 @@ impl Session<'_> {
             }
             match self.printer.print(&record, console).await {
                 Err(Failure::Refused(why)) if self.options.skip_message_on_error => {
-                    console.error(&format!(
-                        "Error processing message, skipping this message: {why}"
-                    ));
+                    console
+                        .error(&format!("Error processing message, skipping this message: {why}"));
                 }
                 Err(Failure::Refused(why)) if self.options.formatting.registry.is_some() => {
                     let hint = "--skip-message-on-error continues after such a record.";
@@ -348,10 +336,8 @@ impl Session<'_> {
                 }
                 printed => printed?,
             }
-            let position = Committed {
-                offset: record.offset + 1,
-                leader_epoch: record.leader_epoch,
-            };
+            let position =
+                Committed { offset: record.offset + 1, leader_epoch: record.leader_epoch };
             self.consumer.consumed(&chunk.partition, position);
             self.printed += 1;
         }

@@ -68,11 +68,7 @@ pub struct Options {
     #[arg(long, value_name = "ms", default_value_t = 5000)]
     reporting_interval: u64,
     /// The format of times, as a pattern of Java's SimpleDateFormat
-    #[arg(
-        long,
-        value_name = "pattern",
-        default_value = "yyyy-MM-dd HH:mm:ss:SSS"
-    )]
+    #[arg(long, value_name = "pattern", default_value = "yyyy-MM-dd HH:mm:ss:SSS")]
     date_format: String,
     /// Leave out the names of the columns
     #[arg(long)]
@@ -175,10 +171,8 @@ impl Test<'_> {
                     continue;
                 }
                 if self.totals.count == self.wanted {
-                    let position = Committed {
-                        offset: record.offset,
-                        leader_epoch: header.leader_epoch,
-                    };
+                    let position =
+                        Committed { offset: record.offset, leader_epoch: header.leader_epoch };
                     self.consumer.consumed(&chunk.partition, position);
                     return Ok(());
                 }
@@ -216,9 +210,7 @@ impl Test<'_> {
 /// Refuses what Kafka's tool refuses. Returns the topics and the number of records to read.
 fn check(options: &Options, console: &mut Console) -> Result<(Subscription, u64), Failure> {
     let one_of = |names: &str| {
-        Failure::Usage(format!(
-            "Exactly one of the following arguments is required: {names}"
-        ))
+        Failure::Usage(format!("Exactly one of the following arguments is required: {names}"))
     };
     let subscription = match (&options.topic, &options.include) {
         (Some(topic), None) => Subscription::Topic(topic.clone()),
@@ -228,10 +220,7 @@ fn check(options: &Options, console: &mut Console) -> Result<(Subscription, u64)
     let wanted = options.num_records.xor(options.messages);
     let wanted = wanted.ok_or_else(|| one_of("[messages], [num-records]"))?;
     not_together(
-        (
-            "command-config",
-            options.connection.command_config.is_some(),
-        ),
+        ("command-config", options.connection.command_config.is_some()),
         ("consumer.config", options.consumer_config.is_some()),
     )?;
     if options.reporting_interval == 0 {
@@ -253,26 +242,14 @@ fn configure(options: &Options, console: &mut Console) -> Result<(Settings, Conf
     perf_test::take(&mut properties, "bootstrap.servers");
     let new_group = || format!("perf-consumer-{}", Uuid::new_v4().as_fields().0);
     let group = options.group.clone().unwrap_or_else(new_group);
-    let reset = if options.from_latest {
-        "latest"
-    } else {
-        "earliest"
-    };
+    let reset = if options.from_latest { "latest" } else { "earliest" };
     let (fetch_size, buffer_size) = (options.fetch_size, options.socket_buffer_size);
     // Kafka's tool overrides these properties, even with the defaults of its options.
     for (key, value, source) in [
         ("group.id", group, "--group"),
         ("auto.offset.reset", reset.to_owned(), "--from-latest"),
-        (
-            "max.partition.fetch.bytes",
-            fetch_size.to_string(),
-            "--fetch-size",
-        ),
-        (
-            "receive.buffer.bytes",
-            buffer_size.to_string(),
-            "--socket-buffer-size",
-        ),
+        ("max.partition.fetch.bytes", fetch_size.to_string(), "--fetch-size"),
+        ("receive.buffer.bytes", buffer_size.to_string(), "--socket-buffer-size"),
         ("check.crcs", false.to_string(), "this tool"),
     ] {
         if perf_test::take(&mut properties, key).is_some_and(|given| given != value) {

@@ -53,12 +53,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let actions = [
-        options.create,
-        options.renew,
-        options.expire,
-        options.describe,
-    ];
+    let actions = [options.create, options.renew, options.expire, options.describe];
     one_action(&actions, "--create, --renew, --expire or --describe")?;
     if options.create {
         create(&options, console).await
@@ -74,10 +69,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 const NAME: &str = "sordini-delegation-tokens";
 
 async fn create(options: &Options, console: &mut Console) -> Result<(), Failure> {
-    let max = *required(
-        options.max_life_time_period.as_ref(),
-        "max-life-time-period",
-    )?;
+    let max = *required(options.max_life_time_period.as_ref(), "max-life-time-period")?;
     let renewers = principals(&options.renewer_principal)?;
     let owner = principals(&options.owner_principal)?.into_iter().next();
     let shown = options.renewer_principal.join(", ");
@@ -85,9 +77,7 @@ async fn create(options: &Options, console: &mut Console) -> Result<(), Failure>
         "Calling create token operation with renewers :[{shown}] , max-life-time-period :{max}"
     ))?;
     let renewers = renewers.into_iter().map(|(kind, name)| {
-        CreatableRenewers::default()
-            .with_principal_type(kind)
-            .with_principal_name(name)
+        CreatableRenewers::default().with_principal_type(kind).with_principal_name(name)
     });
     let mut request = CreateDelegationTokenRequest::default()
         .with_renewers(renewers.collect())
@@ -101,19 +91,13 @@ async fn create(options: &Options, console: &mut Console) -> Result<(), Failure>
     let mut client = options.connection.open(NAME, console).await?;
     let made = client.any(3, &request).await?;
     check(made.error_code)?;
-    console.line(&format!(
-        "Created delegation token with tokenId : {}",
-        &*made.token_id
-    ))?;
+    console.line(&format!("Created delegation token with tokenId : {}", &*made.token_id))?;
     console.line("")?;
     let row = [
         made.token_id.to_string(),
         to_text(&made.hmac),
         principal(&made.principal_type, &made.principal_name),
-        principal(
-            &made.token_requester_principal_type,
-            &made.token_requester_principal_name,
-        ),
+        principal(&made.token_requester_principal_type, &made.token_requester_principal_name),
         format!("[{shown}]"),
         date(made.issue_timestamp_ms),
         date(made.expiry_timestamp_ms),
@@ -128,16 +112,13 @@ async fn renew(options: &Options, console: &mut Console) -> Result<(), Failure> 
     console.line(&format!(
         "Calling renew token operation with hmac :{text} , renew-time-period :{period}"
     ))?;
-    let request = RenewDelegationTokenRequest::default()
-        .with_hmac(hmac.into())
-        .with_renew_period_ms(period);
+    let request =
+        RenewDelegationTokenRequest::default().with_hmac(hmac.into()).with_renew_period_ms(period);
     let mut client = options.connection.open(NAME, console).await?;
     let renewed = client.any(2, &request).await?;
     check(renewed.error_code)?;
     let at = date(renewed.expiry_timestamp_ms);
-    console.line(&format!(
-        "Completed renew operation. New expiry date : {at}"
-    ))
+    console.line(&format!("Completed renew operation. New expiry date : {at}"))
 }
 
 async fn expire(options: &Options, console: &mut Console) -> Result<(), Failure> {
@@ -153,9 +134,7 @@ async fn expire(options: &Options, console: &mut Console) -> Result<(), Failure>
     let expired = client.any(2, &request).await?;
     check(expired.error_code)?;
     let at = date(expired.expiry_timestamp_ms);
-    console.line(&format!(
-        "Completed expire operation. New expiry date : {at}"
-    ))
+    console.line(&format!("Completed expire operation. New expiry date : {at}"))
 }
 
 async fn describe(options: &Options, console: &mut Console) -> Result<(), Failure> {
@@ -180,10 +159,7 @@ async fn describe(options: &Options, console: &mut Console) -> Result<(), Failur
     let mut client = options.connection.open(NAME, console).await?;
     let described = client.any(3, &request).await?;
     check(described.error_code)?;
-    console.line(&format!(
-        "Total number of tokens : {}",
-        described.tokens.len()
-    ))?;
+    console.line(&format!("Total number of tokens : {}", described.tokens.len()))?;
     let rows: Vec<_> = described
         .tokens
         .iter()
@@ -237,16 +213,8 @@ fn hmac(options: &Options) -> Result<(&str, Vec<u8>), Failure> {
 }
 
 fn table(rows: &[[String; 8]], console: &mut Console) -> Result<(), Failure> {
-    let head = [
-        "TOKENID",
-        "HMAC",
-        "OWNER",
-        "REQUESTER",
-        "RENEWERS",
-        "ISSUEDATE",
-        "EXPIRYDATE",
-        "MAXDATE",
-    ];
+    let head =
+        ["TOKENID", "HMAC", "OWNER", "REQUESTER", "RENEWERS", "ISSUEDATE", "EXPIRYDATE", "MAXDATE"];
     let head = head.map(str::to_owned);
     for (at, row) in std::iter::once(&head).chain(rows).enumerate() {
         let [id, hmac, owner, requester, renewers, issued, expires, max] = row;

@@ -25,10 +25,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     options.connection.servers()?;
     let file = required(options.offset_json_file.as_ref(), "offset-json-file")?;
     let wanted = parse(&json_file::read(file)?).map_err(Failure::Refused)?;
-    let mut client = options
-        .connection
-        .open("sordini-delete-records", console)
-        .await?;
+    let mut client = options.connection.open("sordini-delete-records", console).await?;
     console.line("Executing records delete operation")?;
     let outcomes = delete(&wanted, &mut client).await?;
     console.line("Records delete operation completed:")?;
@@ -49,15 +46,12 @@ async fn delete(
         let (topic, index) = partition;
         let known = leaders.get(partition).copied();
         let Some(leader @ 0..) = known else {
-            let why = known
-                .map_or_else(unknown_partition, |_| leaderless())
-                .with_exception();
+            let why = known.map_or_else(unknown_partition, |_| leaderless()).with_exception();
             outcomes.insert(partition.clone(), format!("error: {why}"));
             continue;
         };
-        let at = DeleteRecordsPartition::default()
-            .with_partition_index(*index)
-            .with_offset(*offset);
+        let at =
+            DeleteRecordsPartition::default().with_partition_index(*index).with_offset(*offset);
         let request = DeleteRecordsRequest::default()
             .with_topics(vec![
                 DeleteRecordsTopic::default()

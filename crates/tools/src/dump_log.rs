@@ -117,10 +117,7 @@ impl Problems {
             }
         }
         for (file, pairs) in &self.out_of_order {
-            console.error(&format!(
-                "Found out of order timestamp in :{}",
-                file.display()
-            ));
+            console.error(&format!("Found out of order timestamp in :{}", file.display()));
             for (index, before) in pairs {
                 console.error(&format!(
                     "  Index timestamp: {index}, Previously indexed timestamp: {before}"
@@ -129,9 +126,7 @@ impl Problems {
         }
         for (file, pairs) in &self.not_found {
             let file = file.display();
-            console.error(&format!(
-                "The following indexed offsets are not found in :{file}"
-            ));
+            console.error(&format!("The following indexed offsets are not found in :{file}"));
             for (index, log) in pairs {
                 console.error(&format!("Indexed offset: {index}, found log offset: {log}"));
             }
@@ -169,9 +164,8 @@ pub(super) fn run(options: &Options, console: &mut Console) -> Result<(), Failur
 
 /// It comes first, because the torn end of a segment ends the dump with an error.
 fn warn_of_journals(files: &[PathBuf], console: &mut Console) {
-    let log_dirs = files
-        .iter()
-        .filter_map(|it| Some(it.canonicalize().ok()?.ancestors().nth(2)?.to_owned()));
+    let log_dirs =
+        files.iter().filter_map(|it| Some(it.canonicalize().ok()?.ancestors().nth(2)?.to_owned()));
     for dir in BTreeSet::from_iter(log_dirs) {
         let disk = disk::real();
         if directory::has_journal(&*disk, &dir) && !directory::is_in_use(&*disk, &dir) {
@@ -229,9 +223,7 @@ fn dump_aborted(file: &Path, console: &mut Console) -> Result<(), Failure> {
 
 /// As Java prints a number that may not be there.
 fn optional(number: Option<i64>) -> String {
-    number.map_or("OptionalLong.empty".to_owned(), |number| {
-        format!("OptionalLong[{number}]")
-    })
+    number.map_or("OptionalLong.empty".to_owned(), |number| format!("OptionalLong[{number}]"))
 }
 
 /// The offset that a segment's files are named after.

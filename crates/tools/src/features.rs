@@ -88,11 +88,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             let parsed = parse(&levels.feature)?;
             ("downgrade", downgrade(is_unsafe), levels.dry_run, parsed)
         }
-        Action::Disable {
-            feature,
-            is_unsafe,
-            dry_run,
-        } => {
+        Action::Disable { feature, is_unsafe, dry_run } => {
             let levels = feature.into_iter().map(|name| (name, 0)).collect();
             ("disable", downgrade(is_unsafe), dry_run, levels)
         }

@@ -23,12 +23,7 @@ pub struct Options {
     #[arg(long, value_name = "pattern,...")]
     topic_partitions: Option<String>,
     /// earliest, latest, max-timestamp, earliest-local, latest-tiered, earliest-pending-upload, or milliseconds since the epoch
-    #[arg(
-        long,
-        value_name = "time",
-        default_value = "latest",
-        allow_negative_numbers = true
-    )]
+    #[arg(long, value_name = "time", default_value = "latest", allow_negative_numbers = true)]
     time: String,
     /// Leave out internal topics
     #[arg(long)]
@@ -44,10 +39,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     let time = time(&options.time)?;
     let patterns = patterns::Patterns::new(&options)?;
-    let mut client = options
-        .connection
-        .open("sordini-get-offsets", console)
-        .await?;
+    let mut client = options.connection.open("sordini-get-offsets", console).await?;
 
     let metadata = client.metadata(None).await?;
     let mut wanted = BTreeMap::new();
@@ -78,10 +70,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             Ok(listed) if listed.offset < 0 => (),
             Ok(listed) => console.line(&format!("{topic}:{index}:{}", listed.offset))?,
             Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => {
-                return refuse(format!(
-                    "The broker does not support the time '{}'",
-                    options.time
-                ));
+                return refuse(format!("The broker does not support the time '{}'", options.time));
             }
             Err(refusal) => console.error(&format!(
                 "Skip getting offsets for topic-partition {topic}-{index} due to error: {refusal}"

@@ -124,9 +124,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 async fn connect(options: &Options, console: &mut Console) -> Result<Client, Failure> {
     let connection = &options.connection;
-    connection
-        .open_within(options.timeout, "sordini-groups", console)
-        .await
+    connection.open_within(options.timeout, "sordini-groups", console).await
 }
 
 /// Refuses options that conflict, in Kafka's words.

@@ -43,12 +43,7 @@ pub struct Options {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     options.connection.servers()?;
-    let kind = match options
-        .election_type
-        .as_deref()
-        .map(str::to_ascii_lowercase)
-        .as_deref()
-    {
+    let kind = match options.election_type.as_deref().map(str::to_ascii_lowercase).as_deref() {
         None | Some("unclean") if options.dry_run => description::DRY_RUN,
         None => return refuse("Missing required option(s): election-type"),
         Some("preferred") if options.dry_run || options.replica.is_some() => {
@@ -82,10 +77,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         (_, Some(file)) => Some(read(file)?),
         (None, None) => None,
     };
-    let mut client = options
-        .connection
-        .open("sordini-leader-election", console)
-        .await?;
+    let mut client = options.connection.open("sordini-leader-election", console).await?;
     let mut request = ElectLeadersRequest::default()
         .with_election_type(kind)
         .with_topic_partitions(partitions.as_deref().map(grouped))
@@ -117,11 +109,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             }
         }
     }
-    if kind != 0
-        && elected
-            .iter()
-            .any(|it| it.starts_with(tiered::metadata::TOPIC))
-    {
+    if kind != 0 && elected.iter().any(|it| it.starts_with(tiered::metadata::TOPIC)) {
         console.error("Run `sordini tiered rebuild` now. It writes the lost metadata of remote segments again from the bucket.");
     }
     let kind = if kind == 0 { "PREFERRED" } else { "UNCLEAN" };
@@ -164,9 +152,7 @@ fn tell(
 fn grouped(partitions: &[(String, i32)]) -> Vec<TopicPartitions> {
     let partitions = partitions.iter().map(|(topic, index)| (topic, *index));
     by_topic(partitions, |name, indexes| {
-        TopicPartitions::default()
-            .with_topic(name)
-            .with_partitions(indexes)
+        TopicPartitions::default().with_topic(name).with_partitions(indexes)
     })
 }
 

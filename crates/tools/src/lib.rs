@@ -237,23 +237,19 @@ impl Command {
     fn manner(&self) -> Manner {
         let (prefix, stream) = match self {
             Self::Topics(_) => ("Error while executing topic command : ", Stream::Out),
-            Self::Groups(_) => (
-                "Error: Executing consumer group command failed due to ",
-                Stream::OutParagraph,
-            ),
-            Self::ShareGroups(_) => (
-                "Error: Executing share group command failed due to ",
-                Stream::OutParagraph,
-            ),
-            Self::StreamsGroups(_) => (
-                "Error: Executing streams group command failed due to ",
-                Stream::OutParagraph,
-            ),
+            Self::Groups(_) => {
+                ("Error: Executing consumer group command failed due to ", Stream::OutParagraph)
+            }
+            Self::ShareGroups(_) => {
+                ("Error: Executing share group command failed due to ", Stream::OutParagraph)
+            }
+            Self::StreamsGroups(_) => {
+                ("Error: Executing streams group command failed due to ", Stream::OutParagraph)
+            }
             Self::Configs(_) => ("Error while executing config command: ", Stream::Err),
-            Self::ClientMetrics(_) => (
-                "Error while executing client metrics command : ",
-                Stream::Out,
-            ),
+            Self::ClientMetrics(_) => {
+                ("Error while executing client metrics command : ", Stream::Out)
+            }
             Self::Acls(_) => ("Error while executing ACL command: ", Stream::Out),
             Self::GetOffsets(_) => ("Error occurred: ", Stream::Err),
             Self::ReassignPartitions(_) => ("Error: ", Stream::Out),
@@ -509,7 +505,5 @@ fn joined(items: impl IntoIterator<Item: ToString>, separator: &str) -> String {
 
 /// The trimmed words of a list with commas, without the empty ones.
 fn words(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',')
-        .map(str::trim)
-        .filter(|word| !word.is_empty())
+    list.split(',').map(str::trim).filter(|word| !word.is_empty())
 }

@@ -28,12 +28,7 @@ pub struct Options {
     )]
     brokers: String,
     /// The topics; all if not given
-    #[arg(
-        long,
-        value_name = "topic,...",
-        default_value = "",
-        hide_default_value = true
-    )]
+    #[arg(long, value_name = "topic,...", default_value = "", hide_default_value = true)]
     topic_list: String,
 }
 
@@ -54,19 +49,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         let response = client.at(*broker, 4, &request).await?;
         refused(response.error_code, None)?;
         let dirs: Vec<String> = response.results.iter().map(directory).collect();
-        responses.push(format!(
-            "{{\"broker\":{broker},\"logDirs\":[{}]}}",
-            dirs.join(",")
-        ));
+        responses.push(format!("{{\"broker\":{broker},\"logDirs\":[{}]}}", dirs.join(",")));
     }
     console.line(&format!(
         "Received log directory information from brokers {}",
         joined(brokers, ",")
     ))?;
-    console.line(&format!(
-        "{{\"brokers\":[{}],\"version\":1}}",
-        responses.join(",")
-    ))
+    console.line(&format!("{{\"brokers\":[{}],\"version\":1}}", responses.join(",")))
 }
 
 /// Kafka's keys stand in Kafka's order, which a map would not keep.

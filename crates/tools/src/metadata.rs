@@ -46,11 +46,7 @@ struct Recover {
     #[arg(long, value_name = "1-9", default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=9))]
     round: u8,
     /// The voters of the new quorum. The default is controller.quorum.voters, or else this node alone
-    #[arg(
-        long,
-        value_name = "id[@host:port:directory-id],...",
-        value_delimiter = ','
-    )]
+    #[arg(long, value_name = "id[@host:port:directory-id],...", value_delimiter = ',')]
     voters: Vec<String>,
     /// Replace this node's metadata. A run without this option prints the token
     #[arg(long, value_name = "token")]
@@ -92,10 +88,7 @@ pub(super) fn run(options: Options, console: &mut Console) -> Result<(), Failure
         let path = quoted(&chosen.path.to_string_lossy());
         let flags = [
             (!is_own || ids != [config.node_id]).then(|| format!(" --from {path}")),
-            options
-                .source
-                .is_some()
-                .then(|| format!(" --source {path}")),
+            options.source.is_some().then(|| format!(" --source {path}")),
             (1 < options.round).then(|| format!(" --round {}", options.round)),
         ];
         let from: String = flags.into_iter().flatten().collect();
@@ -142,16 +135,10 @@ fn identify(config: &Config) -> Result<(Identity, Uuid), Failure> {
             "Node {node_id} is only a broker. Run the command on a controller."
         ));
     }
-    if let Some(dir) = config
-        .log_dirs
-        .iter()
-        .chain([home])
-        .find(|it| directory::is_in_use(&*disk, it))
+    if let Some(dir) =
+        config.log_dirs.iter().chain([home]).find(|it| directory::is_in_use(&*disk, it))
     {
-        return refuse(format!(
-            "A process uses {}. Stop node {node_id} first.",
-            dir.display()
-        ));
+        return refuse(format!("A process uses {}. Stop node {node_id} first.", dir.display()));
     }
     let Some(cluster_id) = directory::cluster_id(&*disk, home).map_err(Failure::refused)? else {
         return refuse(format!(
@@ -161,13 +148,7 @@ fn identify(config: &Config) -> Result<(Identity, Uuid), Failure> {
         ));
     };
     let directory_id = directory::id(&*disk, home).map_err(Failure::refused)?;
-    Ok((
-        Identity {
-            cluster_id,
-            node_id,
-        },
-        directory_id.unwrap_or_default(),
-    ))
+    Ok((Identity { cluster_id, node_id }, directory_id.unwrap_or_default()))
 }
 
 fn read_sources(
@@ -190,10 +171,7 @@ fn read_sources(
         }
     }
     // After a run that broke off, the node's folder is half replaced, and `own` is what it was.
-    let replaced = own
-        .with_file_name("__cluster_metadata-0")
-        .canonicalize()
-        .ok();
+    let replaced = own.with_file_name("__cluster_metadata-0").canonicalize().ok();
     let is_replaced = |path: &Path| replaced.is_some() && path.canonicalize().ok() == replaced;
     for path in &options.from {
         if is_replaced(path) || is_replaced(&path.join("__cluster_metadata-0")) {
@@ -250,14 +228,7 @@ fn print_sources(sources: &[Source], console: &mut Console) -> Result<(), Failur
             it.image.topic_count().to_string(),
         ]
     };
-    let headings = [
-        "SOURCE",
-        "EPOCH",
-        "END-OFFSET",
-        "COMMITTED",
-        "LAST-RECORD",
-        "TOPICS",
-    ];
+    let headings = ["SOURCE", "EPOCH", "END-OFFSET", "COMMITTED", "LAST-RECORD", "TOPICS"];
     let columns = headings.map(|it| table::growing(it, it.len()));
     let rows: Vec<_> = sources.iter().map(row).collect();
     console.table(&columns, &rows)?;
@@ -311,24 +282,14 @@ fn risks(sources: &[Source], chosen: &Source, config: &Config) -> Vec<String> {
 
 /// The partitions on this node's disks that `source` does not have here, or has under another topic id.
 fn unknown_logs(config: &Config, source: &Source) -> BTreeSet<String> {
-    let folders = config
-        .log_dirs
-        .iter()
-        .flat_map(fs::read_dir)
-        .flatten()
-        .flatten();
+    let folders = config.log_dirs.iter().flat_map(fs::read_dir).flatten().flatten();
     let unknown = folders.filter_map(|folder| {
         let name = folder.file_name().into_string().ok()?;
         let (topic, index) = name.rsplit_once('-')?;
         let index: i32 = index.parse().ok()?;
         let text = fs::read_to_string(folder.path().join("partition.metadata")).unwrap_or_default();
-        let id = text
-            .lines()
-            .find_map(|it| decode_uuid(it.strip_prefix("topic_id:")?.trim()));
-        let known = source
-            .image
-            .topic(topic)
-            .filter(|it| id.is_none_or(|id| id == it.id));
+        let id = text.lines().find_map(|it| decode_uuid(it.strip_prefix("topic_id:")?.trim()));
+        let known = source.image.topic(topic).filter(|it| id.is_none_or(|id| id == it.id));
         let known = known.and_then(|it| it.partitions.get(&index));
         let is_known = known.is_some_and(|it| it.replicas.contains(&config.node_id));
         (!is_known && topic != "__cluster_metadata" && folder.path().is_dir()).then(|| name.clone())
@@ -344,20 +305,13 @@ fn voters(
     directory_id: Uuid,
 ) -> Result<(Vec<VoterNode>, bool), Failure> {
     let own = config.node_id;
-    let mut configured: Vec<i32> = config
-        .controller_quorum_voters
-        .iter()
-        .map(|it| it.id)
-        .collect();
+    let mut configured: Vec<i32> = config.controller_quorum_voters.iter().map(|it| it.id).collect();
     configured.sort_unstable();
     let is_unlisted = configured.is_empty();
     if is_unlisted {
         configured.push(own);
     }
-    let listener = config
-        .controller_listener_name
-        .as_deref()
-        .unwrap_or_default();
+    let listener = config.controller_listener_name.as_deref().unwrap_or_default();
     let mut voters = Vec::new();
     for name in names {
         voters.push(parse(name, listener).ok_or_else(|| {
@@ -386,28 +340,18 @@ fn voters(
     }
     for voter in &mut voters {
         let id = voter.voter_id;
-        let recorded = recover::recorded_voters(source)
-            .iter()
-            .find(|it| it.voter_id == id);
-        if let Some(listed) = config
-            .controller_quorum_voters
-            .iter()
-            .find(|it| is_static && it.id == id)
+        let recorded = recover::recorded_voters(source).iter().find(|it| it.voter_id == id);
+        if let Some(listed) =
+            config.controller_quorum_voters.iter().find(|it| is_static && it.id == id)
         {
             // The first leader records the directory ids, of which some may be new.
             voter.endpoints = vec![endpoint(listener, &listed.host, listed.port)];
         } else if voter.endpoints.is_empty() {
             let endpoints = recorded.iter().flat_map(|it| &it.endpoints);
-            voter.endpoints = endpoints
-                .filter(|it| it.name == listener)
-                .cloned()
-                .collect();
+            voter.endpoints = endpoints.filter(|it| it.name == listener).cloned().collect();
             let recorded = recorded.map(|it| it.voter_directory_id);
-            voter.voter_directory_id = if id == own {
-                directory_id
-            } else {
-                recorded.unwrap_or_default()
-            };
+            voter.voter_directory_id =
+                if id == own { directory_id } else { recorded.unwrap_or_default() };
         }
         if !is_static && (voter.endpoints.is_empty() || voter.voter_directory_id.is_nil()) {
             return refuse(format!(
@@ -436,17 +380,11 @@ fn voter(voter_id: i32) -> VoterNode {
 }
 
 fn endpoint(listener: &str, host: &str, port: u16) -> VoterEndpoint {
-    VoterEndpoint {
-        name: listener.to_owned(),
-        host: host.to_owned(),
-        port,
-    }
+    VoterEndpoint { name: listener.to_owned(), host: host.to_owned(), port }
 }
 
 fn parse(name: &str, listener: &str) -> Option<VoterNode> {
-    let (id, place) = name
-        .split_once('@')
-        .map_or((name, None), |(id, it)| (id, Some(it)));
+    let (id, place) = name.split_once('@').map_or((name, None), |(id, it)| (id, Some(it)));
     let mut voter = voter(id.parse().ok().filter(|id| 0 <= *id)?);
     if let Some(place) = place {
         let (address, directory_id) = place.rsplit_once(':')?;
@@ -474,10 +412,7 @@ fn name_of(voter: &VoterNode, is_static: bool) -> String {
 
 /// One word for a shell.
 fn quoted(word: &str) -> String {
-    match word
-        .chars()
-        .all(|it| it.is_ascii_alphanumeric() || "/._-@:,".contains(it))
-    {
+    match word.chars().all(|it| it.is_ascii_alphanumeric() || "/._-@:,".contains(it)) {
         true => word.to_owned(),
         false => format!("'{}'", word.replace('\'', r"'\''")),
     }

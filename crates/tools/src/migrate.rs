@@ -85,16 +85,10 @@ struct Connections {
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     match options.action {
-        Action::Check {
-            connections,
-            env,
-            files,
-        } => check(&connections, &env, &files, console).await,
-        Action::Status {
-            connections,
-            back,
-            release_version,
-        } => {
+        Action::Check { connections, env, files } => {
+            check(&connections, &env, &files, console).await
+        }
+        Action::Status { connections, back, release_version } => {
             let direction = match back {
                 true => Direction::Back,
                 false => Direction::Forward,
@@ -104,10 +98,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             let code = if status.is_ready { 0 } else { NOT_YET };
             conclude(&status.lines, code, console)
         }
-        Action::Revert {
-            file,
-            release_version,
-        } => revert::run(&file, release_version.unwrap_or(releases::NEWEST), console),
+        Action::Revert { file, release_version } => {
+            revert::run(&file, release_version.unwrap_or(releases::NEWEST), console)
+        }
     }
 }
 

@@ -86,11 +86,7 @@ pub struct Options {
     #[arg(long, value_name = "class", hide = true)]
     line_reader: Option<String>,
     /// Producer properties: acks, compression.type, linger.ms, batch.size, enable.idempotence...; may be repeated
-    #[arg(
-        long = "command-property",
-        alias = "producer-property",
-        value_name = "key=value"
-    )]
+    #[arg(long = "command-property", alias = "producer-property", value_name = "key=value")]
     command_property: Vec<String>,
     /// The same from a file
     #[arg(long = "producer.config", value_name = "file", hide = true)]
@@ -171,10 +167,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         false => LINE_SIZE_MAX,
     };
     let encoding = &options.encoding;
-    let encoder = match options
-        .connection
-        .registry(encoding.registry.as_deref(), &properties)?
-    {
+    let encoder = match options.connection.registry(encoding.registry.as_deref(), &properties)? {
         Some(mut registry) => Some(Encoder::fetch(&mut registry, encoding, &topic, &format).await?),
         None => None,
     };
@@ -333,9 +326,7 @@ fn read_lines(size_max: usize) -> mpsc::Receiver<Result<Line, input::Error>> {
         loop {
             if is_person {
                 // A failure to show the prompt is harmless.
-                let _ = std::io::stdout()
-                    .write_all(b">")
-                    .and_then(|()| std::io::stdout().flush());
+                let _ = std::io::stdout().write_all(b">").and_then(|()| std::io::stdout().flush());
             }
             let Some(read) = input.line().transpose() else {
                 return;
@@ -343,10 +334,7 @@ fn read_lines(size_max: usize) -> mpsc::Receiver<Result<Line, input::Error>> {
             let read = read.map(|text| {
                 let size = u32::try_from(text.len()).unwrap_or(u32::MAX);
                 let share = Arc::clone(&room).acquire_many_owned(size.min(BYTES_WAITING));
-                Line {
-                    text,
-                    _room: runtime.block_on(share).ok(),
-                }
+                Line { text, _room: runtime.block_on(share).ok() }
             });
             let failed = read.is_err();
             if sender.blocking_send(read).is_err() || failed {
@@ -384,19 +372,14 @@ fn properties(options: &Options) -> Result<Properties, Failure> {
         ("linger.ms", text(options.timeout.or(Some(1000)))),
         ("acks", options.request_required_acks.clone()),
         ("request.timeout.ms", text(options.request_timeout_ms)),
-        (
-            "retries",
-            text(options.message_send_max_retries.or(Some(3))),
-        ),
+        ("retries", text(options.message_send_max_retries.or(Some(3)))),
         ("max.block.ms", text(Some(options.max_block_ms))),
         ("buffer.memory", text(options.max_memory_bytes)),
         ("metadata.max.age.ms", text(options.metadata_expiry_ms)),
         ("retry.backoff.ms", text(options.retry_backoff_ms)),
         ("send.buffer.bytes", text(options.socket_buffer_size)),
     ];
-    let named = named
-        .into_iter()
-        .filter_map(|(key, value)| Some((key.to_owned(), value?)));
+    let named = named.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?)));
     let (file, pairs) = (options.producer_config.as_ref(), &options.command_property);
     let properties = options.connection.properties(file, pairs)?;
     Ok(named.chain(properties).collect())

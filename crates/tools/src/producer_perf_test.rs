@@ -228,12 +228,7 @@ impl Test {
                 self.statistics.end_warmup(now);
             }
             let value = self.payloads.value(self.sent);
-            let record = Record {
-                timestamp,
-                key: None,
-                value: Some(value),
-                headers: &[],
-            };
+            let record = Record { timestamp, key: None, value: Some(value), headers: &[] };
             let Some(batch) = self.producer.append(&record, instant) else {
                 self.blocked_since.get_or_insert(now);
                 return;
@@ -324,14 +319,10 @@ fn check(options: &Options) -> Result<Throttle, Failure> {
         ));
     }
     if !options.command_property.is_empty() && !options.producer_props.is_empty() {
-        return Err(usage(
-            "--command-property and --producer-props cannot be specified together.",
-        ));
+        return Err(usage("--command-property and --producer-props cannot be specified together."));
     }
     if options.connection.command_config.is_some() && options.producer_config.is_some() {
-        return Err(usage(
-            "--command-config and --producer.config cannot be specified together.",
-        ));
+        return Err(usage("--command-config and --producer.config cannot be specified together."));
     }
     Throttle::new(options.throughput)
         .ok_or_else(|| usage("--throughput should be greater than zero, or -1 for no limit."))
@@ -344,11 +335,7 @@ fn configure(
 ) -> Result<(String, Settings, Config), Failure> {
     let (connection, file) = (&options.connection, options.producer_config.as_ref());
     for (is_given, old, new) in [
-        (
-            !options.producer_props.is_empty(),
-            "producer-props",
-            "command-property",
-        ),
+        (!options.producer_props.is_empty(), "producer-props", "command-property"),
         (file.is_some(), "producer.config", "command-config"),
     ] {
         if is_given {
@@ -408,9 +395,7 @@ fn read_payloads(
 ) -> Result<Payloads, Failure> {
     let delimiter = delimiter.filter(|it| *it != "\\n").unwrap_or("\r\n|\r|\n");
     let delimiter = Regex::new(delimiter).map_err(|_| {
-        Failure::Usage(format!(
-            "--payload-delimiter {delimiter} is an invalid regex."
-        ))
+        Failure::Usage(format!("--payload-delimiter {delimiter} is an invalid regex."))
     })?;
     let absolute = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
     console.line(&format!("Reading payloads from: {}", absolute.display()))?;
@@ -423,10 +408,7 @@ fn read_payloads(
     let sizes = payloads.sizes();
     console.line(&format!("Number of records read: {}", sizes.len()))?;
     if let empty @ 1.. = sizes.iter().filter(|size| **size == 0).count() {
-        console.error(&format!(
-            "Warning: {empty} of the {} payloads are empty.",
-            sizes.len()
-        ));
+        console.error(&format!("Warning: {empty} of the {} payloads are empty.", sizes.len()));
     }
     Ok(payloads)
 }

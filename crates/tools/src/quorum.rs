@@ -53,11 +53,9 @@ enum Action {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let connection = &options.connection;
     match options.action {
-        Action::Describe {
-            status,
-            replication,
-            human_readable,
-        } => describe(connection, status, replication, human_readable, console).await,
+        Action::Describe { status, replication, human_readable } => {
+            describe(connection, status, replication, human_readable, console).await
+        }
         Action::AddController { dry_run } => voters::add(connection, dry_run, console).await,
         Action::RemoveController(removal) => voters::remove(connection, &removal, console).await,
     }
@@ -90,10 +88,7 @@ async fn describe(
         format!("[{}]", joined(texts, ", "))
     };
     for (name, value) in [
-        (
-            "ClusterId:",
-            cluster_id.map(|id| id.to_string()).unwrap_or_default(),
-        ),
+        ("ClusterId:", cluster_id.map(|id| id.to_string()).unwrap_or_default()),
         ("LeaderId:", quorum.leader_id.0.to_string()),
         ("LeaderEpoch:", quorum.leader_epoch.to_string()),
         ("HighWatermark:", quorum.high_watermark.to_string()),
@@ -122,11 +117,7 @@ async fn state(
     let response = client.any(2, &describe_request()).await?;
     refused(response.error_code, response.error_message.as_ref())?;
     let nodes = response.nodes;
-    let quorum = response
-        .topics
-        .into_iter()
-        .flat_map(|topic| topic.partitions)
-        .next();
+    let quorum = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     let quorum = quorum.ok_or_else(|| {
         Failure::Refused("the answer does not describe __cluster_metadata".to_owned())
     })?;
@@ -137,18 +128,13 @@ async fn state(
 /// How far the slowest voter is behind the leader: in records, and in milliseconds or -1.
 fn lag(quorum: &describe_quorum_response::PartitionData) -> (i64, i64) {
     let voters = &quorum.current_voters;
-    let leader = voters
-        .iter()
-        .find(|voter| voter.replica_id == quorum.leader_id);
+    let leader = voters.iter().find(|voter| voter.replica_id == quorum.leader_id);
     let slowest = voters.iter().min_by_key(|voter| voter.log_end_offset);
     let (Some(leader), Some(slowest)) = (leader, slowest) else {
         return (0, -1);
     };
     let records = leader.log_end_offset - slowest.log_end_offset;
-    let ms = match (
-        leader.last_caught_up_timestamp,
-        slowest.last_caught_up_timestamp,
-    ) {
+    let ms = match (leader.last_caught_up_timestamp, slowest.last_caught_up_timestamp) {
         _ if leader.replica_id == slowest.replica_id => 0,
         (at, then) if 0 <= at && 0 <= then => at - then,
         _ => -1,
@@ -159,18 +145,12 @@ fn lag(quorum: &describe_quorum_response::PartitionData) -> (i64, i64) {
 fn voter_text(voter: &ReplicaState, nodes: &[Node]) -> String {
     let mut fields = vec![format!("\"id\": {}", voter.replica_id.0)];
     if voter.replica_directory_id != Uuid::nil() {
-        fields.push(format!(
-            "\"directoryId\": \"{}\"",
-            encode_uuid(voter.replica_directory_id)
-        ));
+        fields.push(format!("\"directoryId\": \"{}\"", encode_uuid(voter.replica_directory_id)));
     }
     let node = nodes.iter().find(|node| node.node_id == voter.replica_id);
     if let Some(node) = node.filter(|node| !node.listeners.is_empty()) {
         let endpoint = |listener: &describe_quorum_response::Listener| {
-            format!(
-                "\"{}\"",
-                endpoint_text(&listener.name, &listener.host, listener.port)
-            )
+            format!("\"{}\"", endpoint_text(&listener.name, &listener.host, listener.port))
         };
         let endpoints: Vec<String> = node.listeners.iter().map(endpoint).collect();
         fields.push(format!("\"endpoints\": [{}]", endpoints.join(", ")));
@@ -190,10 +170,7 @@ fn replication_lines(
     let is_leader = |state: &&ReplicaState| state.replica_id == quorum.leader_id;
     let leader = quorum.current_voters.iter().find(is_leader);
     let end = leader.map_or(0, |leader| leader.log_end_offset);
-    let followers = quorum
-        .current_voters
-        .iter()
-        .filter(|state| !is_leader(state));
+    let followers = quorum.current_voters.iter().filter(|state| !is_leader(state));
     let time = |time: i64| match human_readable && 0 <= time {
         true => format!("{} ms ago", now - time),
         false => time.to_string(),

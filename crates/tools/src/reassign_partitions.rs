@@ -98,9 +98,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         None => Plan::default(),
     };
     let connection = &options.connection;
-    let mut client = connection
-        .open("sordini-reassign-partitions", console)
-        .await?;
+    let mut client = connection.open("sordini-reassign-partitions", console).await?;
     match action {
         Action::Generate => generate(&options, &mut client, console).await,
         Action::Execute => execute(&options, plan, &mut client, console).await,
@@ -134,26 +132,16 @@ impl Options {
         match action {
             Generate => {
                 required(self.broker_list.as_ref(), "broker-list")?;
-                required(
-                    self.topics_to_move_json_file.as_ref(),
-                    "topics-to-move-json-file",
-                )?;
+                required(self.topics_to_move_json_file.as_ref(), "topics-to-move-json-file")?;
             }
             Execute | Verify | Cancel => {
-                required(
-                    self.reassignment_json_file.as_ref(),
-                    "reassignment-json-file",
-                )?;
+                required(self.reassignment_json_file.as_ref(), "reassignment-json-file")?;
             }
             List => (),
         }
         let uses: [(&str, bool, &[Action]); 11] = [
             ("additional", self.additional, &[Execute]),
-            (
-                "bootstrap-controller",
-                self.connection.bootstrap_controller.is_some(),
-                &[List],
-            ),
+            ("bootstrap-controller", self.connection.bootstrap_controller.is_some(), &[List]),
             ("broker-list", self.broker_list.is_some(), &[Generate]),
             ("disable-rack-aware", self.disable_rack_aware, &[Generate]),
             (
@@ -161,11 +149,7 @@ impl Options {
                 self.disallow_replication_factor_change,
                 &[Execute],
             ),
-            (
-                "preserve-throttles",
-                self.preserve_throttles,
-                &[Verify, Cancel],
-            ),
+            ("preserve-throttles", self.preserve_throttles, &[Verify, Cancel]),
             (
                 "reassignment-json-file",
                 self.reassignment_json_file.is_some(),
@@ -178,11 +162,7 @@ impl Options {
             ),
             ("throttle", self.throttle.is_some(), &[Execute]),
             ("timeout", self.timeout.is_some(), &[Execute, Cancel]),
-            (
-                "topics-to-move-json-file",
-                self.topics_to_move_json_file.is_some(),
-                &[Generate],
-            ),
+            ("topics-to-move-json-file", self.topics_to_move_json_file.is_some(), &[Generate]),
         ];
         for (option, is_given, actions) in uses {
             if is_given && !actions.contains(&action) {
@@ -207,10 +187,7 @@ async fn generate(
 ) -> Result<(), Failure> {
     let brokers = options.broker_list.as_deref().unwrap_or_default();
     let brokers = plan::brokers(brokers).map_err(Failure::Refused)?;
-    let file = required(
-        options.topics_to_move_json_file.as_ref(),
-        "topics-to-move-json-file",
-    )?;
+    let file = required(options.topics_to_move_json_file.as_ref(), "topics-to-move-json-file")?;
     let topics = plan::topics(&read(file)?).map_err(Failure::Refused)?;
     let current = cluster::replicas(&topics, client).await?;
     let racks = cluster::racks(&brokers, client).await?;
@@ -249,9 +226,7 @@ async fn execute(
     let mut current = cluster::replicas(&topics, client).await?;
     current.retain(|partition, _| targets.contains_key(partition));
     if let Some((topic, index)) = targets.keys().find(|it| !current.contains_key(*it)) {
-        return Err(Failure::Refused(format!(
-            "Unable to find partition: {topic}-{index}"
-        )));
+        return Err(Failure::Refused(format!("Unable to find partition: {topic}-{index}")));
     }
     let homes = cluster::homes(plan::replicas(&current), client).await?;
     console.line("Current partition replica assignment")?;
@@ -259,9 +234,7 @@ async fn execute(
     console.paragraph("Save this to use as the --reassignment-json-file option during rollback")?;
 
     let between_brokers = options.throttle.filter(|rate| 0 <= *rate);
-    let between_dirs = options
-        .replica_alter_log_dirs_throttle
-        .filter(|rate| 0 <= *rate);
+    let between_dirs = options.replica_alter_log_dirs_throttle.filter(|rate| 0 <= *rate);
     if between_brokers.or(between_dirs).is_some() {
         console.line(
             "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.",
@@ -270,21 +243,15 @@ async fn execute(
     if let Some(rate) = between_brokers {
         let moves = plan::moves(&underway, &current, &targets);
         cluster::limit_moves(&moves, rate, client).await?;
-        console.line(&format!(
-            "The inter-broker throttle limit was set to {rate} B/s"
-        ))?;
+        console.line(&format!("The inter-broker throttle limit was set to {rate} B/s"))?;
     }
     if let Some(rate) = between_dirs {
         let brokers = plan.directories.keys().map(|(_, _, broker)| *broker);
         cluster::limit_directories(&brokers.collect(), rate, client).await?;
-        console.line(&format!(
-            "The replica-alter-dir throttle limit was set to {rate} B/s"
-        ))?;
+        console.line(&format!("The replica-alter-dir throttle limit was set to {rate} B/s"))?;
     }
     let may_change = !options.disallow_replication_factor_change;
-    let wanted = targets
-        .iter()
-        .map(|(partition, replicas)| (partition, Some(&replicas[..])));
+    let wanted = targets.iter().map(|(partition, replicas)| (partition, Some(&replicas[..])));
     let refusals = cluster::reassign(wanted.collect(), may_change, client).await?;
     if !refusals.is_empty() {
         console.line("Error reassigning partition(s):")?;

@@ -69,10 +69,7 @@ impl Visit {
     }
 
     fn source(&self) -> Source<'_> {
-        Source {
-            name: &self.name,
-            text: &self.text,
-        }
+        Source { name: &self.name, text: &self.text }
     }
 }
 
@@ -91,11 +88,9 @@ mod tests {
 
     #[test]
     fn a_reference_stays_in_the_context_of_its_referrer() {
-        for (subject, referrer, expected) in [
-            ("a", "b:c", "a"),
-            ("a", ":.x:b:c", ":.x:a"),
-            (":.y:a", ":.x:b", ":.y:a"),
-        ] {
+        for (subject, referrer, expected) in
+            [("a", "b:c", "a"), ("a", ":.x:b:c", ":.x:a"), (":.y:a", ":.x:b", ":.y:a")]
+        {
             assert_eq!(qualified(subject, referrer), expected);
         }
     }

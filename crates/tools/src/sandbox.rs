@@ -128,13 +128,11 @@ async fn serve_command(
     command.env("KAFKA_BOOTSTRAP_SERVERS", cluster.bootstrap_servers());
     let urls = cluster.schema_registry_urls();
     match urls.first() {
-        Some(url) => command
-            .env("SCHEMA_REGISTRY_URL", url)
-            .env("SCHEMA_REGISTRY_URLS", urls.join(",")),
+        Some(url) => {
+            command.env("SCHEMA_REGISTRY_URL", url).env("SCHEMA_REGISTRY_URLS", urls.join(","))
+        }
         // A test must not register its schemas with another cluster's registry.
-        None => command
-            .env_remove("SCHEMA_REGISTRY_URL")
-            .env_remove("SCHEMA_REGISTRY_URLS"),
+        None => command.env_remove("SCHEMA_REGISTRY_URL").env_remove("SCHEMA_REGISTRY_URLS"),
     };
     let program = command.get_program().to_owned();
     let exit = tokio::select! {
@@ -144,11 +142,7 @@ async fn serve_command(
     let code = exit.unwrap_or_else(|err| {
         console.error(&format!("cannot run {}: {err}", program.display()));
         // The codes of a shell.
-        if err.kind() == io::ErrorKind::NotFound {
-            127
-        } else {
-            126
-        }
+        if err.kind() == io::ErrorKind::NotFound { 127 } else { 126 }
     });
     // The node's log is about to be removed.
     if let Err(Failure::Refused(why)) = cluster.check_nodes() {
@@ -197,10 +191,7 @@ impl Signals {
         let listen = |it| Ok((it, unix::signal(SignalKind::from_raw(it as i32))?));
         let all = wanted.into_iter().map(listen).collect::<io::Result<_>>()?;
         signals::leave_to_tool();
-        Ok(Self {
-            streams: all,
-            last: None,
-        })
+        Ok(Self { streams: all, last: None })
     }
 
     async fn next(&mut self) -> Signal {
@@ -232,10 +223,7 @@ impl Signals {
 
 /// A name and a count of partitions. -1 leaves the count to `num.partitions`.
 fn topic(text: &str) -> Result<(String, i32), &'static str> {
-    match text
-        .split_once(':')
-        .map(|(name, count)| (name, count.parse()))
-    {
+    match text.split_once(':').map(|(name, count)| (name, count.parse())) {
         None => Ok((text.to_owned(), -1)),
         Some((name, Ok(count @ 1..))) => Ok((name.to_owned(), count)),
         Some(_) => Err("a number of partitions from 1 is expected after the colon"),

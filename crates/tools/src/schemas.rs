@@ -157,29 +157,15 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
 /// An option without effect is a misunderstanding: `--delete --subject S --id 7` would delete the whole subject.
 fn refuse_idle_options(options: &Options) -> Result<(), Failure> {
-    let Options {
-        list,
-        describe,
-        register,
-        check,
-        delete,
-        ..
-    } = *options;
+    let Options { list, describe, register, check, delete, .. } = *options;
     let of_file = (register || check, "--register or --check");
-    let of_version = (
-        describe || check || delete,
-        "--describe, --check or --delete",
-    );
+    let of_version = (describe || check || delete, "--describe, --check or --delete");
     let of_deleted = (list || describe, "--list or --describe");
     let of_describe = (describe, "--describe");
     let of_audit = (options.audit, "--audit");
     let of_others = (!options.audit, "another action than --audit");
     for (name, is_given, (has_effect, actions)) in [
-        (
-            "bootstrap-server",
-            options.bootstrap_server.is_some(),
-            of_audit,
-        ),
+        ("bootstrap-server", options.bootstrap_server.is_some(), of_audit),
         ("topic", options.topic.is_some(), of_audit),
         ("registry", options.registry.is_some(), of_others),
         ("subject", options.subject.is_some(), of_others),
@@ -263,9 +249,7 @@ async fn register(
     let registered = registry.register(subject, &schema, options.normalize).await;
     let rest::Registered { id, version } = registered.map_err(|err| failure(err, console))?;
     let version = version.map_or("a version".to_owned(), |it| format!("version {it}"));
-    console.line(&format!(
-        "The schema has id {id} and is {version} of subject {subject}."
-    ))
+    console.line(&format!("The schema has id {id} and is {version} of subject {subject}."))
 }
 
 async fn check(
@@ -313,9 +297,7 @@ async fn delete(
     };
     let plural = if versions.len() == 1 { "" } else { "s" };
     let versions = joined(versions, ", ");
-    console.line(&format!(
-        "{verb} version{plural} {versions} of subject {subject}."
-    ))
+    console.line(&format!("{verb} version{plural} {versions} of subject {subject}."))
 }
 
 fn definition(options: &Options) -> Result<Definition, Failure> {
@@ -325,11 +307,7 @@ fn definition(options: &Options) -> Result<Definition, Failure> {
         Some(format) => format.to_ascii_uppercase(),
         None => file::format(path, &text)?.to_string(),
     };
-    Ok(Definition {
-        format,
-        text,
-        references: options.reference.clone(),
-    })
+    Ok(Definition { format, text, references: options.reference.clone() })
 }
 
 /// The failure of a request that carries a schema.

@@ -34,20 +34,9 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         }
     }
     let mut active = Vec::from_iter(
-        metadata
-            .brokers
-            .iter()
-            .map(|it| it.node_id.0)
-            .filter(|id| replicas.contains_key(id)),
+        metadata.brokers.iter().map(|it| it.node_id.0).filter(|id| replicas.contains_key(id)),
     );
-    let (mut call, mut shown, mut brokers) = (
-        Call {
-            topic,
-            begins: true,
-        },
-        None,
-        BTreeMap::new(),
-    );
+    let (mut call, mut shown, mut brokers) = (Call { topic, begins: true }, None, BTreeMap::new());
     loop {
         for &id in &active {
             match client.scrub(id, &call).await {
@@ -76,13 +65,8 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     }
     let mut is_whole = true;
     for (id, count) in replicas {
-        let Progress {
-            checked_logs,
-            checked_bytes,
-            found,
-            damaged,
-            ..
-        } = brokers.remove(&id).unwrap_or_default();
+        let Progress { checked_logs, checked_bytes, found, damaged, .. } =
+            brokers.remove(&id).unwrap_or_default();
         console.line(&format!("Broker {id}: {checked_logs} of {count} replicas checked, {checked_bytes} bytes. Damaged files found: {found}."))?;
         for file in &damaged {
             console.line(&format!("  {file}"))?;

@@ -91,15 +91,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         responses: BTreeMap::new(),
     };
     let mut printed = 0;
-    let outcome = read(
-        &mut member,
-        topic,
-        &options,
-        &mut printer,
-        &mut printed,
-        console,
-    )
-    .await;
+    let outcome = read(&mut member, topic, &options, &mut printer, &mut printed, console).await;
     let left = member.leave().await;
     let told = console.flush();
     console.error(&format!("Processed a total of {printed} messages"));
@@ -188,10 +180,8 @@ impl Member {
         let topics = (self.epoch == 0).then(|| vec![topic_name(topic)]);
         let request = self.heartbeat().with_subscribed_topic_names(topics);
         let group = self.group.clone();
-        let outcome = self
-            .client
-            .in_group(&group, 1, &request, |response| response.error_code)
-            .await?;
+        let outcome =
+            self.client.in_group(&group, 1, &request, |response| response.error_code).await?;
         match refused(outcome.error_code, outcome.error_message.as_ref()) {
             Ok(()) => (),
             // The group does not know this member any more: it joins again.
@@ -333,9 +323,8 @@ impl Member {
         let mut given = Vec::new();
         for acquired in data.acquired_records {
             let mine = acquired.first_offset..=acquired.last_offset;
-            let (taken, rest): (Vec<Fetched>, Vec<Fetched>) = records
-                .into_iter()
-                .partition(|record| mine.contains(&record.offset));
+            let (taken, rest): (Vec<Fetched>, Vec<Fetched>) =
+                records.into_iter().partition(|record| mine.contains(&record.offset));
             records = rest;
             // Offsets without a record are acquired too, and are acknowledged as gaps.
             let mut next = acquired.first_offset;
@@ -352,10 +341,7 @@ impl Member {
     fn skip(&mut self, place: Place, first: i64, last: i64) {
         const GAP: i8 = 0;
         if first <= last {
-            self.responses
-                .entry(place)
-                .or_default()
-                .push((first, last, GAP));
+            self.responses.entry(place).or_default().push((first, last, GAP));
         }
     }
 
@@ -377,9 +363,7 @@ impl Member {
         }
         self.epoch = ENDS;
         let (group, request) = (self.group.clone(), self.heartbeat());
-        let left = self
-            .client
-            .in_group(&group, 1, &request, |response| response.error_code);
+        let left = self.client.in_group(&group, 1, &request, |response| response.error_code);
         refused(left.await?.error_code, None)?;
         Ok(())
     }

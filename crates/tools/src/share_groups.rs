@@ -123,17 +123,14 @@ async fn delete(
             Err(refusal) => {
                 failed = true;
                 let why = refusal.with_exception();
-                console.paragraph(&format!(
-                    "Error: Deletion of share group '{id}' failed: {why}"
-                ))?;
+                console
+                    .paragraph(&format!("Error: Deletion of share group '{id}' failed: {why}"))?;
             }
         }
     }
     if !deleted.is_empty() {
         let deleted = deleted.join(", ");
-        console.line(&format!(
-            "Deletion of requested share groups ({deleted}) was successful."
-        ))?;
+        console.line(&format!("Deletion of requested share groups ({deleted}) was successful."))?;
     }
     match failed {
         true => Err(Failure::Said(1)),

@@ -61,12 +61,7 @@ struct Format {
     #[arg(short, long, group = "quorum")]
     standalone: bool,
     /// Begin a dynamic quorum with these voters. Give the same list on each of them, with directory ids from random-uuid
-    #[arg(
-        short = 'I',
-        long,
-        group = "quorum",
-        value_name = "id@host:port:directory,..."
-    )]
+    #[arg(short = 'I', long, group = "quorum", value_name = "id@host:port:directory,...")]
     initial_controllers: Option<String>,
     /// Format a node that joins a cluster through controller.quorum.bootstrap.servers. A controller is an observer until it is added
     #[arg(short = 'N', long, group = "quorum")]
@@ -78,11 +73,7 @@ struct Format {
     #[arg(short, long, value_name = "release")]
     release_version: Option<String>,
     /// A SCRAM user that is there from the start; may be repeated. Give the same ones on every controller
-    #[arg(
-        short = 'S',
-        long,
-        value_name = "SCRAM-SHA-256=[name=...,password=...]"
-    )]
+    #[arg(short = 'S', long, value_name = "SCRAM-SHA-256=[name=...,password=...]")]
     add_scram: Vec<String>,
 }
 
@@ -139,10 +130,7 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
     if new.is_empty() {
         return console.line("All of the log directories are already formatted.");
     }
-    let identity = Identity {
-        cluster_id: options.cluster_id.clone(),
-        node_id: config.node_id,
-    };
+    let identity = Identity { cluster_id: options.cluster_id.clone(), node_id: config.node_id };
     for path in new {
         let has_voters =
             *path == config.metadata_log_dir && config.is_controller && !initial.is_empty();
@@ -171,14 +159,9 @@ fn format_directories(options: &Format, console: &mut Console) -> Result<(), Fai
         written.map_err(Failure::refused)?;
     }
     if !users.is_empty() && config.is_controller {
-        let levels = features::initial()
-            .into_iter()
-            .filter(|(_, level)| *level != 0);
+        let levels = features::initial().into_iter().filter(|(_, level)| *level != 0);
         let levels = levels.map(|(name, feature_level)| {
-            MetadataRecord::FeatureLevel(FeatureLevelRecord {
-                name,
-                feature_level,
-            })
+            MetadataRecord::FeatureLevel(FeatureLevelRecord { name, feature_level })
         });
         let users = users.into_iter().map(MetadataRecord::UserScramCredential);
         let records: Vec<_> = levels.chain(users).collect();
@@ -196,11 +179,7 @@ fn initial_controllers(
     let configured = &config.initial_controllers;
     let Some(list) = &options.initial_controllers else {
         let has_flag = options.standalone || options.no_initial_controllers;
-        return Ok(if has_flag {
-            Vec::new()
-        } else {
-            configured.clone()
-        });
+        return Ok(if has_flag { Vec::new() } else { configured.clone() });
     };
     let initial = InitialController::parse_list(list).map_err(Failure::Refused)?;
     if initial.is_empty() {

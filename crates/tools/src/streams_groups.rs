@@ -78,12 +78,7 @@ pub struct Options {
 }
 
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
-    let actions = [
-        options.list,
-        options.describe,
-        options.delete,
-        options.reset_offsets,
-    ];
+    let actions = [options.list, options.describe, options.delete, options.reset_offsets];
     let names = "--list, --describe, --delete, --reset-offsets.";
     one_action(&actions, names)?;
     if !options.list && options.group.is_empty() && !options.all_groups {
@@ -146,9 +141,8 @@ async fn delete(
     }
     if !deleted.is_empty() {
         let deleted = deleted.join(", ");
-        console.line(&format!(
-            "Deletion of requested streams groups ({deleted}) was successful."
-        ))?;
+        console
+            .line(&format!("Deletion of requested streams groups ({deleted}) was successful."))?;
     }
     internal::delete_all(internal, client, console).await
 }

@@ -31,20 +31,12 @@ pub(super) fn or_dash(value: Option<impl ToString>) -> String {
 
 /// A column that long cells run out of.
 pub(super) const fn fixed(heading: &'static str, width: usize) -> Column {
-    Column {
-        heading,
-        width,
-        grows: false,
-        is_shown: true,
-    }
+    Column { heading, width, grows: false, is_shown: true }
 }
 
 /// A column that is as wide as its widest cell.
 pub(super) const fn growing(heading: &'static str, width: usize) -> Column {
-    Column {
-        grows: true,
-        ..fixed(heading, width)
-    }
+    Column { grows: true, ..fixed(heading, width) }
 }
 
 /// Lays out rows under their headings: cells are filled up to the column's width and joined with a blank.
@@ -74,9 +66,7 @@ pub(super) fn lines(columns: &[Column], rows: &[Vec<String>]) -> Vec<String> {
         cells.collect::<Vec<String>>().join(" ")
     };
     let headings = lay(&mut columns.iter().map(|column| column.heading));
-    let rows = rows
-        .iter()
-        .map(|row| lay(&mut row.iter().map(String::as_str)));
+    let rows = rows.iter().map(|row| lay(&mut row.iter().map(String::as_str)));
     std::iter::once(headings).chain(rows).collect()
 }
 
@@ -85,21 +75,15 @@ pub(super) fn tabbed<const N: usize>(
     headings: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> Vec<String> {
-    let rows = rows
-        .into_iter()
-        .map(|row| row.map(|cell| Escaped(cell).to_string()));
-    let rows: Vec<[String; N]> = std::iter::once(headings.map(str::to_owned))
-        .chain(rows)
-        .collect();
+    let rows = rows.into_iter().map(|row| row.map(|cell| Escaped(cell).to_string()));
+    let rows: Vec<[String; N]> = std::iter::once(headings.map(str::to_owned)).chain(rows).collect();
     let widths: [usize; N] = std::array::from_fn(|at| {
         let cells = rows.iter().map(|row| row[at].chars().count());
         cells.max().unwrap_or(0)
     });
     let line = |row: &[String; N]| {
         let cells = row.iter().zip(widths);
-        cells
-            .map(|(cell, width)| padded(cell, width) + "\t")
-            .collect()
+        cells.map(|(cell, width)| padded(cell, width) + "\t").collect()
     };
     rows.iter().map(line).collect()
 }
@@ -120,10 +104,7 @@ mod tests {
             vec!["1".to_owned(), "2".to_owned(), "3".to_owned()],
             vec!["first".to_owned(), "second".to_owned(), "third".to_owned()],
         ];
-        assert_eq!(
-            lines(&columns, &rows),
-            ["A     B   C", "1     2   3", "first second third"]
-        );
+        assert_eq!(lines(&columns, &rows), ["A     B   C", "1     2   3", "first second third"]);
     }
 
     #[test]

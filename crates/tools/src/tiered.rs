@@ -122,9 +122,7 @@ impl Session<'_> {
         topic: Option<&str>,
     ) -> Result<Vec<Listed>, Failure> {
         let listed = self.progress.list(&self.bucket, key_prefix, topic).await?;
-        self.cluster
-            .refresh(topic_names(&listed), &mut self.progress)
-            .await?;
+        self.cluster.refresh(topic_names(&listed), &mut self.progress).await?;
         self.cluster.check_topic_is_known(!listed.is_empty())?;
         self.cluster.find_deleted_topics(&listed).await?;
         Ok(listed)

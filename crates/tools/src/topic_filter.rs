@@ -19,10 +19,7 @@ impl TopicFilter {
         let regex = Regex::new(&format!("\\A(?:{alternatives})\\z")).map_err(|err| {
             Failure::Refused(format!("{pattern} is an invalid regex: {}", cause(&err)))
         })?;
-        Ok(TopicFilter {
-            regex,
-            excludes_internal,
-        })
+        Ok(TopicFilter { regex, excludes_internal })
     }
 
     pub(super) fn matches(&self, topic: &str, is_internal: bool) -> bool {
@@ -44,13 +41,9 @@ mod tests {
     #[test]
     fn the_whole_name_must_match_and_commas_are_alternatives() {
         let filter = TopicFilter::new("b.*,alpha", false).expect("a pattern");
-        for (topic, expected) in [
-            ("beta", true),
-            ("alpha", true),
-            ("alphabet", false),
-            ("gamma", false),
-            ("ab", false),
-        ] {
+        for (topic, expected) in
+            [("beta", true), ("alpha", true), ("alphabet", false), ("gamma", false), ("ab", false)]
+        {
             assert_eq!(filter.matches(topic, false), expected, "{topic}");
         }
         assert!(TopicFilter::new("a(", false).is_err());

@@ -175,10 +175,7 @@ fn check(options: &Options, console: &mut Console) -> Result<(), Failure> {
         not_together(("partitions", options.partitions.is_some()), factor)?;
     }
     let narrowed = [
-        (
-            "under-replicated-partitions",
-            options.under_replicated_partitions,
-        ),
+        ("under-replicated-partitions", options.under_replicated_partitions),
         ("under-min-isr-partitions", options.under_min_isr_partitions),
         ("at-min-isr-partitions", options.at_min_isr_partitions),
         ("unavailable-partitions", options.unavailable_partitions),
@@ -257,9 +254,10 @@ async fn create(
         .with_topics(vec![topic])
         .with_timeout_ms(client.timeout_ms());
     let response = client.any(7, &request).await?;
-    let outcome = response.topics.first().map_or(Ok(()), |topic| {
-        refused(topic.error_code, topic.error_message.as_ref())
-    });
+    let outcome = response
+        .topics
+        .first()
+        .map_or(Ok(()), |topic| refused(topic.error_code, topic.error_message.as_ref()));
     match outcome {
         Ok(()) => console.line(&format!("Created topic {name}.")),
         Err(refusal) if options.if_not_exists && refusal.code == ErrorCode::TopicAlreadyExists => {
@@ -287,9 +285,7 @@ fn replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
         let mut replicas = Vec::new();
         for broker in brokers.split(':') {
             let broker: i32 = broker.trim().parse().map_err(|_| {
-                Failure::Refused(format!(
-                    "'{broker}' in --replica-assignment is not a broker's id"
-                ))
+                Failure::Refused(format!("'{broker}' in --replica-assignment is not a broker's id"))
             })?;
             if replicas.contains(&broker) {
                 return refuse(format!(
@@ -298,10 +294,7 @@ fn replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
             }
             replicas.push(broker);
         }
-        if partitions
-            .first()
-            .is_some_and(|first| first.len() != replicas.len())
-        {
+        if partitions.first().is_some_and(|first| first.len() != replicas.len()) {
             return refuse(format!(
                 "Partition {index} has different replication factor: {replicas:?}"
             ));
@@ -355,9 +348,8 @@ async fn alter(options: &Options, client: &mut Client) -> Result<(), Failure> {
                 .with_assignments(assignments),
         );
     }
-    let request = CreatePartitionsRequest::default()
-        .with_topics(topics)
-        .with_timeout_ms(client.timeout_ms());
+    let request =
+        CreatePartitionsRequest::default().with_topics(topics).with_timeout_ms(client.timeout_ms());
     let response = client.any(3, &request).await?;
     for result in &response.results {
         refused(result.error_code, result.error_message.as_ref())?;

@@ -53,11 +53,7 @@ enum Action {
     #[command(name = "forceTerminateTransaction")]
     ForceTerminateTransaction {
         /// The transactional id
-        #[arg(
-            long = "transactionalId",
-            alias = "transactional-id",
-            value_name = "id"
-        )]
+        #[arg(long = "transactionalId", alias = "transactional-id", value_name = "id")]
         transactional_id: String,
     },
 }
@@ -75,10 +71,7 @@ struct OnePartition {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let Options { connection, action } = options;
     match action {
-        Action::List {
-            duration_filter,
-            transactional_id_pattern,
-        } => {
+        Action::List { duration_filter, transactional_id_pattern } => {
             let request = ListTransactionsRequest::default()
                 .with_duration_filter(duration_filter.unwrap_or(-1).max(-1))
                 .with_transactional_id_pattern(transactional_id_pattern.map(Into::into));
@@ -89,18 +82,13 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             let mut client = connection.open(CLIENT_ID, console).await?;
             describe(&transactional_id, &mut client, console).await
         }
-        Action::DescribeProducers {
-            partition: OnePartition { topic, partition },
-            broker_id,
-        } => {
+        Action::DescribeProducers { partition: OnePartition { topic, partition }, broker_id } => {
             let mut client = connection.open(CLIENT_ID, console).await?;
             describe_producers((topic, partition), broker_id, &mut client, console).await
         }
         Action::FindHanging(options) => hanging::run(options, &connection, console).await,
         Action::Abort(options) => abort::run(options, &connection, console).await,
-        Action::ForceTerminateTransaction {
-            transactional_id: id,
-        } => {
+        Action::ForceTerminateTransaction { transactional_id: id } => {
             let mut client = connection.open(CLIENT_ID, console).await?;
             let fenced = client.fence_producer(&id).await;
             fenced.map_err(failed_to(format!("force terminate transactionalId `{id}`")))
@@ -123,12 +111,7 @@ async fn list(
             state.transaction_state.to_string(),
         ]
     });
-    let headings = [
-        "TransactionalId",
-        "Coordinator",
-        "ProducerId",
-        "TransactionState",
-    ];
+    let headings = ["TransactionalId", "Coordinator", "ProducerId", "TransactionState"];
     print(headings, rows, console)
 }
 
@@ -179,10 +162,7 @@ async fn describe_producers(
     console: &mut Console,
 ) -> Result<(), Failure> {
     let replica = broker.map_or("leader".to_owned(), |id| format!("broker {id}"));
-    let what = format!(
-        "describe producers for partition {} on {replica}",
-        name(&partition)
-    );
+    let what = format!("describe producers for partition {} on {replica}", name(&partition));
     let producers = client.describe_producers(&[partition], broker).await;
     let producers = producers.map_err(failed_to(what))?;
     let rows = producers.values().flatten().map(|producer| {

@@ -66,18 +66,8 @@ impl Builder {
             TimestampType::CreateTime => i64::from(NONE),
             TimestampType::LogAppendTime => header.max_timestamp,
         };
-        let header = Header {
-            size: HEADER_SIZE,
-            record_count: 0,
-            max_timestamp,
-            ..*header
-        };
-        Builder {
-            header,
-            level: None,
-            spanning: true,
-            bytes: vec![0; HEADER_SIZE],
-        }
+        let header = Header { size: HEADER_SIZE, record_count: 0, max_timestamp, ..*header };
+        Builder { header, level: None, spanning: true, bytes: vec![0; HEADER_SIZE] }
     }
 
     pub fn base_offset(mut self, offset: i64) -> Builder {
@@ -126,10 +116,7 @@ impl Builder {
     /// # Panics
     /// After the first record: the horizon is stored as what records count their time from.
     pub fn delete_horizon(mut self, at: i64) -> Builder {
-        assert!(
-            self.is_empty(),
-            "the delete horizon is set before the first record"
-        );
+        assert!(self.is_empty(), "the delete horizon is set before the first record");
         self.header.attributes |= DELETE_HORIZON;
         self.header.base_timestamp = at;
         self
@@ -170,14 +157,7 @@ impl Builder {
         headers: &[(&[u8], Option<&[u8]>)],
     ) {
         let timestamp_delta = self.count(offset_delta, timestamp);
-        record::put(
-            &mut self.bytes,
-            offset_delta,
-            timestamp_delta,
-            key,
-            value,
-            headers,
-        );
+        record::put(&mut self.bytes, offset_delta, timestamp_delta, key, value, headers);
     }
 
     /// Adds a record to the header. Returns the record's timestamp delta.
@@ -232,12 +212,7 @@ impl Builder {
 
     /// The finished batch. `None` if it has neither records nor a span, or does not fit 2 GiB.
     pub fn build(self) -> Option<Batch> {
-        let Builder {
-            mut header,
-            level,
-            mut bytes,
-            ..
-        } = self;
+        let Builder { mut header, level, mut bytes, .. } = self;
         if header.check().is_err() {
             return None;
         }
@@ -256,9 +231,6 @@ impl Builder {
         i32::try_from(header.size).ok()?;
         bytes[..HEADER_SIZE].copy_from_slice(&header.encode());
         seal(&mut header, &mut bytes);
-        Some(Batch {
-            header,
-            bytes: bytes.into(),
-        })
+        Some(Batch { header, bytes: bytes.into() })
     }
 }

@@ -29,10 +29,7 @@ pub enum BatchError {
     BaseOffset(i64),
     /// More records than offsets, or a negative number of either. INVALID_RECORD.
     #[error("the batch has {records} records and last offset delta {last_offset_delta}")]
-    Count {
-        records: i32,
-        last_offset_delta: i32,
-    },
+    Count { records: i32, last_offset_delta: i32 },
     /// Bytes after the batch where exactly one was expected. INVALID_RECORD for another batch.
     #[error("{0} bytes follow the batch")]
     Trailing(usize),

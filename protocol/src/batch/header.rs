@@ -73,10 +73,7 @@ impl Header {
             return Err(BatchError::Magic(magic.cast_signed()));
         }
         let Some(header) = bytes.first_chunk::<HEADER_SIZE>() else {
-            return Err(BatchError::TooShort {
-                size: bytes.len(),
-                needed: HEADER_SIZE,
-            });
+            return Err(BatchError::TooShort { size: bytes.len(), needed: HEADER_SIZE });
         };
         let length = i32::from_be_bytes(field(header, 8));
         let size = usize::try_from(length)

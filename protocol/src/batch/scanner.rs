@@ -47,11 +47,7 @@ impl Scanner {
                 Err(err) => return Err(BatchError::decompress(codec, err)),
             },
         };
-        Ok(Scanner {
-            header,
-            codec,
-            records,
-        })
+        Ok(Scanner { header, codec, records })
     }
 
     /// Shows each record to `each`, in order. `hasher` is called with a record's offset, and returns the hasher for its key.
@@ -126,18 +122,11 @@ fn scan<H: Hasher>(
         }
         source.skip(left)?;
         let has_value = walk::tail(&mut source, &head)?;
-        each(Scanned {
-            offset,
-            has_key: key_size.is_some(),
-            has_value,
-            key,
-        });
+        each(Scanned { offset, has_key: key_size.is_some(), has_value, key });
     }
     match source.at_end()? {
         true => Ok(()),
-        false => Err(BatchError::Record(
-            "the batch has more records than it counts",
-        )),
+        false => Err(BatchError::Record("the batch has more records than it counts")),
     }
 }
 
@@ -177,20 +166,16 @@ impl<S: Source> Retained<'_, S> {
     fn advance(&mut self) -> Result<bool, BatchError> {
         while !self.source.at_end()? {
             let head = walk::head(&mut self.source, usize::MAX)?;
-            let rest = head
-                .end
-                .checked_sub(self.source.position())
-                .ok_or(walk::WRONG_SIZE)?;
+            let rest = head.end.checked_sub(self.source.position()).ok_or(walk::WRONG_SIZE)?;
             self.next_index += 1;
             if !(self.is_kept)(self.next_index - 1) {
                 self.source.skip(rest)?;
                 continue;
             }
             let timestamp = match self.header.timestamp_type() {
-                TimestampType::CreateTime => self
-                    .header
-                    .base_timestamp
-                    .wrapping_add(head.timestamp_delta),
+                TimestampType::CreateTime => {
+                    self.header.base_timestamp.wrapping_add(head.timestamp_delta)
+                }
                 TimestampType::LogAppendTime => self.header.max_timestamp,
             };
             let timestamp_delta = self.builder.count(head.offset_delta, timestamp);
@@ -224,13 +209,7 @@ mod tests {
     #[test]
     fn streamed_records_are_scanned_and_retained_as_those_in_memory() {
         let long = Vec::from_iter((0..3 * PIECE + 1).map(|it| it.to_le_bytes()[0] / 3));
-        let fields = [
-            Some(&long[..]),
-            Some(&b""[..]),
-            None,
-            Some(&long[..]),
-            Some(&long[1..]),
-        ];
+        let fields = [Some(&long[..]), Some(&b""[..]), None, Some(&long[..]), Some(&long[1..])];
         let push = |mut builder: Builder, indexes: &[u8]| {
             for &at in indexes {
                 let (key, value) = (fields[usize::from(at)], fields[usize::from(4 - at)]);
@@ -244,14 +223,11 @@ mod tests {
             }
             builder.build().unwrap()
         };
-        for (codec, in_memory_max) in Compression::ALL
-            .into_iter()
-            .flat_map(|it| [(it, 0), (it, 1 << 20)])
+        for (codec, in_memory_max) in
+            Compression::ALL.into_iter().flat_map(|it| [(it, 0), (it, 1 << 20)])
         {
-            let batch = push(
-                Builder::new().base_offset(10).compression(codec, None),
-                &[0, 1, 2, 3, 4],
-            );
+            let batch =
+                push(Builder::new().base_offset(10).compression(codec, None), &[0, 1, 2, 3, 4]);
             let scanner = Scanner::new(&batch, in_memory_max).unwrap();
             let mut seen = Vec::new();
             let each = |it: Scanned<DefaultHasher>| {
@@ -266,9 +242,7 @@ mod tests {
                 Builder::like(batch.header()).delete_horizon(1 << 40),
             ] {
                 let retain = |size_max| {
-                    scanner
-                        .retain(builder.clone(), &|at| at % 2 == 1, size_max)
-                        .unwrap()
+                    scanner.retain(builder.clone(), &|at| at % 2 == 1, size_max).unwrap()
                 };
                 let (retained, built) = (retain(1 << 20).unwrap(), push(builder.clone(), &[1, 3]));
                 let records = |it: &Batch| Vec::from_iter(it.records(1 << 20).unwrap());

@@ -26,19 +26,14 @@ pub(super) struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Fails for dependent blocks, which the Java client cannot read.
     pub(super) fn new(frame: &'a [u8]) -> io::Result<Self> {
-        let (&first, blocks) = frame
-            .split_first_chunk()
-            .ok_or(io::ErrorKind::InvalidData)?;
+        let (&first, blocks) = frame.split_first_chunk().ok_or(io::ErrorKind::InvalidData)?;
         let [.., flags, block_size, _]: Header = first;
         if first[..6] != header(flags & 0x1f | INDEPENDENT, block_size)[..6] {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let is_usual = first == header(INDEPENDENT | CONTENT_CHECKSUM, block_size);
         let (first, checksums) = match is_usual.then_some(blocks).and_then(stored_checksum) {
-            Some(stored) => (
-                header(INDEPENDENT, block_size),
-                Some((XxHash32::default(), stored)),
-            ),
+            Some(stored) => (header(INDEPENDENT, block_size), Some((XxHash32::default(), stored))),
             None => (first, None),
         };
         let decoder = lz4::Decoder::new(Cursor::new(first).chain(blocks))?;

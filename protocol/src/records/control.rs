@@ -38,9 +38,7 @@ impl ControlRecord {
         let cut = |_| DecodeError::new("a control record's key ends early");
         let version = key.try_get_i16().map_err(cut)?;
         if version < 0 {
-            return Err(DecodeError::new(format!(
-                "a control record of version {version}"
-            )));
+            return Err(DecodeError::new(format!("a control record of version {version}")));
         }
         Ok(match key.try_get_i16().map_err(cut)? {
             0 => ControlRecord::Abort(marker(value)?),
@@ -102,21 +100,15 @@ impl ControlRecord {
 }
 
 fn flexible(version: i16) -> Form {
-    Form {
-        version,
-        flexible: true,
-    }
+    Form { version, flexible: true }
 }
 
 /// A marker has its version in front, and nothing in it is flexible.
 fn marker(mut value: Bytes) -> Result<EndTxnMarker, DecodeError> {
-    let version = value
-        .try_get_i16()
-        .map_err(|_| DecodeError::new("a transaction marker is empty"))?;
+    let version =
+        value.try_get_i16().map_err(|_| DecodeError::new("a transaction marker is empty"))?;
     if version < 0 {
-        return Err(DecodeError::new(format!(
-            "a transaction marker of version {version}"
-        )));
+        return Err(DecodeError::new(format!("a transaction marker of version {version}")));
     }
     // Later versions may add fields behind those we know, as Kafka reads it.
     EndTxnMarker::read(&mut value, EndTxnMarker::form(0))
@@ -129,13 +121,10 @@ fn put_marker(marker: &EndTxnMarker, out: &mut Output) -> Result<(), schema::Enc
 
 /// A message that begins with its own version.
 fn versioned<T: Field>(value: Bytes, latest: i16) -> Result<T, DecodeError> {
-    let version = (&value[..])
-        .try_get_i16()
-        .map_err(|_| DecodeError::new("a control record is empty"))?;
+    let version =
+        (&value[..]).try_get_i16().map_err(|_| DecodeError::new("a control record is empty"))?;
     if !(0..=latest).contains(&version) {
-        return Err(DecodeError::new(format!(
-            "a control record of version {version}"
-        )));
+        return Err(DecodeError::new(format!("a control record of version {version}")));
     }
     schema::decode(value, flexible(version))
 }
@@ -204,14 +193,9 @@ mod tests {
 
     #[test]
     fn a_commit_marker_is_what_kafka_writes() {
-        let marker = ControlRecord::Commit(EndTxnMarker {
-            coordinator_epoch: 5,
-        });
+        let marker = ControlRecord::Commit(EndTxnMarker { coordinator_epoch: 5 });
         let (key, value) = marker.encode();
-        assert_eq!(
-            (&key[..], &value[..]),
-            (&b"\0\0\0\x01"[..], &b"\0\0\0\0\0\x05"[..])
-        );
+        assert_eq!((&key[..], &value[..]), (&b"\0\0\0\x01"[..], &b"\0\0\0\0\0\x05"[..]));
         assert_eq!(ControlRecord::decode(key, value), Ok(marker));
     }
 
@@ -219,10 +203,7 @@ mod tests {
     fn both_versions_of_a_leader_change_are_read() {
         for version in LeaderChangeMessage::VERSIONS {
             let directory = Uuid::from_u128(if version == 1 { 7 } else { 0 });
-            let voter = Voter {
-                voter_id: 1,
-                voter_directory_id: directory,
-            };
+            let voter = Voter { voter_id: 1, voter_directory_id: directory };
             let record = ControlRecord::LeaderChange(LeaderChangeMessage {
                 version,
                 leader_id: 1,
@@ -239,10 +220,7 @@ mod tests {
         let decode = |key: &'static [u8], value: &'static [u8]| {
             ControlRecord::decode(Bytes::from_static(key), Bytes::from_static(value))
         };
-        assert_eq!(
-            decode(b"\0\0\0\x63", b"anything"),
-            Ok(ControlRecord::Unknown(99))
-        );
+        assert_eq!(decode(b"\0\0\0\x63", b"anything"), Ok(ControlRecord::Unknown(99)));
         assert!(decode(b"\0\0\0", b"").is_err());
         assert!(decode(b"\0\0\0\x01", b"\0\0\0").is_err());
         assert!(decode(b"\0\0\0\x02", b"\0\x09").is_err());

@@ -404,11 +404,7 @@ mod tests {
 
     #[test]
     fn a_committed_offset_is_what_kafka_writes_in_every_version() {
-        let key = OffsetCommitKey {
-            group: "g".into(),
-            topic: "t".into(),
-            partition: 1,
-        };
+        let key = OffsetCommitKey { group: "g".into(), topic: "t".into(), partition: 1 };
         let value = OffsetCommitValue {
             offset: 5,
             leader_epoch: 6,
@@ -416,19 +412,13 @@ mod tests {
             commit_timestamp: 7,
             ..OffsetCommitValue::default()
         };
-        let record = GroupRecord::OffsetCommit {
-            key,
-            value: Some(value),
-        };
+        let record = GroupRecord::OffsetCommit { key, value: Some(value) };
         let encoded = |version| {
             let (key, value) = record.encoded(version).unwrap();
             assert_eq!(key, &b"\0\x01\0\x01g\0\x01t\0\0\0\x01"[..]);
             value.unwrap()
         };
-        assert_eq!(
-            encoded(0),
-            &b"\0\0\0\0\0\0\0\0\0\x05\0\x01m\0\0\0\0\0\0\0\x07"[..]
-        );
+        assert_eq!(encoded(0), &b"\0\0\0\0\0\0\0\0\0\x05\0\x01m\0\0\0\0\0\0\0\x07"[..]);
         let with_epoch = b"\0\x03\0\0\0\0\0\0\0\x05\0\0\0\x06\0\x01m\0\0\0\0\0\0\0\x07";
         assert_eq!(encoded(3), &with_epoch[..]);
         let flexible = b"\0\x04\0\0\0\0\0\0\0\x05\0\0\0\x06\x02m\0\0\0\0\0\0\0\x07\0";
@@ -449,14 +439,8 @@ mod tests {
                 classic_member_metadata,
                 ..ConsumerGroupMemberMetadataValue::default()
             };
-            let key = MemberKey {
-                group_id: "g".into(),
-                member_id: "m".into(),
-            };
-            let record = GroupRecord::ConsumerGroupMemberMetadata {
-                key,
-                value: Some(value),
-            };
+            let key = MemberKey { group_id: "g".into(), member_id: "m".into() };
+            let record = GroupRecord::ConsumerGroupMemberMetadata { key, value: Some(value) };
             let (key, value) = record.encoded(0).unwrap();
             assert_eq!(GroupRecord::decode(key, value), Ok(record));
         }

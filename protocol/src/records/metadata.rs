@@ -68,10 +68,7 @@ impl MetadataRecord {
     /// no such record yet.
     pub fn encode_for(&self, metadata_version: i16) -> Result<Option<Bytes>, EncodeError> {
         match self.version_for(metadata_version) {
-            Some(version) => self
-                .without_later_fields(version)
-                .encode_version(version)
-                .map(Some),
+            Some(version) => self.without_later_fields(version).encode_version(version).map(Some),
             None => Ok(None),
         }
     }
@@ -469,55 +466,31 @@ mod tests {
     #[test]
     fn every_record_is_read_back_from_its_newest_version() {
         for record in one_of_each() {
-            assert_eq!(
-                MetadataRecord::decode(record.encode()).as_ref(),
-                Ok(&record)
-            );
+            assert_eq!(MetadataRecord::decode(record.encode()).as_ref(), Ok(&record));
         }
     }
 
     #[test]
     fn a_record_is_framed_with_version_type_and_version() {
-        let topic = TopicRecord {
-            name: "t".into(),
-            topic_id: Uuid::from_u128(1),
-        };
+        let topic = TopicRecord { name: "t".into(), topic_id: Uuid::from_u128(1) };
         let expected = b"\x01\x02\0\x02t\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x01\0";
         assert_eq!(MetadataRecord::from(topic).encode(), &expected[..]);
     }
 
     #[test]
     fn an_older_version_refuses_what_it_cannot_carry() {
-        let mut partition = PartitionRecord {
-            partition_id: 0,
-            ..PartitionRecord::default()
-        };
-        let old = MetadataRecord::from(partition.clone())
-            .encode_version(0)
-            .unwrap();
+        let mut partition = PartitionRecord { partition_id: 0, ..PartitionRecord::default() };
+        let old = MetadataRecord::from(partition.clone()).encode_version(0).unwrap();
         assert_eq!(MetadataRecord::decode(old), Ok(partition.clone().into()));
         partition.directories = vec![Uuid::from_u128(1)];
-        assert!(
-            MetadataRecord::from(partition.clone())
-                .encode_version(0)
-                .is_err()
-        );
+        assert!(MetadataRecord::from(partition.clone()).encode_version(0).is_err());
         assert!(MetadataRecord::from(partition).encode_version(3).is_err());
     }
 
     #[test]
     fn unknown_frames_types_versions_and_trailing_bytes_are_refused() {
-        for bytes in [
-            &b""[..],
-            b"\0\x02\0",
-            b"\x01\x06\0",
-            b"\x01\x14\x01\0",
-            b"\x01\x14\0\0x",
-        ] {
-            assert!(
-                MetadataRecord::decode(Bytes::copy_from_slice(bytes)).is_err(),
-                "{bytes:?}"
-            );
+        for bytes in [&b""[..], b"\0\x02\0", b"\x01\x06\0", b"\x01\x14\x01\0", b"\x01\x14\0\0x"] {
+            assert!(MetadataRecord::decode(Bytes::copy_from_slice(bytes)).is_err(), "{bytes:?}");
         }
         assert_eq!(
             MetadataRecord::decode(Bytes::from_static(b"\x01\x14\0\0")),

@@ -59,41 +59,24 @@ mod tests {
 
     #[test]
     fn version_0_has_fixed_sizes_and_no_place_for_what_kip_890_added() {
-        let key = TransactionLogKey {
-            transactional_id: "t".into(),
-        };
-        let partitions = vec![PartitionsSchema {
-            topic: "a".into(),
-            partition_ids: vec![3],
-        }];
+        let key = TransactionLogKey { transactional_id: "t".into() };
+        let partitions = vec![PartitionsSchema { topic: "a".into(), partition_ids: vec![3] }];
         let value = TransactionLogValue {
             producer_id: 7,
             producer_epoch: 2,
             transaction_partitions: Some(partitions),
             ..TransactionLogValue::default()
         };
-        let newer = TransactionLogValue {
-            next_producer_epoch: 3,
-            ..value.clone()
-        };
-        let record = TransactionRecord::TransactionLog {
-            key: key.clone(),
-            value: Some(value),
-        };
+        let newer = TransactionLogValue { next_producer_epoch: 3, ..value.clone() };
+        let record = TransactionRecord::TransactionLog { key: key.clone(), value: Some(value) };
         let (encoded_key, encoded_value) = record.encoded(0).unwrap();
         assert_eq!(encoded_key, &b"\0\0\0\x01t"[..]);
         let expected = b"\0\0\0\0\0\0\0\0\0\x07\0\x02\0\0\0\0\0\
             \0\0\0\x01\0\x01a\0\0\0\x01\0\0\0\x03\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0";
         assert_eq!(encoded_value.as_deref(), Some(&expected[..]));
-        assert_eq!(
-            TransactionRecord::decode(encoded_key, encoded_value),
-            Ok(record)
-        );
+        assert_eq!(TransactionRecord::decode(encoded_key, encoded_value), Ok(record));
 
-        let record = TransactionRecord::TransactionLog {
-            key,
-            value: Some(newer),
-        };
+        let record = TransactionRecord::TransactionLog { key, value: Some(newer) };
         assert!(record.encoded(0).is_err());
     }
 }

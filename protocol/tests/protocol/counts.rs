@@ -88,10 +88,7 @@ fn check(message: &[u8], decode: impl Fn(Bytes) -> bool) {
             LARGEST.set(0);
             decode([&message[..at], claim, rest].concat().into());
             let largest = LARGEST.get();
-            assert!(
-                largest <= RESERVATION_MAX,
-                "{claim:x?} at {at} reserves {largest} bytes"
-            );
+            assert!(largest <= RESERVATION_MAX, "{claim:x?} at {at} reserves {largest} bytes");
         }
     }
 }

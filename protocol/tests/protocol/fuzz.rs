@@ -77,21 +77,15 @@ fn request() -> impl Strategy<Value = Vec<u8>> {
 fn batch() -> impl Strategy<Value = Vec<u8>> {
     let record = (0..100i64, any::<bool>(), vec(any::<u8>(), 0..20));
     let codec = select(&Compression::ALL[..]);
-    (
-        codec,
-        vec(record, 0..20),
-        vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
-    )
-        .prop_map(|(codec, records, changes)| {
+    (codec, vec(record, 0..20), vec((any::<prop::sample::Index>(), any::<u8>()), 0..4)).prop_map(
+        |(codec, records, changes)| {
             let mut builder = Builder::new().compression(codec, None);
             for (timestamp, header, value) in &records {
                 let headers: &[(&[u8], Option<&[u8]>)] = &[(b"h", Some(b"v"))];
                 let headers = if *header { headers } else { &[] };
                 builder.push(*timestamp, Some(b"key"), Some(value), headers);
             }
-            let mut bytes = builder
-                .build()
-                .map_or_else(Vec::new, |batch| batch.bytes().to_vec());
+            let mut bytes = builder.build().map_or_else(Vec::new, |batch| batch.bytes().to_vec());
             for (at, byte) in changes {
                 if !bytes.is_empty() {
                     let at = at.index(bytes.len());
@@ -99,5 +93,6 @@ fn batch() -> impl Strategy<Value = Vec<u8>> {
                 }
             }
             bytes
-        })
+        },
+    )
 }

@@ -24,15 +24,10 @@ const LIMIT: usize = 1 << 20;
 
 #[test]
 fn what_the_java_client_produced_is_read_whatever_its_codec() {
-    let batches = Batch::split(Bytes::from_static(include_bytes!(
-        "kafka-4.4.0/records.log"
-    )))
-    .unwrap();
+    let batches =
+        Batch::split(Bytes::from_static(include_bytes!("kafka-4.4.0/records.log"))).unwrap();
     assert_eq!(
-        batches
-            .iter()
-            .map(|batch| batch.header().compression())
-            .collect::<Vec<_>>(),
+        batches.iter().map(|batch| batch.header().compression()).collect::<Vec<_>>(),
         Compression::ALL
     );
 
@@ -60,10 +55,8 @@ fn what_the_java_client_produced_passes_for_a_clients_batch() {
         record_max: LIMIT,
         decompressed_max: LIMIT,
     };
-    for batch in Batch::split(Bytes::from_static(include_bytes!(
-        "kafka-4.4.0/records.log"
-    )))
-    .unwrap()
+    for batch in
+        Batch::split(Bytes::from_static(include_bytes!("kafka-4.4.0/records.log"))).unwrap()
     {
         // As it was when it came: at offset 0, and without a leader epoch.
         let mut bytes = batch.stamped(0, -1).to_vec();
@@ -77,20 +70,16 @@ fn what_the_java_client_produced_passes_for_a_clients_batch() {
 
 #[test]
 fn an_uncompressed_batch_is_built_byte_for_byte_as_the_java_client_builds_it() {
-    let batches = Batch::split(Bytes::from_static(include_bytes!(
-        "kafka-4.4.0/records.log"
-    )))
-    .unwrap();
+    let batches =
+        Batch::split(Bytes::from_static(include_bytes!("kafka-4.4.0/records.log"))).unwrap();
     let theirs = &batches[0];
     assert_eq!(again(theirs).bytes(), theirs.bytes());
 }
 
 #[test]
 fn every_record_of_the_metadata_log_is_read_and_written_byte_for_byte() {
-    let batches = Batch::split(Bytes::from_static(include_bytes!(
-        "kafka-4.4.0/metadata.log"
-    )))
-    .unwrap();
+    let batches =
+        Batch::split(Bytes::from_static(include_bytes!("kafka-4.4.0/metadata.log"))).unwrap();
     let mut names: Vec<&str> = batches.iter().flat_map(read_and_written).collect();
     names.sort_unstable();
     names.dedup();
@@ -121,26 +110,11 @@ fn every_record_of_the_metadata_log_is_read_and_written_byte_for_byte() {
 
 #[test]
 fn a_snapshot_is_read_and_written_byte_for_byte() {
-    let batches = Batch::split(Bytes::from_static(include_bytes!(
-        "kafka-4.4.0/bootstrap.checkpoint"
-    )))
-    .unwrap();
-    let first = batches
-        .first()
-        .unwrap()
-        .records(LIMIT)
-        .unwrap()
-        .next()
-        .unwrap()
-        .unwrap();
-    let last = batches
-        .last()
-        .unwrap()
-        .records(LIMIT)
-        .unwrap()
-        .last()
-        .unwrap()
-        .unwrap();
+    let batches =
+        Batch::split(Bytes::from_static(include_bytes!("kafka-4.4.0/bootstrap.checkpoint")))
+            .unwrap();
+    let first = batches.first().unwrap().records(LIMIT).unwrap().next().unwrap().unwrap();
+    let last = batches.last().unwrap().records(LIMIT).unwrap().last().unwrap().unwrap();
     let control = |record: sordini_protocol::record::Record| {
         ControlRecord::decode(record.key.unwrap(), record.value.unwrap()).unwrap()
     };
@@ -184,9 +158,7 @@ fn a_transaction_ends_with_its_marker() {
     let record = marker.records(LIMIT).unwrap().next().unwrap().unwrap();
     assert_eq!(
         ControlRecord::decode(record.key.unwrap(), record.value.unwrap()),
-        Ok(ControlRecord::Commit(EndTxnMarker {
-            coordinator_epoch: 0
-        }))
+        Ok(ControlRecord::Commit(EndTxnMarker { coordinator_epoch: 0 }))
     );
     assert_eq!(again(marker).bytes(), marker.bytes());
 }
@@ -200,14 +172,9 @@ fn records(
     for batch in Batch::split(log).unwrap() {
         for record in batch.records(LIMIT).unwrap().map(Result::unwrap) {
             let key = record.key.unwrap();
-            let version = record
-                .value
-                .as_ref()
-                .map_or(0, |value| i16::from_be_bytes([value[0], value[1]]));
-            assert_eq!(
-                again(key.clone(), record.value.clone(), version),
-                (key, record.value)
-            );
+            let version =
+                record.value.as_ref().map_or(0, |value| i16::from_be_bytes([value[0], value[1]]));
+            assert_eq!(again(key.clone(), record.value.clone(), version), (key, record.value));
             count += 1;
         }
     }
@@ -230,11 +197,7 @@ fn read_and_written(batch: &Batch) -> Vec<&'static str> {
             }
             let decoded = MetadataRecord::decode(value.clone()).unwrap();
             let version = i16::from(value[2]);
-            assert_eq!(
-                decoded.encode_version(version).unwrap(),
-                value,
-                "{decoded:?}"
-            );
+            assert_eq!(decoded.encode_version(version).unwrap(), value, "{decoded:?}");
             decoded.name()
         })
         .collect()
@@ -245,10 +208,8 @@ fn again(batch: &Batch) -> Batch {
     let mut builder = Builder::like(batch.header());
     for record in batch.records(LIMIT).unwrap().map(Result::unwrap) {
         let headers: Vec<_> = record.headers.iter().collect();
-        let headers: Vec<_> = headers
-            .iter()
-            .map(|(name, value)| (&name[..], value.as_deref()))
-            .collect();
+        let headers: Vec<_> =
+            headers.iter().map(|(name, value)| (&name[..], value.as_deref())).collect();
         builder.push_at(
             record.offset_delta,
             record.timestamp,

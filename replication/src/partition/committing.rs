@@ -60,9 +60,7 @@ pub(crate) type Flushes = (Vec<Arc<Partition>>, oneshot::Receiver<()>);
 
 /// Begins to flush each partition up to its offset.
 pub(crate) fn flush_together(ends: impl Iterator<Item = (Arc<Partition>, i64)>) -> Vec<Flushes> {
-    let mut left: Vec<_> = ends
-        .map(|(it, end)| (it.home.load_full(), it, end))
-        .collect();
+    let mut left: Vec<_> = ends.map(|(it, end)| (it.home.load_full(), it, end)).collect();
     let mut groups = Vec::new();
     while let Some(directory) = left.first().map(|(home, ..)| Arc::clone(&home.directory)) {
         let (sender, flushed) = oneshot::channel();
@@ -71,11 +69,7 @@ pub(crate) fn flush_together(ends: impl Iterator<Item = (Arc<Partition>, i64)>) 
         directory.flush_all_then(here.map(|(home, partition, end)| {
             partitions.push(partition);
             let sender = Arc::clone(&sender);
-            (
-                Arc::clone(&home.log),
-                end,
-                Box::new(move |_| drop(sender)) as Flushed,
-            )
+            (Arc::clone(&home.log), end, Box::new(move |_| drop(sender)) as Flushed)
         }));
         groups.push((partitions, flushed));
     }
@@ -206,11 +200,7 @@ impl Partition {
             return end;
         }
         let flushed = log.flushed_offset();
-        if flush_messages <= end - flushed {
-            flushed
-        } else {
-            end
-        }
+        if flush_messages <= end - flushed { flushed } else { end }
     }
 
     /// Flushes records for which no append waits: those that were found after a kill, fetched from the last leader, or written under

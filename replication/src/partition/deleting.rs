@@ -58,9 +58,7 @@ impl Partition {
 
     /// As [`Self::retain`], for a partition whose records below `copied_end` are in remote storage.
     pub fn retain_copied(&self, copied_end: i64, now: i64) -> Result<usize, storage::error::Error> {
-        let deleted = self
-            .log()
-            .retain_copied(self.high_watermark(), copied_end, now)?;
+        let deleted = self.log().retain_copied(self.high_watermark(), copied_end, now)?;
         if 0 < deleted {
             self.readers.notify(Event::Other);
         }

@@ -16,10 +16,7 @@ impl Partition {
     }
 
     pub(super) fn write_missing_markers(&self, role: &mut Role, now: i64) {
-        let Some(ended) = self
-            .ended_transactions
-            .get()
-            .filter(|_| !matches!(role, Role::Follower))
+        let Some(ended) = self.ended_transactions.get().filter(|_| !matches!(role, Role::Follower))
         else {
             return;
         };

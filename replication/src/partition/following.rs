@@ -48,10 +48,7 @@ impl Partition {
         let mut end = LogEnd::new(log.end_offset(), log.epochs());
         end.start_offset = Some(self.position_of(&log).log_start_offset);
         end.high_watermark = Some(self.high_watermark());
-        Report {
-            leader_epoch: leadership.leader_epoch,
-            log: Some(end),
-        }
+        Report { leader_epoch: leadership.leader_epoch, log: Some(end) }
     }
 
     /// Deletes the records before `start`, as another replica has done while this one was away.
@@ -90,21 +87,18 @@ impl Partition {
         let _held = self.role.lock();
         let home = self.home();
         if home.directory.shutdown() != Shutdown::Clean {
-            self.recovered_end
-                .store(home.log.end_offset(), Ordering::Relaxed);
+            self.recovered_end.store(home.log.end_offset(), Ordering::Relaxed);
         }
         let known = home.directory.committed_offset(&self.name.to_string());
         if let Some(offset) = known {
-            self.high_watermark
-                .advance(offset.min(home.log.end_offset()));
+            self.high_watermark.advance(offset.min(home.log.end_offset()));
         }
     }
 
     /// Takes over the high watermark that the log had when its topic was deleted.
     pub(crate) fn restore_high_watermark_to(&self, offset: i64) {
         let _held = self.lock();
-        self.high_watermark
-            .advance(offset.min(self.log().end_offset()));
+        self.high_watermark.advance(offset.min(self.log().end_offset()));
     }
 
     /// Prepares the log for a new leader.
@@ -199,12 +193,7 @@ impl Partition {
             );
             let reason = "the leader lacks committed records";
             let (path, position) = (self.home().directory.path().join(self.name.to_string()), 0);
-            return Err(StorageError::Corrupt {
-                path,
-                position,
-                reason,
-            }
-            .into());
+            return Err(StorageError::Corrupt { path, position, reason }.into());
         }
         // Not under the partition's lock, for which changes of leaders wait.
         let copy = match to < self.kept_end() {
@@ -293,10 +282,8 @@ impl Partition {
         now: i64,
     ) -> Result<(), Error> {
         let (end, high_watermark) = (log.end_offset(), self.high_watermark());
-        let (kept_end, acknowledged_end) = (
-            self.kept_end(),
-            self.acknowledged_end.load(Ordering::Relaxed),
-        );
+        let (kept_end, acknowledged_end) =
+            (self.kept_end(), self.acknowledged_end.load(Ordering::Relaxed));
         if to < high_watermark {
             // Until it is known where the log ends, no checkpoint may call committed what will be cut off.
             self.high_watermark.reset(log.start_offset());
@@ -419,14 +406,8 @@ mod tests {
         follower.log().truncate_fully(1, 0).unwrap();
         follower.high_watermark.reset(1);
 
-        let wanted = Wanted {
-            leader_epoch: 4,
-            position: follower.position(),
-        };
-        let state = LeaderState {
-            high_watermark: 3,
-            log_start_offset: 1,
-        };
+        let wanted = Wanted { leader_epoch: 4, position: follower.position() };
+        let state = LeaderState { high_watermark: 3, log_start_offset: 1 };
         let overlapping = [batch.clone(), batch];
         let appended = follower.append_fetched(&wanted, &overlapping, state, 0);
         assert!(appended.is_err());
@@ -447,21 +428,10 @@ mod tests {
         let start = follower.start_to_checkpoint().unwrap();
         follower.note_checkpointed(&start).unwrap();
 
-        let wanted = Wanted {
-            leader_epoch: 4,
-            position: follower.position(),
-        };
-        let state = LeaderState {
-            high_watermark: 3,
-            log_start_offset: 1,
-        };
-        let position = follower
-            .append_fetched(&wanted, &[batch], state, 0)
-            .unwrap();
-        assert_eq!(
-            (position.log_start_offset, follower.log().start_offset()),
-            (0, 1)
-        );
+        let wanted = Wanted { leader_epoch: 4, position: follower.position() };
+        let state = LeaderState { high_watermark: 3, log_start_offset: 1 };
+        let position = follower.append_fetched(&wanted, &[batch], state, 0).unwrap();
+        assert_eq!((position.log_start_offset, follower.log().start_offset()), (0, 1));
 
         // A checkpoint that began before the append may end after it.
         follower.note_checkpointed(&start).unwrap();
@@ -495,27 +465,18 @@ mod tests {
         let changes = Arc::<Changes>::default();
         let interest = Interest::new(&follower, Isolation::ReadUncommitted, &changes, 7);
         interest.listen();
-        let asked = Wanted {
-            leader_epoch: 4,
-            position: follower.position(),
-        };
+        let asked = Wanted { leader_epoch: 4, position: follower.position() };
         follower.truncate_to(&asked, 0, 0).unwrap();
         assert_eq!(changes.take(), [7]);
     }
 
     /// Takes over what the leader has, as one that asks in `leader_epoch`.
     fn fetch(follower: &Partition, leader: &Partition, leader_epoch: i32) -> Position {
-        let asked = Wanted {
-            leader_epoch,
-            position: follower.position(),
-        };
+        let asked = Wanted { leader_epoch, position: follower.position() };
         let log = leader.log();
         let sent = log.read(asked.position.offset, 1 << 20, true, log.end_offset());
         let batches = Batch::whole(sent.and_then(|slice| slice.read()).unwrap()).unwrap();
-        let state = LeaderState {
-            high_watermark: leader.high_watermark(),
-            log_start_offset: 0,
-        };
+        let state = LeaderState { high_watermark: leader.high_watermark(), log_start_offset: 0 };
         follower.append_fetched(&asked, &batches, state, 0).unwrap()
     }
 }

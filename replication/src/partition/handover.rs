@@ -17,10 +17,7 @@ impl Handover {
     pub fn begin(partition: Arc<Partition>) -> Self {
         // An append raises `acknowledged_end` before its caller reads the flag. So either this sees the append, or that sees the flag.
         partition.has_handover.store(true, SeqCst);
-        Self {
-            acknowledged_end: partition.acknowledged_end.load(SeqCst),
-            partition,
-        }
+        Self { acknowledged_end: partition.acknowledged_end.load(SeqCst), partition }
     }
 
     /// Whether each replica that may lead next has all acknowledged records.

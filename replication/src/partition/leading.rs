@@ -48,20 +48,14 @@ impl Partition {
                 // A follower deletes nothing above the high watermark. A log's start offset goes back when it learns that it is tiered.
                 let lacks_deletion = starts_before(leader.deleted_before.min(high_watermark))
                     && starts_before(self.log().start_offset());
-                let position = Position {
-                    may_join: position.may_join && !lacks_deletion,
-                    ..*position
-                };
+                let position =
+                    Position { may_join: position.may_join && !lacks_deletion, ..*position };
                 leader.fetched(&position, log_end, high_watermark, now)
             }
             Role::Alone | Role::Follower => Err(NotAReplica),
         };
-        let FollowerChanges {
-            wants_in,
-            has_deleted,
-        } = followed.map_err(|NotAReplica| Error::NotAReplica {
-            leader: leadership.leader,
-            epoch: leadership.leader_epoch,
+        let FollowerChanges { wants_in, has_deleted } = followed.map_err(|NotAReplica| {
+            Error::NotAReplica { leader: leadership.leader, epoch: leadership.leader_epoch }
         })?;
         self.advance(&role);
         if has_deleted {
@@ -253,9 +247,7 @@ mod tests {
         partition.lead(with_follower(4, &[NODE, 2]), 0);
         let appended = partition.append_marker(&MARKER, 0).unwrap();
         let size = |isolation| {
-            let read = partition
-                .read(0, 1 << 20, true, (isolation, Source::Leader), 0)
-                .unwrap();
+            let read = partition.read(0, 1 << 20, true, (isolation, Source::Leader), 0).unwrap();
             read.slice.map_or(0, |slice| slice.size())
         };
         assert_eq!(size(Isolation::ReadUncommitted), 0);
@@ -282,26 +274,11 @@ mod tests {
         let mut waiting = Box::pin(partition.committed(&appended, true, deadline));
         assert!(has_not_ended(&mut waiting).await);
         partition.followed(&has(1), 4, 0).unwrap();
-        partition.lead(
-            Leadership {
-                partition_epoch: 5,
-                ..with_follower(4, &[NODE])
-            },
-            0,
-        );
-        assert!(matches!(
-            waiting.await,
-            Err(Error::NotEnoughReplicasAfterAppend)
-        ));
+        partition.lead(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
+        assert!(matches!(waiting.await, Err(Error::NotEnoughReplicasAfterAppend)));
 
         let refused = partition.append_marker(&MARKER, 0);
-        assert!(matches!(
-            refused,
-            Err(Error::NotEnoughReplicas {
-                in_sync: 1,
-                required: 2
-            })
-        ));
+        assert!(matches!(refused, Err(Error::NotEnoughReplicas { in_sync: 1, required: 2 })));
         // A write with `acks=1` succeeds, but is not committed.
         let (batch, origin) = MARKER.batch(0);
         let leader_only = partition.append_admitted(
@@ -324,18 +301,12 @@ mod tests {
     fn a_smaller_set_commits_nothing_before_its_minimum_is_known() {
         let dir = tempfile::tempdir().unwrap();
         let partition = partition(dir.path());
-        let before = Leadership {
-            min_insync_replicas: 1,
-            ..with_follower(4, &[NODE, 2])
-        };
+        let before = Leadership { min_insync_replicas: 1, ..with_follower(4, &[NODE, 2]) };
         partition.lead(before, 0);
         partition.append_marker(&MARKER, 0).unwrap();
         partition.accept_isr(&proposed(4), 5, vec![NODE], 0);
         assert_eq!(partition.high_watermark(), 0);
-        let granted = Leadership {
-            partition_epoch: 5,
-            ..with_follower(4, &[NODE])
-        };
+        let granted = Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) };
         partition.lead(granted, 0);
         assert_eq!(partition.high_watermark(), 0, "two are required by now");
     }
@@ -395,10 +366,7 @@ mod tests {
         assert_eq!(partition.deleted(1, |_| false, deadline).await.unwrap(), 1);
         let mut waiting = Box::pin(partition.deleted(1, |_| true, deadline));
         assert!(has_not_ended(&mut waiting).await);
-        let deleted = Position {
-            start_offset: 1,
-            ..has(1)
-        };
+        let deleted = Position { start_offset: 1, ..has(1) };
         partition.followed(&deleted, 5, 0).unwrap();
         assert_eq!(waiting.await.unwrap(), 1);
     }
@@ -425,10 +393,7 @@ mod tests {
         partition.lead(leadership(2, 6), 0);
         partition.lead(with_follower(7, &[NODE]), 0);
         assert!(!partition.followed(&has(1), 7, 0).unwrap(), "a new leader");
-        let caught_up = Position {
-            start_offset: 1,
-            ..has(1)
-        };
+        let caught_up = Position { start_offset: 1, ..has(1) };
         assert!(partition.followed(&caught_up, 7, 0).unwrap());
     }
 
@@ -452,27 +417,15 @@ mod tests {
         assert!(partition.followed(&has(0), 4, 0).unwrap());
         let proposal = partition.proposed_isr().expect("the follower wants in");
         assert_eq!((proposal.partition_epoch, proposal.isr.len()), (4, 2));
-        partition.lead(
-            Leadership {
-                partition_epoch: 5,
-                ..with_follower(4, &[NODE])
-            },
-            0,
-        );
+        partition.lead(Leadership { partition_epoch: 5, ..with_follower(4, &[NODE]) }, 0);
         assert_eq!(partition.proposed_isr(), None);
         // The controller's response arrives late.
         partition.accept_isr(&proposal, 5, vec![NODE, 2], 0);
         assert_eq!(partition.leadership().isr, [NODE]);
         assert!(partition.followed(&has(0), 4, 0).unwrap());
         partition.reject_isr(&proposal);
-        assert!(
-            partition.proposed_isr().is_some(),
-            "it was another proposal"
-        );
-        assert!(matches!(
-            partition.followed(&has(0), 3, 0),
-            Err(Error::FencedLeaderEpoch)
-        ));
+        assert!(partition.proposed_isr().is_some(), "it was another proposal");
+        assert!(matches!(partition.followed(&has(0), 3, 0), Err(Error::FencedLeaderEpoch)));
     }
 
     /// Another broker may have led in the missed epoch, and the follower may have truncated its log.
@@ -502,23 +455,12 @@ mod tests {
 
     /// A proposal that was made in this partition epoch.
     fn proposed(partition_epoch: i32) -> IsrProposal {
-        IsrProposal {
-            leader_epoch: 4,
-            partition_epoch,
-            isr: Vec::new(),
-            isr_before: Vec::new(),
-        }
+        IsrProposal { leader_epoch: 4, partition_epoch, isr: Vec::new(), isr_before: Vec::new() }
     }
 
     /// The position of the follower, node 2, with this log end offset.
     fn has(end_offset: i64) -> Position {
-        Position {
-            broker_id: 2,
-            broker_epoch: 7,
-            end_offset,
-            start_offset: 0,
-            may_join: true,
-        }
+        Position { broker_id: 2, broker_epoch: 7, end_offset, start_offset: 0, may_join: true }
     }
 
     fn with_follower(leader_epoch: i32, isr: &[i32]) -> Leadership {

@@ -21,9 +21,7 @@ pub struct Marker {
 impl Marker {
     /// The control batch, and the origin with which it is appended.
     pub fn batch(&self, now: i64) -> (Batch, Origin) {
-        let marker = EndTxnMarker {
-            coordinator_epoch: self.coordinator_epoch,
-        };
+        let marker = EndTxnMarker { coordinator_epoch: self.coordinator_epoch };
         let record = match self.commit {
             true => ControlRecord::Commit(marker),
             false => ControlRecord::Abort(marker),
@@ -37,9 +35,7 @@ impl Marker {
         let Some(batch) = batch.build() else {
             unreachable!("a marker is a few dozen bytes");
         };
-        let origin = Origin::Coordinator {
-            transaction_version: self.transaction_version,
-        };
+        let origin = Origin::Coordinator { transaction_version: self.transaction_version };
         (batch, origin)
     }
 }

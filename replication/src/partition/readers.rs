@@ -88,10 +88,7 @@ impl Interest {
     }
 
     fn of(partition: &Arc<Partition>, reader: Reader) -> Self {
-        Self {
-            partition: Arc::downgrade(partition),
-            reader: Arc::new(reader),
-        }
+        Self { partition: Arc::downgrade(partition), reader: Arc::new(reader) }
     }
 
     /// Is the subscription for this isolation and this very partition, and not for an earlier one of the same name?
@@ -166,10 +163,7 @@ impl Readers {
         let mut known = listening.iter_mut();
         match known.find(|it| Arc::ptr_eq(&it.reader, reader)) {
             Some(it) => it.is_reported = false,
-            None => listening.push(Listening {
-                reader: Arc::clone(reader),
-                is_reported: false,
-            }),
+            None => listening.push(Listening { reader: Arc::clone(reader), is_reported: false }),
         }
         self.update_count(&listening);
     }

@@ -67,12 +67,7 @@ impl LeaderPurge {
     /// Two of these are equal if the same process has led all the time, and has purged nothing.
     fn identity(self) -> (i32, i64, i32, u64) {
         let purges = self.purges;
-        (
-            self.leader,
-            self.broker_epoch,
-            purges.latest_epoch,
-            purges.serial,
-        )
+        (self.leader, self.broker_epoch, purges.latest_epoch, purges.serial)
     }
 }
 
@@ -86,10 +81,7 @@ impl Partition {
         let has_source =
             err.is_derivable() || !self.is_alone() || self.log().config().tiering.is_some();
         has_source
-            && lock(&self.repairs.0)
-                .failed
-                .iter()
-                .all(|it| it.file_stem() != path.file_stem())
+            && lock(&self.repairs.0).failed.iter().all(|it| it.file_stem() != path.file_stem())
     }
 
     pub fn set_failed_repairs(&self, files: Vec<PathBuf>) {

@@ -100,17 +100,11 @@ mod tests {
         let partition = partition(dir.path());
         let stuck = partition.lock().unwrap();
         partition.suspend();
-        assert_eq!(
-            partition.append_marker(&MARKER, 0).unwrap_err().kind(),
-            Kind::Hung
-        );
+        assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), Kind::Hung);
         assert_eq!(partition.check_epoch(-1).unwrap_err().kind(), Kind::Hung);
         partition.lead(leadership(NODE + 1, 4), 0);
         drop(stuck);
-        assert_eq!(
-            partition.append_marker(&MARKER, 0).unwrap_err().kind(),
-            Kind::Hung
-        );
+        assert_eq!(partition.append_marker(&MARKER, 0).unwrap_err().kind(), Kind::Hung);
 
         partition.unsuspend(leadership(NODE + 1, 4), &config(&partition), || false, 0);
         let refused = partition.append_marker(&MARKER, 0).unwrap_err();

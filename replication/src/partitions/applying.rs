@@ -55,11 +55,7 @@ impl Partitions {
         let mut changed = image.topics_changed_since(&previous);
         // Whether a lost log may be replaced depends on the other brokers too.
         if std::mem::take(&mut state.retries_lost) || previous.brokers != image.brokers {
-            changed.extend(
-                index
-                    .with_lost_logs()
-                    .filter_map(|id| image.topic_by_id(id)),
-            );
+            changed.extend(index.with_lost_logs().filter_map(|id| image.topic_by_id(id)));
             changed.sort_unstable_by_key(|topic| topic.id);
             changed.dedup_by_key(|topic| topic.id);
         }
@@ -104,20 +100,14 @@ impl Partitions {
         if gone || !changed.is_empty() {
             let followed = new.iter().filter(|partition| !partition.is_alone());
             followed.for_each(|partition| partition.restore_high_watermark());
-            for partition in new
-                .iter()
-                .filter(|it| !restored.is_empty() && !it.is_alone())
-            {
+            for partition in new.iter().filter(|it| !restored.is_empty() && !it.is_alone()) {
                 let known = restored.get(&partition.name().to_string());
                 known.inspect(|offset| partition.restore_high_watermark_to(**offset));
             }
             self.fetchers.follow(&new);
             let mut opened_of: HashMap<Uuid, Vec<(i32, Slot)>> = HashMap::new();
             for Opened { name, slot, doomed } in opened {
-                opened_of
-                    .entry(name.topic_id)
-                    .or_default()
-                    .push((name.index, slot));
+                opened_of.entry(name.topic_id).or_default().push((name.index, slot));
                 self.doom(doomed);
             }
             for topic in &changed {
@@ -184,9 +174,7 @@ impl Partitions {
     /// Records on disk that these partitions, which are in the index, have logs.
     fn remember(&self, new: &[Arc<Partition>]) {
         for (directory, checkpointed) in self.directories.iter().zip(&self.checkpointed) {
-            let here = new
-                .iter()
-                .filter(|it| Arc::ptr_eq(&it.home().directory, directory));
+            let here = new.iter().filter(|it| Arc::ptr_eq(&it.home().directory, directory));
             let names: Vec<String> = here.map(|it| it.name().to_string()).collect();
             if names.is_empty() || directory.is_offline() {
                 continue;
@@ -246,11 +234,7 @@ impl Partitions {
         // High watermarks are written from the index.
         self.index.store(Arc::new(left.clone()));
         let names: Vec<String> = closed.iter().map(|it| it.name().to_string()).collect();
-        let has_any = |one| {
-            closed
-                .iter()
-                .any(|it| Arc::ptr_eq(&it.home().directory, one))
-        };
+        let has_any = |one| closed.iter().any(|it| Arc::ptr_eq(&it.home().directory, one));
         let directories = self.directories.iter().filter(|one| !one.is_offline());
         for directory in directories.filter(|one| !one.is_hung() || has_any(one)) {
             if let Err(err) = directory.forget(&names) {
@@ -298,9 +282,7 @@ impl Partitions {
         if known.slots.keys().all(|at| is_replica(*at)) {
             return false;
         }
-        let gone = known
-            .iter()
-            .filter(|partition| !is_replica(partition.name().index));
+        let gone = known.iter().filter(|partition| !is_replica(partition.name().index));
         let gone: Vec<Arc<Partition>> = gone.cloned().collect();
         for partition in &gone {
             // `is_replica` holds for a partition that the topic lacks.
@@ -348,11 +330,7 @@ impl Partitions {
         topic: &Arc<Topic>,
     ) {
         let mut slots = Vec::new();
-        for (&at, info) in topic
-            .partitions
-            .iter()
-            .filter(|(_, it)| 1 < it.replicas.len())
-        {
+        for (&at, info) in topic.partitions.iter().filter(|(_, it)| 1 < it.replicas.len()) {
             let name = format!("{}-{at}", topic.name);
             let found = state.unclaimed.get(&name).map_or(&[][..], Vec::as_slice);
             if !self.has_lost(&name, info, found) {
@@ -395,16 +373,9 @@ impl Partitions {
                     }
                     Some(_) => continue,
                 }
-                let name = Name {
-                    topic: topic.name.clone(),
-                    topic_id: topic.id,
-                    index: partition,
-                };
+                let name = Name { topic: topic.name.clone(), topic_id: topic.id, index: partition };
                 let noted = info.directory_of(self.node_id);
-                let mut found = state
-                    .unclaimed
-                    .remove(&name.to_string())
-                    .unwrap_or_default();
+                let mut found = state.unclaimed.remove(&name.to_string()).unwrap_or_default();
                 found.sort_by_key(|found| noted != Some(found.id()));
                 let directory = match found.first() {
                     Some(found) => self.named(info).or_else(|| Some(Arc::clone(found))),
@@ -545,9 +516,7 @@ impl Partitions {
                 return self.config(image, &overrides);
             }
             let config = resolved.entry(overrides);
-            config
-                .or_insert_with(|| self.config(image, overrides))
-                .clone()
+            config.or_insert_with(|| self.config(image, overrides)).clone()
         }
     }
 
@@ -565,14 +534,8 @@ impl Partitions {
 
     /// The dynamic `min.insync.replicas` of this broker, or else of all brokers.
     fn default_min_isr(&self, image: &ClusterImage) -> Option<usize> {
-        let value = |of: &Resource| {
-            image
-                .configs_of(of)?
-                .get(MIN_INSYNC_REPLICAS)?
-                .trim()
-                .parse()
-                .ok()
-        };
+        let value =
+            |of: &Resource| image.configs_of(of)?.get(MIN_INSYNC_REPLICAS)?.trim().parse().ok();
         value(&Resource::broker(self.node_id)).or_else(|| value(&Resource::all_brokers()))
     }
 }

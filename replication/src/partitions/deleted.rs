@@ -103,11 +103,8 @@ impl Partitions {
         }
         let is_due =
             |it: &mut PendingRemoval| Arc::ptr_eq(&it.directory, directory) && it.at <= now;
-        let mut folders: Vec<String> = deleted
-            .logs
-            .extract_if(.., is_due)
-            .map(|it| it.name)
-            .collect();
+        let mut folders: Vec<String> =
+            deleted.logs.extract_if(.., is_due).map(|it| it.name).collect();
         let (retention_ms, mut notes, mut expired) = (deleted.retention_ms, Vec::new(), Vec::new());
         deleted.topics.retain(|_, kept| {
             if !Arc::ptr_eq(&kept.directory, directory) {
@@ -119,9 +116,7 @@ impl Partitions {
                 expired.push(kept.note.deletion.topic.clone());
             }
             let lingers_ms = if kept.note.keeps_remote { SWEEP_MS } else { 0 };
-            let is_over = kept
-                .expired_at
-                .is_some_and(|at| at.saturating_add(lingers_ms) <= now);
+            let is_over = kept.expired_at.is_some_and(|at| at.saturating_add(lingers_ms) <= now);
             notes.extend(is_over.then(|| kept.note.key()));
             !is_over
         });
@@ -140,12 +135,7 @@ impl Partitions {
         let mut guard = lock(&self.deleted);
         let deleted = &mut *guard;
         let is_here = |it: &PendingRemoval| Arc::ptr_eq(&it.directory, directory);
-        let since = deleted
-            .logs
-            .iter()
-            .filter(|it| is_here(it))
-            .map(|it| it.since)
-            .min();
+        let since = deleted.logs.iter().filter(|it| is_here(it)).map(|it| it.since).min();
         let now = deleted.is_caught_up.then(clock::now);
         let topics = deleted.topics.values_mut().filter(|kept| {
             Arc::ptr_eq(&kept.directory, directory)
@@ -153,27 +143,19 @@ impl Partitions {
                 && kept.note.copies.values().any(is_removable)
         });
         let oldest = topics.min_by_key(|kept| (kept.note.deleted_at, kept.note.deletion.offset));
-        match (
-            oldest.filter(|kept| since.is_none_or(|it| kept.note.deleted_at < it)),
-            since,
-        ) {
+        match (oldest.filter(|kept| since.is_none_or(|it| kept.note.deleted_at < it)), since) {
             (Some(kept), _) => {
-                let folders = kept
-                    .note
-                    .take_folders("was removed early, because the disk was nearly full");
+                let folders =
+                    kept.note.take_folders("was removed early, because the disk was nearly full");
                 let kept = kept.clone();
                 drop(guard);
-                let Deletion {
-                    topic, topic_id, ..
-                } = &kept.note.deletion;
+                let Deletion { topic, topic_id, .. } = &kept.note.deletion;
                 warn!(topic, topic_id = encode_uuid(*topic_id), %dir, "the disk is nearly full, so a deleted topic is removed early");
                 remove(directory, &folders);
                 kept.write();
             }
             (None, Some(since)) => {
-                let oldest = deleted
-                    .logs
-                    .extract_if(.., |it| is_here(it) && it.since == since);
+                let oldest = deleted.logs.extract_if(.., |it| is_here(it) && it.since == since);
                 let folders: Vec<String> = oldest.map(|it| it.name).collect();
                 drop(guard);
                 warn!(%dir, logs = folders.len(), "the disk is nearly full, so the oldest deleted logs are removed early");
@@ -195,20 +177,10 @@ impl Partitions {
     /// The size of the deleted logs in `directory` that wait for their removal.
     pub fn deleted_bytes(&self, directory: &Arc<Directory>) -> u64 {
         let deleted = lock(&self.deleted);
-        let logs = deleted
-            .logs
-            .iter()
-            .filter(|it| Arc::ptr_eq(&it.directory, directory));
-        let topics = deleted
-            .topics
-            .values()
-            .filter(|it| Arc::ptr_eq(&it.directory, directory));
-        let copies = topics
-            .flat_map(|it| it.note.copies.values())
-            .filter(|it| is_removable(it));
-        let sizes = logs
-            .map(|it| it.size_bytes)
-            .chain(copies.map(|it| it.size_bytes));
+        let logs = deleted.logs.iter().filter(|it| Arc::ptr_eq(&it.directory, directory));
+        let topics = deleted.topics.values().filter(|it| Arc::ptr_eq(&it.directory, directory));
+        let copies = topics.flat_map(|it| it.note.copies.values()).filter(|it| is_removable(it));
+        let sizes = logs.map(|it| it.size_bytes).chain(copies.map(|it| it.size_bytes));
         sizes.fold(0, u64::saturating_add)
     }
 
@@ -235,16 +207,14 @@ impl Deleted {
         let mut noted = BTreeSet::new();
         for (key, content) in directory.notes()? {
             // A crash has left a part of it, or its temporary file.
-            let Some(mut note) = serde_json::from_slice::<Note>(&content)
-                .ok()
-                .filter(|it| it.key() == key)
+            let Some(mut note) =
+                serde_json::from_slice::<Note>(&content).ok().filter(|it| it.key() == key)
             else {
                 directory.remove_note(&key);
                 continue;
             };
             for copy in note.copies.values_mut() {
-                copy.flaw
-                    .take_if(|it| [LACKS_TIERING, CANNOT_BE_OPENED].contains(&it.as_str()));
+                copy.flaw.take_if(|it| [LACKS_TIERING, CANNOT_BE_OPENED].contains(&it.as_str()));
                 if copy.folder.take_if(|it| !folders.contains(it)).is_some() {
                     copy.flaw = Some("is gone".to_owned());
                 }
@@ -264,22 +234,14 @@ impl Deleted {
                 State::Future => 0,
                 State::Live | State::Stray => continue,
             };
-            self.logs.push(PendingRemoval::new(
-                directory,
-                log.name.clone(),
-                now,
-                delay_ms,
-            ));
+            self.logs.push(PendingRemoval::new(directory, log.name.clone(), now, delay_ms));
         }
         Ok(())
     }
 
     pub(super) fn insert(&mut self, kept: Kept) {
-        let Deletion {
-            topic_id, offset, ..
-        } = kept.note.deletion;
-        self.topics
-            .insert((topic_id, offset, kept.directory.id()), kept);
+        let Deletion { topic_id, offset, .. } = kept.note.deletion;
+        self.topics.insert((topic_id, offset, kept.directory.id()), kept);
     }
 }
 
@@ -297,10 +259,7 @@ impl PendingRemoval {
     /// The log of `home`, which was renamed to `name`.
     pub(super) fn of(home: &Home, name: String, now: i64) -> Self {
         let delay_ms = home.log.config().file_delete_delay_ms;
-        Self {
-            size_bytes: home.log.size(),
-            ..Self::new(&home.directory, name, now, delay_ms)
-        }
+        Self { size_bytes: home.log.size(), ..Self::new(&home.directory, name, now, delay_ms) }
     }
 }
 
@@ -319,11 +278,7 @@ impl Kept {
 
 impl Note {
     pub(super) fn key(&self) -> String {
-        format!(
-            "{}_{}",
-            encode_uuid(self.deletion.topic_id),
-            self.deletion.offset
-        )
+        format!("{}_{}", encode_uuid(self.deletion.topic_id), self.deletion.offset)
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
@@ -333,13 +288,11 @@ impl Note {
 
     /// When the retention ends. A hold may keep the logs for longer.
     pub(super) fn retained_until(&self, retention_ms: Option<i64>) -> i64 {
-        self.deleted_at
-            .saturating_add(retention_ms.unwrap_or(self.delay_ms))
+        self.deleted_at.saturating_add(retention_ms.unwrap_or(self.delay_ms))
     }
 
     fn until(&self, retention_ms: Option<i64>) -> i64 {
-        self.retained_until(retention_ms)
-            .max(self.held_until.unwrap_or(i64::MIN))
+        self.retained_until(retention_ms).max(self.held_until.unwrap_or(i64::MIN))
     }
 
     /// Returns the folders that may be removed, and gives their copies this flaw.
@@ -360,9 +313,7 @@ pub(super) fn keys(topic_id: Uuid) -> RangeInclusive<Key> {
 
 /// A stray log can come back too, but only an operator removes it.
 fn is_removable(copy: &LogCopy) -> bool {
-    copy.folder
-        .as_ref()
-        .is_some_and(|it| it.ends_with("-delete"))
+    copy.folder.as_ref().is_some_and(|it| it.ends_with("-delete"))
 }
 
 fn remove(directory: &Directory, folders: &[String]) {

@@ -79,10 +79,7 @@ impl TopicPartitions {
             Some(Slot::Here(partition)) => Ok(Arc::clone(partition)),
             Some(Slot::Offline | Slot::Lost | Slot::Tiered(_)) => Err(Missing::Offline),
             None => Err(match self.topic.partitions.get(&index) {
-                Some(info) => Missing::Elsewhere {
-                    leader: info.leader,
-                    epoch: info.leader_epoch,
-                },
+                Some(info) => Missing::Elsewhere { leader: info.leader, epoch: info.leader_epoch },
                 None => Missing::Unknown,
             }),
         }
@@ -94,10 +91,7 @@ impl TopicPartitions {
 
     /// The replicas without an open log: their indexes, and the names of their logs.
     pub(super) fn offline(&self) -> impl Iterator<Item = (i32, String)> {
-        let offline = self
-            .slots
-            .iter()
-            .filter(|(_, slot)| slot.partition().is_none());
+        let offline = self.slots.iter().filter(|(_, slot)| slot.partition().is_none());
         offline.map(|(at, _)| (*at, format!("{}-{at}", self.name())))
     }
 }
@@ -125,32 +119,21 @@ impl Index {
         let known = self.by_id.get(&topic.id);
         let mut slots = known.map(|known| known.slots.clone()).unwrap_or_default();
         slots.extend(opened);
-        self.insert(TopicPartitions {
-            topic: Arc::clone(topic),
-            slots,
-            open: Vec::new(),
-        });
+        self.insert(TopicPartitions { topic: Arc::clone(topic), slots, open: Vec::new() });
     }
 
     pub(super) fn insert(&mut self, mut topic: TopicPartitions) {
         let indexes = (0..).take(topic.topic.partitions.len());
-        topic.open = indexes
-            .map(|at| topic.slots.get(&at)?.partition().cloned())
-            .collect();
+        topic.open = indexes.map(|at| topic.slots.get(&at)?.partition().cloned()).collect();
         let topic = Arc::new(topic);
-        self.by_name
-            .insert(Arc::clone(topic.name()), Arc::clone(&topic));
+        self.by_name.insert(Arc::clone(topic.name()), Arc::clone(&topic));
         self.by_id.insert(topic.id(), topic);
     }
 
     pub(super) fn remove(&mut self, id: Uuid) -> Option<Arc<TopicPartitions>> {
         let topic = self.by_id.remove(&id)?;
         // A new topic of the same name may have taken its place.
-        if self
-            .by_name
-            .get(topic.name())
-            .is_some_and(|named| named.id() == id)
-        {
+        if self.by_name.get(topic.name()).is_some_and(|named| named.id() == id) {
             self.by_name.remove(topic.name());
         }
         Some(topic)

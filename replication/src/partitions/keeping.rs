@@ -52,10 +52,7 @@ impl Partitions {
             if image.removal(name.topic_id).is_some() {
                 let copy = describe(&home.log, partition.high_watermark());
                 let index = name.index;
-                by_topic
-                    .entry(name.topic_id)
-                    .or_default()
-                    .push(Leaving { index, home, copy });
+                by_topic.entry(name.topic_id).or_default().push(Leaving { index, home, copy });
             } else if fate == State::Stray && self.set_moved_aside(image, name, &home).is_some() {
                 continue;
             } else if let Some(folder) = rename(&home, fate.name_of(&name.to_string()), fate)
@@ -69,11 +66,7 @@ impl Partitions {
             if is_first {
                 logs.extend(self.left_behind(state, removal, now));
             }
-            let deleted_at = if is_first {
-                removal.timestamp.min(now)
-            } else {
-                now
-            };
+            let deleted_at = if is_first { removal.timestamp.min(now) } else { now };
             self.keep(removal, logs, fate, deleted_at);
         }
     }
@@ -103,16 +96,10 @@ impl Partitions {
                         .then(|| "may have lost records before the broker's start".to_owned()),
                     ..describe(
                         &log,
-                        directory
-                            .committed_offset(&name)
-                            .unwrap_or(0)
-                            .min(log.end_offset()),
+                        directory.committed_offset(&name).unwrap_or(0).min(log.end_offset()),
                     )
                 };
-                let home = Home {
-                    log,
-                    directory: Arc::clone(directory),
-                };
+                let home = Home { log, directory: Arc::clone(directory) };
                 logs.push(Leaving { index, home, copy });
                 false
             });
@@ -128,24 +115,18 @@ impl Partitions {
         let deleted = lock(&self.deleted);
         let keeps_remote =
             deleted.retention_ms.is_some() && cluster::enables_tiering(&removal.configs);
-        let is_noted = deleted
-            .topics
-            .range(keys(id))
-            .any(|(key, _)| key.1 == removal.offset);
+        let is_noted = deleted.topics.range(keys(id)).any(|(key, _)| key.1 == removal.offset);
         drop(deleted);
         // Any broker may be the one that deletes the remote segments, so one without logs needs a note too.
         let mut needs_note = keeps_remote && !is_noted && logs.is_empty();
         for directory in &self.directories {
-            let here: Vec<Leaving> = logs
-                .extract_if(.., |it| Arc::ptr_eq(&it.home.directory, directory))
-                .collect();
+            let here: Vec<Leaving> =
+                logs.extract_if(.., |it| Arc::ptr_eq(&it.home.directory, directory)).collect();
             if here.is_empty() && (directory.is_offline() || !std::mem::take(&mut needs_note)) {
                 continue;
             }
             // There is one if the process has died between the renames.
-            let known = lock(&self.deleted)
-                .topics
-                .remove(&(id, removal.offset, directory.id()));
+            let known = lock(&self.deleted).topics.remove(&(id, removal.offset, directory.id()));
             let kept = known.unwrap_or_else(|| Kept {
                 directory: Arc::clone(directory),
                 note: Note {
@@ -175,11 +156,7 @@ fn note_and_rename(mut kept: Kept, mut logs: Vec<Leaving>, fate: State) -> Kept 
     }
     kept.write();
     for Leaving { index, home, copy } in logs {
-        if copy
-            .folder
-            .and_then(|folder| rename(&home, folder, fate))
-            .is_none()
-        {
+        if copy.folder.and_then(|folder| rename(&home, folder, fate)).is_none() {
             kept.note.copies.remove(&index);
         }
     }
@@ -210,10 +187,7 @@ pub(super) fn describe(log: &Log, high_watermark: i64) -> LogCopy {
         log.end_compaction();
     }
     let end_offset = log.end_offset();
-    let last = log
-        .epochs()
-        .into_iter()
-        .rfind(|(_, start)| *start < end_offset);
+    let last = log.epochs().into_iter().rfind(|(_, start)| *start < end_offset);
     LogCopy {
         start_offset: log.start_offset(),
         local_start_offset: log.local_start_offset(),

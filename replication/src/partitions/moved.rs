@@ -44,18 +44,11 @@ impl Partitions {
 
     /// Deletes a log whose records the leader has. Its files stay for `file.delete.delay.ms`. Blocks.
     pub fn delete_moved(&self, moved: &Moved, now: i64) {
-        let Moved {
-            name,
-            directory,
-            size_bytes,
-            ..
-        } = moved;
+        let Moved { name, directory, size_bytes, .. } = moved;
         match directory.delete_stray(&moved.folder) {
             Ok(Some(folder)) => {
                 info!(target: LOG, partition = %name, size_bytes, "the leader has the records of a replica that was moved away: it is deleted here");
-                let delay_ms = (self.config_of)(&Default::default())
-                    .log
-                    .file_delete_delay_ms;
+                let delay_ms = (self.config_of)(&Default::default()).log.file_delete_delay_ms;
                 let mut removal = PendingRemoval::new(directory, folder, now, delay_ms);
                 removal.size_bytes = *size_bytes;
                 self.doom([removal]);
@@ -83,8 +76,7 @@ impl Partitions {
                 topic_id: directory.topic_id(folder).ok()??,
                 index: index.parse().ok()?,
             };
-            self.on_other_brokers(image, &name)
-                .filter(|_| name.topic_id == topic.id)?;
+            self.on_other_brokers(image, &name).filter(|_| name.topic_id == topic.id)?;
             let home = Home {
                 log: directory.open_log(folder, Default::default(), now).ok()?,
                 directory: Arc::clone(directory),
@@ -111,17 +103,12 @@ impl Partitions {
         let end = match size_bytes {
             0 => None,
             _ => Some((
-                log.epochs()
-                    .into_iter()
-                    .rfind(|(_, start)| *start < end_offset)?
-                    .0,
+                log.epochs().into_iter().rfind(|(_, start)| *start < end_offset)?.0,
                 end_offset,
             )),
         };
         // The caller tries again, and reports the error.
-        let folder = directory
-            .rename(log, &name.to_string(), State::Stray)
-            .ok()?;
+        let folder = directory.rename(log, &name.to_string(), State::Stray).ok()?;
         info!(target: LOG, partition = %name, folder, "the replica was moved away: its log stays until the leader confirms its records");
         lock(&self.moved).push(Moved {
             name: name.clone(),
@@ -138,10 +125,7 @@ impl Partitions {
         image: &'a ClusterImage,
         name: &Name,
     ) -> Option<&'a PartitionInfo> {
-        let info = image
-            .topic_by_id(name.topic_id)?
-            .partitions
-            .get(&name.index)?;
+        let info = image.topic_by_id(name.topic_id)?.partitions.get(&name.index)?;
         (!info.replicas.contains(&self.node_id)).then_some(&**info)
     }
 }

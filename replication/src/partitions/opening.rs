@@ -49,15 +49,7 @@ impl Opening {
     ) -> Opened {
         let mut doomed = Vec::new();
         let opened = self.home(set_topic_id, &mut doomed, now);
-        let Self {
-            name,
-            config,
-            leadership,
-            found,
-            is_new,
-            ended_transactions,
-            ..
-        } = self;
+        let Self { name, config, leadership, found, is_new, ended_transactions, .. } = self;
         let is_ahead = |home: &Home| Some(leadership.leader_epoch) < home.log.latest_epoch();
         let slot = match opened {
             // Leader epochs would be used twice, and replicas could no longer tell where their logs differ.
@@ -121,10 +113,9 @@ impl Opening {
         let mut own = own.into_iter();
         let (directory, known) = match (own.next(), &self.directory) {
             (Some(own), _) => own,
-            (None, Some(directory)) => (
-                directory,
-                directory.own_topic_id(&name, self.name.topic_id)?,
-            ),
+            (None, Some(directory)) => {
+                (directory, directory.own_topic_id(&name, self.name.topic_id)?)
+            }
             (None, None) => return Ok(None),
         };
         let log = directory.open_log(&name, self.config.log.clone(), now)?;
@@ -150,24 +141,17 @@ impl Opening {
     fn supersede(&self, other: &Arc<Directory>, log: &Log, now: i64) -> Option<PendingRemoval> {
         let name = self.name.to_string();
         let dir = other.path().display();
-        let renamed = other
-            .open_log(&name, self.config.log.clone(), now)
-            .and_then(|second| {
-                let state = match second.end_offset() <= log.end_offset() {
-                    true => State::Deleted,
-                    false => State::Stray,
-                };
-                Ok((state, other.rename(&second, &name, state)?))
-            });
+        let renamed = other.open_log(&name, self.config.log.clone(), now).and_then(|second| {
+            let state = match second.end_offset() <= log.end_offset() {
+                true => State::Deleted,
+                false => State::Stray,
+            };
+            Ok((state, other.rename(&second, &name, state)?))
+        });
         match renamed {
             Ok((State::Deleted, renamed)) => {
                 info!(name, %dir, "deleted a log that an unfinished move between directories has left");
-                Some(PendingRemoval::new(
-                    other,
-                    renamed,
-                    now,
-                    self.config.log.file_delete_delay_ms,
-                ))
+                Some(PendingRemoval::new(other, renamed, now, self.config.log.file_delete_delay_ms))
             }
             Ok((_, renamed)) => {
                 warn!(name, %dir, renamed, "another log directory has this partition too; this log is renamed and kept");

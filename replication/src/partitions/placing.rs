@@ -53,9 +53,7 @@ impl Partitions {
     pub fn has_untold_loss(&self, image: &ClusterImage) -> bool {
         self.index.load().by_id.values().any(|here| {
             let topic = image.topic_by_id(here.id());
-            let mut offline = here
-                .offline()
-                .filter_map(|(at, _)| topic?.partitions.get(&at));
+            let mut offline = here.offline().filter_map(|(at, _)| topic?.partitions.get(&at));
             offline.any(|info| 1 < info.replicas.len() && self.named(info).is_some())
         })
     }
@@ -171,9 +169,7 @@ impl Partitions {
     /// How many partitions each directory has.
     pub(super) fn counts(&self) -> Vec<usize> {
         let directories = self.directories.iter();
-        directories
-            .map(|it| it.open_logs_except(LOG_NAME))
-            .collect()
+        directories.map(|it| it.open_logs_except(LOG_NAME)).collect()
     }
 }
 
@@ -226,10 +222,7 @@ mod tests {
                 is_hung: false,
                 is_cordoned: false,
                 is_full: disks[at].0 < 50,
-                space: Some(Space {
-                    total: 1000,
-                    usable: disks[at].0,
-                }),
+                space: Some(Space { total: 1000, usable: disks[at].0 }),
                 log_count: disks[at].1 + gains[at],
             });
             gains[best(&candidates).unwrap()] += 1;

@@ -71,8 +71,7 @@ impl Partitions {
             }
         }
         *lock(&self.synced) = synced;
-        self.reported
-            .send_if_modified(|_| outcomes.values().any(|is_synced| *is_synced));
+        self.reported.send_if_modified(|_| outcomes.values().any(|is_synced| *is_synced));
     }
 
     /// Gives logs the start offsets without which the controller does not elect them. Blocks.
@@ -82,14 +81,11 @@ impl Partitions {
             let (report, partition) = (deletions.logs.get(&key)?, slot.partition()?);
             let start = report.log.as_ref()?.start_offset?;
             // The controller repeats its request, and an error of the disk takes the directory offline.
-            partition
-                .advance_start_offset(report.leader_epoch, start)
-                .ok()?;
+            partition.advance_start_offset(report.leader_epoch, start).ok()?;
             Some(Arc::clone(partition))
         });
         let outcomes = checkpoint_start_offsets(&Vec::from_iter(advanced));
-        self.reported
-            .send_if_modified(|_| outcomes.iter().any(Result::is_ok));
+        self.reported.send_if_modified(|_| outcomes.iter().any(Result::is_ok));
     }
 
     /// The ids of the topics that [`Self::reports`] covers. It changes whenever that may have more.
@@ -187,12 +183,7 @@ impl Partitions {
         let note = Registration {
             broker_epoch: known.broker_epoch,
             incarnation_ids: known.incarnation_ids.clone(),
-            synced_topics: index
-                .by_id
-                .values()
-                .filter(is_synced)
-                .map(|it| it.id())
-                .collect(),
+            synced_topics: index.by_id.values().filter(is_synced).map(|it| it.id()).collect(),
         };
         if note != *known {
             self.write_note(&mut noted, note);

@@ -163,10 +163,7 @@ impl Partitions {
         let mut underway = self.relocations.lock();
         let key = key(partition);
         // Another move of the same replica may have begun.
-        if underway
-            .get(&key)
-            .is_some_and(|newest| Arc::ptr_eq(newest, relocation))
-        {
+        if underway.get(&key).is_some_and(|newest| Arc::ptr_eq(newest, relocation)) {
             underway.remove(&key);
         }
         drop(underway);
@@ -197,13 +194,7 @@ impl Partitions {
         cuts: u64,
         clock: fn() -> i64,
     ) -> Result<(), Stay> {
-        let Relocation {
-            partition,
-            to,
-            copy,
-            called_off,
-            is_switching,
-        } = relocation;
+        let Relocation { partition, to, copy, called_off, is_switching } = relocation;
         let original = partition.log();
         let config = (*original.config()).clone();
         let log = match copy.get() {

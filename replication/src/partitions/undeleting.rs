@@ -41,32 +41,21 @@ impl Partitions {
         let is_meant = |it: &&Kept| {
             it.expired_at.is_none() && name.is_none_or(|name| name == it.note.deletion.topic)
         };
-        let report = |Kept {
-                          directory, note, ..
-                      }: &Kept| {
+        let report = |Kept { directory, note, .. }: &Kept| {
             let mut copies = note.copies.clone();
             for copy in copies.values_mut().filter(|_| directory.is_offline()) {
                 copy.flaw = Some("is in a log directory that has failed".to_owned());
                 copy.remains = None;
             }
             Report {
-                holder: Holder {
-                    broker_id: self.node_id,
-                    broker_epoch,
-                    directory: directory.id(),
-                },
+                holder: Holder { broker_id: self.node_id, broker_epoch, directory: directory.id() },
                 deletion: note.deletion.clone(),
                 kept_until: note.retained_until(deleted.retention_ms),
                 keeps_remote: note.keeps_remote,
                 copies,
             }
         };
-        deleted
-            .topics
-            .values()
-            .filter(is_meant)
-            .map(report)
-            .collect()
+        deleted.topics.values().filter(is_meant).map(report).collect()
     }
 
     /// Checks and syncs the copies of a deleted topic, and keeps them for [`HOLD_MS`], also over a restart. Blocks.
@@ -91,8 +80,7 @@ impl Partitions {
             self.check_copies(&mut kept, now);
             lock(&self.deleted).insert(kept.clone());
             if !kept.directory.is_offline() {
-                kept.directory
-                    .sync_note(&kept.note.key(), &kept.note.encode())?;
+                kept.directory.sync_note(&kept.note.key(), &kept.note.encode())?;
             }
         }
         Ok(())
@@ -134,11 +122,7 @@ impl Partitions {
                     .partitions
                     .iter()
                     .filter(|(at, it)| kept.note.copies.contains_key(at) && self.is_trusted(it));
-                chosen.any(|(at, _)| {
-                    !state
-                        .unclaimed
-                        .contains_key(&format!("{}-{at}", topic.name))
-                })
+                chosen.any(|(at, _)| !state.unclaimed.contains_key(&format!("{}-{at}", topic.name)))
             };
             // The next start tries again, and what is left of the files stays for the operator.
             if topic_of(&kept).is_some_and(is_missing) {
@@ -185,14 +169,7 @@ impl Partitions {
                 partition = name,
                 "the partition is offline: its topic was undeleted, and this broker cannot restore its log"
             );
-            slots.push((
-                at,
-                if 1 < info.replicas.len() {
-                    Slot::Lost
-                } else {
-                    Slot::Offline
-                },
-            ));
+            slots.push((at, if 1 < info.replicas.len() { Slot::Lost } else { Slot::Offline }));
         }
         if !slots.is_empty() {
             index.extend(topic, slots);
@@ -219,9 +196,7 @@ impl Partitions {
             // A replica outside the ISR takes its copy too. It then fetches only what it lacks.
             let is_wanted = |info: &Arc<PartitionInfo>| {
                 info.replicas.contains(&self.node_id)
-                    && self
-                        .named(info)
-                        .is_none_or(|it| Arc::ptr_eq(&it, directory))
+                    && self.named(info).is_none_or(|it| Arc::ptr_eq(&it, directory))
             };
             let name = format!("{}-{at}", topic.name);
             if !topic.partitions.get(at).is_some_and(is_wanted)
@@ -233,9 +208,7 @@ impl Partitions {
             let takes_remains = || {
                 image.is_partly_undeleted(topic.id, *at) && self.is_trusted(&topic.partitions[at])
             };
-            let readable = copy
-                .readable()
-                .filter(|_| copy.flaw.is_none() || takes_remains());
+            let readable = copy.readable().filter(|_| copy.flaw.is_none() || takes_remains());
             if let Some((folder, copy)) = copy.folder.clone().zip(readable) {
                 restored.insert(name.clone(), copy.high_watermark);
                 logs.push(Returning {
@@ -247,9 +220,7 @@ impl Partitions {
             }
         }
         let (topic, dir) = (&*topic.name, directory.path().display());
-        let logs = directory
-            .forget(&names)
-            .and_then(|()| directory.restore(logs));
+        let logs = directory.forget(&names).and_then(|()| directory.restore(logs));
         let logs = logs.inspect_err(
             |err| error!(topic, %dir, %err, "cannot restore the logs of an undeleted topic"),
         );
@@ -261,9 +232,7 @@ impl Partitions {
         let is_left = |copy: &LogCopy| copy.folder.as_ref().is_none_or(|it| !returned.contains(it));
         kept.note.copies.retain(|_, copy| is_left(copy));
         for log in logs {
-            state
-                .unclaimed
-                .insert(log.name, vec![Arc::clone(directory)]);
+            state.unclaimed.insert(log.name, vec![Arc::clone(directory)]);
         }
         for name in names.iter().filter(|it| !state.unclaimed.contains_key(*it)) {
             restored.remove(name);
@@ -278,12 +247,7 @@ impl Partitions {
         }
         let (directory, deletion) = (&kept.directory, &kept.note.deletion);
         let config = (self.config_of)(&deletion.configs).log;
-        for copy in kept
-            .note
-            .copies
-            .values_mut()
-            .filter(|it| it.remains.is_none())
-        {
+        for copy in kept.note.copies.values_mut().filter(|it| it.remains.is_none()) {
             let Some(folder) = copy.folder.clone() else {
                 continue;
             };
@@ -295,9 +259,8 @@ impl Partitions {
             let flaw = match directory.topic_id(&folder) {
                 _ if deletion.is_tiered() && config.tiering.is_none() => Ok(Some(LACKS_TIERING)),
                 Ok(Some(id)) if id == deletion.topic_id => {
-                    directory.inspect(&folder, config.clone(), start, now, |log| {
-                        compare(log, copy, now)
-                    })
+                    directory
+                        .inspect(&folder, config.clone(), start, now, |log| compare(log, copy, now))
                 }
                 found => found.map(|_| Some("is gone")),
             };
@@ -321,27 +284,20 @@ fn compare(log: &Log, copy: &mut LogCopy, now: i64) -> Result<Option<&'static st
         log.accept_lost_segments()?;
     }
     let copy = match has_lost || copy.flaw.is_some() {
-        true => copy
-            .remains
-            .insert(describe(log, copy.high_watermark.min(log.end_offset())).into()),
+        true => {
+            copy.remains.insert(describe(log, copy.high_watermark.min(log.end_offset())).into())
+        }
         false => copy,
     };
-    let open = log
-        .producers(now)?
-        .into_iter()
-        .filter_map(|(producer_id, it)| {
-            Some(OpenTransaction {
-                producer_id,
-                producer_epoch: it.epoch,
-                first_offset: it.current_txn_first_offset?,
-            })
-        });
+    let open = log.producers(now)?.into_iter().filter_map(|(producer_id, it)| {
+        Some(OpenTransaction {
+            producer_id,
+            producer_epoch: it.epoch,
+            first_offset: it.current_txn_first_offset?,
+        })
+    });
     copy.open_transactions = open.collect();
-    copy.open_transaction = copy
-        .open_transactions
-        .iter()
-        .map(|it| it.first_offset)
-        .min();
+    copy.open_transaction = copy.open_transactions.iter().map(|it| it.first_offset).min();
     copy.flushed_offset = copy.end_offset;
     Ok(has_lost.then_some("has lost records since the deletion"))
 }
@@ -349,14 +305,12 @@ fn compare(log: &Log, copy: &mut LogCopy, now: i64) -> Result<Option<&'static st
 /// Whether the log of an undeleted partition has its name already. Sets aside the log of another topic that has this name.
 fn has_own_log(state: &mut Applied, name: &str, topic_id: Uuid, now: i64) -> bool {
     let mut found = state.unclaimed.remove(name).unwrap_or_default();
-    for directory in found.extract_if(.., |it| {
-        it.topic_id(name).is_ok_and(|id| id != Some(topic_id))
-    }) {
+    for directory in
+        found.extract_if(.., |it| it.topic_id(name).is_ok_and(|id| id != Some(topic_id)))
+    {
         set_aside(&directory, name, now);
     }
     let is_found = !found.is_empty();
-    state
-        .unclaimed
-        .extend(is_found.then(|| (name.to_owned(), found)));
+    state.unclaimed.extend(is_found.then(|| (name.to_owned(), found)));
     is_found
 }

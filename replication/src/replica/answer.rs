@@ -182,10 +182,7 @@ mod tests {
         let waits = waits(&FetchError::Later("NotLeaderOrFollower".to_owned()));
         let mut late_ms = 0;
         for wait in &waits {
-            assert!(
-                *wait < 100 || 5000 <= late_ms,
-                "{wait} ms after {late_ms} ms"
-            );
+            assert!(*wait < 100 || 5000 <= late_ms, "{wait} ms after {late_ms} ms");
             late_ms += wait;
         }
         assert_eq!(waits.last(), Some(&BACKOFF_MAX_MS));
@@ -200,11 +197,7 @@ mod tests {
     /// The waits (ms) of a partition that has this trouble again and again.
     fn waits(error: &FetchError) -> Vec<i64> {
         let (mut source, key) = (Source::default(), (Uuid::nil(), 0));
-        let position = Position {
-            offset: 0,
-            last_epoch: -1,
-            log_start_offset: 0,
-        };
+        let position = Position { offset: 0, last_epoch: -1, log_start_offset: 0 };
         source.follow(key, 1, position);
         let wait = |_| {
             error.settle(&mut source, key, BACKOFF_MAX_MS, 0);

@@ -25,10 +25,7 @@ pub(super) struct Releaser {
 
 impl Releaser {
     pub(super) fn new(kept: Option<u64>) -> Self {
-        Self {
-            kept,
-            running: None,
-        }
+        Self { kept, running: None }
     }
 
     /// Notes that `size` bytes were appended to the partition's log.

@@ -141,10 +141,8 @@ pub(super) async fn run(
             fetcher.shared.lost(broker);
             warn!(broker, err = %with_cause(&err), "cannot fetch from the leader of partitions: trying again");
         }
-        fetcher.pause = (fetcher.pause * 2).clamp(
-            PAUSE_MIN,
-            fetcher.shared.settings.backoff_max.max(PAUSE_MIN),
-        );
+        fetcher.pause = (fetcher.pause * 2)
+            .clamp(PAUSE_MIN, fetcher.shared.settings.backoff_max.max(PAUSE_MIN));
         let pause = tokio::time::sleep(fetcher.pause);
         tokio::pin!(pause);
         loop {
@@ -185,10 +183,8 @@ enum Failure {
 }
 
 fn with_cause(failure: &Failure) -> String {
-    std::error::Error::source(failure).map_or_else(
-        || failure.to_string(),
-        |cause| format!("{failure}: {cause}"),
-    )
+    std::error::Error::source(failure)
+        .map_or_else(|| failure.to_string(), |cause| format!("{failure}: {cause}"))
 }
 
 struct Fetcher {
@@ -280,18 +276,14 @@ impl Fetcher {
         let now = self.shared.now();
         self.woken_at = now;
         let fits = |key, size| {
-            self.partitions
-                .get(&key)
-                .is_none_or(|(partition, _)| has_room(partition, size))
+            self.partitions.get(&key).is_none_or(|(partition, _)| has_room(partition, size))
         };
         for key in self.starved.take_fitting(now, fits) {
             self.source.throttle(key, now);
         }
         self.syncing.retain(|key, end| {
-            let waits = self
-                .partitions
-                .get(key)
-                .is_some_and(|(it, _)| it.log().flushed_offset() < *end);
+            let waits =
+                self.partitions.get(key).is_some_and(|(it, _)| it.log().flushed_offset() < *end);
             if waits {
                 self.source.throttle(*key, now + SYNC_CHECK_MS);
             }
@@ -512,9 +504,7 @@ impl Fetcher {
         }
         // The leader counts on the positions in the next Fetch, so they must be on disk by then.
         for (_, flushed) in flush_together(
-            unflushed
-                .iter()
-                .map(|(it, position, _)| (Arc::clone(&it.partition), position.offset)),
+            unflushed.iter().map(|(it, position, _)| (Arc::clone(&it.partition), position.offset)),
         ) {
             let _ = flushed.await;
         }
@@ -527,14 +517,7 @@ impl Fetcher {
 
     /// Decides when a partition is fetched next, and from which offset.
     fn conclude(&mut self, received: Received, outcome: Result<Position, FetchError>) {
-        let Received {
-            key,
-            ref partition,
-            ref progress,
-            size,
-            high_watermark,
-            ..
-        } = received;
+        let Received { key, ref partition, ref progress, size, high_watermark, .. } = received;
         match outcome {
             Err(error) if error.is_no_room() => {
                 // A part of the records may be in the log.
@@ -547,8 +530,7 @@ impl Fetcher {
             Ok(position) => {
                 let lag = (high_watermark - position.offset).max(0);
                 progress.lags(lag);
-                self.releaser
-                    .appended(partition, &progress.unreleased, size);
+                self.releaser.appended(partition, &progress.unreleased, size);
                 self.moved(key, partition, position);
                 let due = self.count_move(
                     key,
@@ -625,10 +607,7 @@ impl Fetcher {
     /// Called between two requests of the session, for the partitions that no response moves to their lane.
     fn change_lanes(&mut self) {
         for (key, progress) in std::mem::take(&mut self.for_backlog) {
-            if self
-                .handover
-                .give(&self.shared, key, &progress, Lane::Backlog)
-            {
+            if self.handover.give(&self.shared, key, &progress, Lane::Backlog) {
                 self.leave(key);
             }
         }

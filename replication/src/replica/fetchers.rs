@@ -255,10 +255,7 @@ impl Handover {
             return false;
         };
         let mut state = lock(&all);
-        let Some(told) = state
-            .followed
-            .get(&key)
-            .filter(|it| Arc::ptr_eq(&it.progress, progress))
+        let Some(told) = state.followed.get(&key).filter(|it| Arc::ptr_eq(&it.progress, progress))
         else {
             return false;
         };
@@ -304,10 +301,7 @@ impl Fetchers {
             move_rate: OnceLock::new(),
             moves: Mutex::default(),
         };
-        Self {
-            shared: Arc::new(shared),
-            state: OnceLock::new(),
-        }
+        Self { shared: Arc::new(shared), state: OnceLock::new() }
     }
 
     /// Fetches these partitions from the brokers that lead them now. Stops fetching those that this broker leads, and those
@@ -394,20 +388,14 @@ impl Fetchers {
     /// Ends all fetchers, and forgets their partitions. [`Self::follow`] starts new ones.
     pub(crate) fn abandon(&self) {
         if let Some(mut state) = self.known() {
-            *state = State {
-                stopped: state.stopped,
-                ..State::default()
-            };
+            *state = State { stopped: state.stopped, ..State::default() };
         }
     }
 
     /// Ends all fetchers. They drop their requests.
     pub fn stop(&self) {
         let mut state = self.lock();
-        *state = State {
-            stopped: true,
-            ..State::default()
-        };
+        *state = State { stopped: true, ..State::default() };
     }
 
     /// All partitions that are fetched from other brokers, in no order.
@@ -451,9 +439,7 @@ impl Fetchers {
             budget.due(now)
         });
         let due = shared.received(partition.name(), bytes).max(move_due);
-        shared
-            .instant(due.unwrap_or(0))
-            .saturating_duration_since(Instant::now())
+        shared.instant(due.unwrap_or(0)).saturating_duration_since(Instant::now())
     }
 
     /// The total size of all fetched record batches.
@@ -520,8 +506,7 @@ impl State {
             let (sender, commands) = unbounded_channel();
             let handover = Handover(Arc::downgrade(own));
             let fetches = Arc::<AtomicU64>::default();
-            self.fetches
-                .insert(told.fetcher, (Instant::now(), Arc::clone(&fetches)));
+            self.fetches.insert(told.fetcher, (Instant::now(), Arc::clone(&fetches)));
             network::run_queue::spawn(fetcher::run(
                 Arc::clone(shared),
                 told.fetcher,
@@ -532,10 +517,7 @@ impl State {
             sender
         });
         self.followed.insert(key, told.clone());
-        self.tell(
-            told.fetcher,
-            Command::Follow(told.partition, told.leader_epoch, told.progress),
-        );
+        self.tell(told.fetcher, Command::Follow(told.partition, told.leader_epoch, told.progress));
     }
 
     fn tell(&self, id: FetcherId, command: Command) {
@@ -566,11 +548,7 @@ mod tests {
         let partition = Arc::new(partition(dir.path()));
         let fetchers = fetchers();
         let (sender, mut commands) = unbounded_channel();
-        let id = FetcherId {
-            broker: 2,
-            share: 0,
-            lane: Lane::Current,
-        };
+        let id = FetcherId { broker: 2, share: 0, lane: Lane::Current };
         fetchers.lock().running.insert(id, sender);
         let following = |epoch| crate::partition::Leadership {
             replicas: vec![2, NODE],
@@ -611,10 +589,7 @@ mod tests {
             quota_window: (Duration::from_secs(1), 11),
             cached_bytes: None,
         };
-        let limits = Limits {
-            per_broker: 1,
-            throttled_rate: None,
-        };
+        let limits = Limits { per_broker: 1, throttled_rate: None };
         Fetchers::new(settings, limits)
     }
 }

@@ -111,10 +111,7 @@ impl Source {
         self.partitions.insert(
             key,
             Followed {
-                wanted: Wanted {
-                    leader_epoch,
-                    position,
-                },
+                wanted: Wanted { leader_epoch, position },
                 state: State::Fetching,
                 in_session,
                 errors: 0,
@@ -209,9 +206,7 @@ impl Source {
     /// Partitions that have changed since the session's last request.
     pub fn changed(&self) -> Vec<(Key, Wanted)> {
         let changed = self.news.iter();
-        changed
-            .filter_map(|key| Some((*key, self.partitions.get(key)?.wanted)))
-            .collect()
+        changed.filter_map(|key| Some((*key, self.partitions.get(key)?.wanted))).collect()
     }
 
     /// Is the partition still to be fetched from this position?
@@ -484,14 +479,8 @@ mod tests {
 
     #[test]
     fn a_log_without_epochs_is_truncated_at_the_leaders_end() {
-        let leader = EpochEnd {
-            epoch: 1,
-            end_offset: 7,
-        };
-        let nothing = EpochEnd {
-            epoch: -1,
-            end_offset: -1,
-        };
+        let leader = EpochEnd { epoch: 1, end_offset: 7 };
+        let nothing = EpochEnd { epoch: -1, end_offset: -1 };
         assert_eq!(truncation_offset(leader, nothing), 7);
     }
 
@@ -543,11 +532,7 @@ mod tests {
         }
         for (at, (key, wanted)) in ask.wanted.iter().enumerate() {
             let offset = wanted.position.offset;
-            text += &format!(
-                "{}{}@{offset}",
-                if at == 0 { " fetch " } else { " " },
-                key.1
-            );
+            text += &format!("{}{}@{offset}", if at == 0 { " fetch " } else { " " }, key.1);
         }
         text
     }
@@ -557,11 +542,7 @@ mod tests {
     }
 
     fn at(offset: i64) -> Position {
-        Position {
-            offset,
-            last_epoch: 0,
-            log_start_offset: 0,
-        }
+        Position { offset, last_epoch: 0, log_start_offset: 0 }
     }
 
     fn log(text: &str) -> (Epochs, i64) {

@@ -98,12 +98,7 @@ enum IsrState {
 impl Leader {
     /// Begins to lead at `epoch_start`, the log end offset. The members of the ISR count as caught up at `now`.
     pub fn new(node_id: i32, replicas: &[i32], isr: &[i32], epoch_start: i64, now: i64) -> Self {
-        let mut leader = Self {
-            node_id,
-            epoch_start,
-            deleted_before: 0,
-            followers: Vec::new(),
-        };
+        let mut leader = Self { node_id, epoch_start, deleted_before: 0, followers: Vec::new() };
         leader.assign(replicas, isr, now);
         leader
     }
@@ -172,10 +167,7 @@ impl Leader {
         let has_deleted = follower.start_offset < position.start_offset;
         follower.start_offset = position.start_offset;
         if follower.is_in_maximal_isr() {
-            return Ok(FollowerChanges {
-                wants_in: false,
-                has_deleted,
-            });
+            return Ok(FollowerChanges { wants_in: false, has_deleted });
         }
         let has_all = high_watermark.max(self.epoch_start) <= end_offset;
         follower.state = match () {
@@ -184,10 +176,7 @@ impl Leader {
             () if has_all || caught_up_at.is_some() => IsrState::Close,
             () => IsrState::Out,
         };
-        Ok(FollowerChanges {
-            wants_in: follower.state == IsrState::Joining,
-            has_deleted,
-        })
+        Ok(FollowerChanges { wants_in: follower.state == IsrState::Joining, has_deleted })
     }
 
     /// Records an append at `end_before`. The followers at that offset were caught up until `now`.
@@ -205,9 +194,7 @@ impl Leader {
         let mut found = false;
         for follower in &mut self.followers {
             let lags = follower.end_offset != Some(log_end)
-                && follower
-                    .caught_up_at
-                    .is_none_or(|at| lag_max_ms < now.saturating_sub(at));
+                && follower.caught_up_at.is_none_or(|at| lag_max_ms < now.saturating_sub(at));
             match follower.state {
                 IsrState::InSync if (lags || follower.is_doubted) && !is_proposing => {
                     follower.state = IsrState::Leaving;
@@ -248,9 +235,7 @@ impl Leader {
     pub fn committed(&self, log_end: i64) -> Option<i64> {
         let counting = self.followers.iter();
         let mut counting = counting.filter(|follower| follower.state != IsrState::Out);
-        counting.try_fold(log_end, |lowest, follower| {
-            Some(lowest.min(follower.end_offset?))
-        })
+        counting.try_fold(log_end, |lowest, follower| Some(lowest.min(follower.end_offset?)))
     }
 
     /// The lowest log start offset of the live replicas and of the maximal ISR, whose fenced members may lead next. `own` is the leader's.
@@ -293,10 +278,7 @@ impl Leader {
     /// The ISR that the leader proposes, or `None` if it proposes no change.
     pub fn proposed_isr(&self) -> Option<Vec<Member>> {
         self.has_proposal().then(|| {
-            let own = Member {
-                broker_id: self.node_id,
-                broker_epoch: -1,
-            };
+            let own = Member { broker_id: self.node_id, broker_epoch: -1 };
             let members = self.followers.iter();
             let members =
                 members.filter(|it| matches!(it.state, IsrState::InSync | IsrState::Joining));
@@ -494,9 +476,7 @@ mod tests {
              fetch 2 0        = 0: 2 InSync 0
              lose 2           = 0: 2 InSync -";
         check(&format!("{lost}\n at 1 = 0: 2 Leaving - wants 1"));
-        check(&format!(
-            "{lost}\n fetch 2 0 = 0: 2 InSync 0\n at 1 = 0: 2 InSync 0"
-        ));
+        check(&format!("{lost}\n fetch 2 0 = 0: 2 InSync 0\n at 1 = 0: 2 InSync 0"));
     }
 
     #[test]

@@ -37,9 +37,7 @@ impl Budget {
 impl Backlog {
     /// The part of a response's `size_bytes` that is progress. It has advanced the log by `offsets`, and leaves it `lag` behind.
     pub(super) fn progress(&mut self, size_bytes: u64, offsets: i64, lag: i64) -> u64 {
-        let gained = self
-            .lag_min
-            .map_or(offsets, |lowest| lowest.saturating_sub(lag));
+        let gained = self.lag_min.map_or(offsets, |lowest| lowest.saturating_sub(lag));
         self.lag_min = Some(self.lag_min.map_or(lag, |lowest| lowest.min(lag)));
         match u64::try_from(offsets) {
             Ok(all @ 1..) => {

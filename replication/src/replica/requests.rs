@@ -38,9 +38,7 @@ pub(super) fn request(settings: &Settings, wanted: Vec<(Key, Wanted)>) -> FetchR
         match topics.last_mut() {
             Some(topic) if topic.topic_id == topic_id => topic.partitions.push(partition),
             _ => topics.push(
-                FetchTopic::default()
-                    .with_topic_id(topic_id)
-                    .with_partitions(vec![partition]),
+                FetchTopic::default().with_topic_id(topic_id).with_partitions(vec![partition]),
             ),
         }
     }
@@ -57,9 +55,7 @@ pub(super) fn forgotten(keys: Vec<Key>) -> Vec<ForgottenTopic> {
         by_topic.entry(topic_id).or_default().push(index);
     }
     let topics = by_topic.into_iter().map(|(topic_id, partitions)| {
-        ForgottenTopic::default()
-            .with_topic_id(topic_id)
-            .with_partitions(partitions)
+        ForgottenTopic::default().with_topic_id(topic_id).with_partitions(partitions)
     });
     topics.collect()
 }

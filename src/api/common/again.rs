@@ -89,12 +89,9 @@ mod tests {
                 .with_transaction_state("x".repeat(size).into())
         };
         let answers = vec![described("small", 1), described("large", ROOM / 2)];
-        let names = [
-            "small", "large", "small", "large", "large", "large", "small",
-        ];
-        let spread = Room::default().spread(&names, answers, 0, |name| {
-            described(name, 0).with_error_code(REFUSED.code())
-        });
+        let names = ["small", "large", "small", "large", "large", "large", "small"];
+        let spread = Room::default()
+            .spread(&names, answers, 0, |name| described(name, 0).with_error_code(REFUSED.code()));
         let named = spread.iter().map(|it| &**it.transactional_id);
         assert_eq!(named.collect::<Vec<_>>(), names);
         let refused = spread.iter().map(|it| it.error_code != 0);

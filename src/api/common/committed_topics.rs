@@ -65,9 +65,7 @@ macro_rules! committed_topic {
             }
 
             fn take_partitions(&mut self, is_taken: impl Fn(i32) -> bool) -> Vec<i32> {
-                let taken = self
-                    .partitions
-                    .extract_if(.., |one| is_taken(one.partition_index));
+                let taken = self.partitions.extract_if(.., |one| is_taken(one.partition_index));
                 taken.map(|one| one.partition_index).collect()
             }
 

@@ -113,10 +113,7 @@ where
         Err(err) => undecided = Some(Error::from(err)),
     }
     broker.catch_up(ctx, TAKING_EFFECT_MAX_MS).await;
-    Outcomes {
-        outcomes,
-        undecided,
-    }
+    Outcomes { outcomes, undecided }
 }
 
 /// May the client do this to the configs of a resource? What is set for brokers is the cluster's.
@@ -181,10 +178,7 @@ impl<'a, T> Change<'a, T> {
             .filter(|(_, value)| matches!(value, Value::Set(None) | Value::Part(_, None)));
         let nulls: Vec<&str> = nulls.map(|(name, _)| *name).collect();
         if !nulls.is_empty() {
-            return invalid(&format!(
-                "Null value not supported for : {}",
-                nulls.join(", ")
-            ));
+            return invalid(&format!("Null value not supported for : {}", nulls.join(", ")));
         }
         Ok(())
     }
@@ -265,10 +259,7 @@ impl<'a, T> Change<'a, T> {
             }
             _ => (),
         }
-        Ok(Resource {
-            kind,
-            name: self.name.to_owned(),
-        })
+        Ok(Resource { kind, name: self.name.to_owned() })
     }
 }
 

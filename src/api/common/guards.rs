@@ -25,11 +25,7 @@ pub(crate) async fn refusal(
     broker.image().topic(name)?;
     let known = match broker.tiering() {
         // The change itself needs the rest of the time.
-        Some(tiering) => ctx
-            .within(timeout_ms / 2, tiering.has_segments())
-            .await
-            .ok()
-            .flatten(),
+        Some(tiering) => ctx.within(timeout_ms / 2, tiering.has_segments()).await.ok().flatten(),
         None => None,
     };
     let is_in_use = known.unwrap_or_else(|| {

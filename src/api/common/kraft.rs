@@ -94,9 +94,7 @@ pub(crate) fn check_change(
         return Err(not_active());
     }
     if id < 0 || directory.is_nil() {
-        return Err(invalid(format!(
-            "{verb} voter request didn't include a valid voter"
-        )));
+        return Err(invalid(format!("{verb} voter request didn't include a valid voter")));
     }
     Ok(())
 }
@@ -112,21 +110,18 @@ pub(crate) fn endpoints<'a>(
         ));
     };
     // As in Apache Kafka, names are in upper case, and the last listener of a name prevails.
-    let by_name: BTreeMap<String, _> = listeners
-        .map(|(name, host, port)| (name.to_uppercase(), (host, port)))
-        .collect();
+    let by_name: BTreeMap<String, _> =
+        listeners.map(|(name, host, port)| (name.to_uppercase(), (host, port))).collect();
     if by_name.get(wanted).is_none_or(|(host, _)| host.is_empty()) {
         return Err(invalid(format!(
             "The voter has no endpoint for the default listener {wanted}"
         )));
     }
-    let endpoints = by_name
-        .into_iter()
-        .map(|(name, (host, port))| VoterEndpoint {
-            name,
-            host: host.to_string(),
-            port,
-        });
+    let endpoints = by_name.into_iter().map(|(name, (host, port))| VoterEndpoint {
+        name,
+        host: host.to_string(),
+        port,
+    });
     Ok(endpoints.collect())
 }
 

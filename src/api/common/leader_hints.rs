@@ -20,9 +20,7 @@ pub(crate) fn endpoints<T>(
     leaders.sort_unstable();
     leaders.dedup();
     let image = broker.image();
-    let known = leaders
-        .iter()
-        .filter_map(|leader| image.brokers.get(leader));
+    let known = leaders.iter().filter_map(|leader| image.brokers.get(leader));
     known
         .filter(|leader| !leader.fenced)
         .filter_map(|leader| Some(endpoint(leader, leader.endpoint(listener)?)))

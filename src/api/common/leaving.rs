@@ -41,19 +41,14 @@ where
             return call_local().await;
         };
         let response = coordinator.call(leave).await.ok();
-        response
-            .filter(has_arrived)
-            .ok_or(ErrorCode::NotCoordinator)
+        response.filter(has_arrived).ok_or(ErrorCode::NotCoordinator)
     };
     let router = broker.router();
     router.retry(RETRY_TIMEOUT, is_moving, attempt).await
 }
 
 fn is_moving(code: &ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress
-    )
+    matches!(code, ErrorCode::NotCoordinator | ErrorCode::CoordinatorLoadInProgress)
 }
 
 /// Whether the group has seen a forwarded leave. A failed authorization is this broker's, and must not reach the client.

@@ -51,9 +51,7 @@ pub(crate) fn alter(
 ) -> Result<(), Refusal> {
     let id = node(name)?;
     if id != node_id {
-        return invalid(&format!(
-            "Unexpected node id. Expected {node_id}, but received {id}"
-        ));
+        return invalid(&format!("Unexpected node id. Expected {node_id}, but received {id}"));
     }
     let known = logging::levels().all();
     let changes = configs.iter().map(|config| change(&known, config));
@@ -111,7 +109,5 @@ fn change<'a>(
         SUBTRACT => "SUBTRACT operation".to_owned(),
         other => format!("Unknown operation type {other}"),
     };
-    invalid(&format!(
-        "{operation} is not allowed for the BROKER_LOGGER resource"
-    ))
+    invalid(&format!("{operation} is not allowed for the BROKER_LOGGER resource"))
 }

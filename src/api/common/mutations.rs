@@ -21,12 +21,7 @@ impl<'a> Mutations<'a> {
     pub(crate) fn new(broker: &'a Broker, ctx: &'a Context, strict_since: i16) -> Self {
         // A controller that is no broker hears of quotas only here.
         broker.quotas.follow(&broker.image());
-        Self {
-            broker,
-            ctx,
-            is_strict: strict_since <= ctx.version,
-            throttle_time: Duration::ZERO,
-        }
+        Self { broker, ctx, is_strict: strict_since <= ctx.version, throttle_time: Duration::ZERO }
     }
 
     /// Counts the partitions that each item creates or deletes. Returns the items that may be done now, and those that must wait.

@@ -38,9 +38,7 @@ impl Started {
 
     pub(crate) fn by_creation(broker: &Broker, topics: &[CreatableTopic]) -> Self {
         let image = broker.image();
-        let new = topics
-            .iter()
-            .filter(|topic| image.topic(&topic.name).is_none());
+        let new = topics.iter().filter(|topic| image.topic(&topic.name).is_none());
         let started = new.filter_map(|topic| {
             let configs = topic.configs.iter();
             let configs = configs.map(|it| (&*it.name, it.value.as_deref()));
@@ -94,9 +92,7 @@ fn started<'a>(
     let after = config.schema_validation(&overrides);
     let new =
         |before, after: Option<Check>| after.filter(|it| it.includes_payload && before != after);
-    let started = Validation {
-        key: new(before.key, after.key),
-        value: new(before.value, after.value),
-    };
+    let started =
+        Validation { key: new(before.key, after.key), value: new(before.value, after.value) };
     started.is_on().then(|| (topic.to_owned(), started))
 }

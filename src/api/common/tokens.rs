@@ -19,10 +19,8 @@ pub(crate) fn may_be_asked_for(ctx: &Context) -> bool {
 /// Is this a request about tokens from somebody who may not send one? Then it goes no further than to the first broker.
 pub(crate) fn is_refused(ctx: &Context, key: ApiKey) -> bool {
     use ApiKey as K;
-    matches!(
-        key,
-        K::CreateDelegationToken | K::RenewDelegationToken | K::ExpireDelegationToken
-    ) && !may_be_asked_for(ctx)
+    matches!(key, K::CreateDelegationToken | K::RenewDelegationToken | K::ExpireDelegationToken)
+        && !may_be_asked_for(ctx)
 }
 
 /// How tokens are made here, for a client that may ask.

@@ -18,10 +18,7 @@ pub(super) async fn handle(
     query: Connections,
 ) -> Result<Report, Refusal> {
     describe_cluster(ctx)?;
-    blocking(broker, ctx, move |broker, access| {
-        report(broker, access, &query)
-    })
-    .await
+    blocking(broker, ctx, move |broker, access| report(broker, access, &query)).await
 }
 
 fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
@@ -38,10 +35,8 @@ fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
             && topic.is_none_or(|name| it.topics.iter().any(|written| written.topic == *name))
     };
     let activities = broker.connections.activities();
-    let connections = activities
-        .iter()
-        .filter(|it| !it.is_node())
-        .filter_map(|it| it.report(topic_name, now));
+    let connections =
+        activities.iter().filter(|it| !it.is_node()).filter_map(|it| it.report(topic_name, now));
     let mut connections: Vec<Connection> = connections.filter(is_wanted).collect();
     connections.sort_by(|a, b| {
         let bytes = |it: &Connection| it.rates.bytes_in + it.rates.bytes_out;
@@ -50,8 +45,5 @@ fn report(broker: &Broker, access: &Access, query: &Connections) -> Report {
     });
     let unlisted = connections.len().saturating_sub(LISTED_MAX);
     connections.truncate(LISTED_MAX);
-    Report {
-        connections,
-        unlisted,
-    }
+    Report { connections, unlisted }
 }

@@ -39,13 +39,7 @@ pub(super) async fn handle(
         let sizes =
             sizes.filter(|(name, size)| 0 < *size && is_wanted(name) && access.sees_topic(name));
         let usages = sizes.map(|(name, size_bytes)| TopicUsage {
-            growth: broker
-                .services
-                .history
-                .topics
-                .lines(&name)
-                .get(SIZE)
-                .and_then(Line::trend),
+            growth: broker.services.history.topics.lines(&name).get(SIZE).and_then(Line::trend),
             name: name.to_string(),
             size_bytes,
             obstacles: Vec::new(),
@@ -63,9 +57,7 @@ pub(super) async fn handle(
 fn fastest_and_largest(mut usages: Vec<TopicUsage>) -> Vec<TopicUsage> {
     let growth = |usage: &TopicUsage| usage.growth.map_or(0.0, |it| it.per_second);
     usages.sort_by(|a, b| growth(b).total_cmp(&growth(a)));
-    let fastest = usages
-        .partition_point(|it| 0.0 < growth(it))
-        .min(TOPICS_MAX);
+    let fastest = usages.partition_point(|it| 0.0 < growth(it)).min(TOPICS_MAX);
     usages[fastest..].sort_by(|a, b| (b.size_bytes, &a.name).cmp(&(a.size_bytes, &b.name)));
     usages.truncate(fastest + TOPICS_MAX);
     usages
@@ -158,10 +150,7 @@ mod tests {
 
     /// A log with segments of 10 records and 100 bytes, which have these timestamps.
     fn causes(change: fn(&mut Config), timestamps: &[i64], open_from: Option<i64>) -> Vec<Cause> {
-        let mut config = Config {
-            segment_bytes: 4096,
-            ..Config::default()
-        };
+        let mut config = Config { segment_bytes: 4096, ..Config::default() };
         change(&mut config);
         let segment = |(at, largest_timestamp): (i64, &i64)| LocalSegment {
             base_offset: 10 * at,
@@ -176,27 +165,16 @@ mod tests {
     #[test]
     fn a_cause_is_named_only_where_it_holds_back_the_topics_policy() {
         let compact: fn(&mut Config) = |it| (it.compact, it.delete) = (true, false);
-        let active = Cause::ActiveSegment {
-            segment_bytes: 4096,
-        };
+        let active = Cause::ActiveSegment { segment_bytes: 4096 };
         let future = Cause::FutureTimestamp { timestamp: 2 * NOW };
         let open = Cause::OpenTransaction { first_offset: 5 };
         for (found, expected) in [
             (causes(|_| (), &[NOW], None), None),
             (causes(|_| (), &[NOW, NOW], Some(5)), None),
-            (
-                causes(|it| it.retention_ms = -1, &[NOW], None),
-                Some(Cause::UnlimitedRetention),
-            ),
-            (
-                causes(|it| it.retention_ms = 1000, &[NOW], None),
-                Some(active),
-            ),
+            (causes(|it| it.retention_ms = -1, &[NOW], None), Some(Cause::UnlimitedRetention)),
+            (causes(|it| it.retention_ms = 1000, &[NOW], None), Some(active)),
             (causes(|it| it.retention_ms = 1000, &[NOW, NOW], None), None),
-            (
-                causes(|it| it.retention_bytes = 99, &[NOW], None),
-                Some(active),
-            ),
+            (causes(|it| it.retention_bytes = 99, &[NOW], None), Some(active)),
             (causes(|it| it.retention_bytes = 100, &[NOW], None), None),
             (causes(|_| (), &[2 * NOW, NOW], None), Some(future)),
             (causes(compact, &[NOW], Some(5)), Some(active)),

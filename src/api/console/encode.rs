@@ -26,9 +26,7 @@ pub(super) async fn handle(
     query: Encode,
 ) -> Result<Encoded, Refusal> {
     let topic = query.topic.clone();
-    let encoded = with_registry(broker, ctx, &topic, move |registry| {
-        encode(registry, &query)
-    });
+    let encoded = with_registry(broker, ctx, &topic, move |registry| encode(registry, &query));
     encoded.await?.map_err(Refusal::Failed)
 }
 
@@ -36,11 +34,7 @@ pub(super) async fn handle(
 pub(super) async fn sample(
     broker: &Arc<Broker>,
     ctx: &Context,
-    Sample {
-        topic,
-        part,
-        schema_id,
-    }: Sample,
+    Sample { topic, part, schema_id }: Sample,
 ) -> Result<Option<String>, Refusal> {
     let subject = format!("{topic}-{part}");
     with_registry(broker, ctx, &topic, move |registry| {
@@ -68,26 +62,15 @@ async fn with_registry<R: Send + 'static>(
 }
 
 fn encode(registry: &Readable, query: &Encode) -> Result<Encoded, String> {
-    let Encode {
-        topic,
-        part,
-        schema: name,
-        message,
-        json,
-    } = query;
-    let id = name
-        .parse()
-        .map(SchemaId::Id)
-        .or_else(|_| name.parse().map(SchemaId::Guid));
+    let Encode { topic, part, schema: name, message, json } = query;
+    let id = name.parse().map(SchemaId::Id).or_else(|_| name.parse().map(SchemaId::Guid));
     let id = id.map_err(|_| format!("\"{name}\" is neither the id nor the GUID of a schema."))?;
-    let schema = registry
-        .schema(&format!("{topic}-{part}"), id)
-        .map_err(|err| match err {
-            Unreadable::Unknown | Unreadable::Forbidden => {
-                format!("There is no schema {id} that you may read.")
-            }
-            Unreadable::Invalid(why) => format!("The schema {id} cannot be used: {why}."),
-        })?;
+    let schema = registry.schema(&format!("{topic}-{part}"), id).map_err(|err| match err {
+        Unreadable::Unknown | Unreadable::Forbidden => {
+            format!("There is no schema {id} that you may read.")
+        }
+        Unreadable::Invalid(why) => format!("The schema {id} cannot be used: {why}."),
+    })?;
     let indexes = indexes(&schema, message)
         .ok_or_else(|| format!("The schema {id} has no message {message}."))?;
     let payload = schema.from_readable_json(&indexes, json);

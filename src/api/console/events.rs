@@ -18,10 +18,7 @@ pub(super) async fn handle(
     query: Events,
 ) -> Result<Vec<Event>, Refusal> {
     describe_cluster(ctx)?;
-    let mut events = broker
-        .services
-        .events
-        .newest(|kind| query.selects(kind), EVENTS_MAX);
+    let mut events = broker.services.events.newest(|kind| query.selects(kind), EVENTS_MAX);
     events.retain_mut(|event| redact(&mut event.kind, &ctx.access));
     events.truncate(query.limit);
     Ok(events)
@@ -33,14 +30,9 @@ pub(super) async fn last_states(
     _: LastStates,
 ) -> Result<Vec<LastState>, Refusal> {
     describe_cluster(ctx)?;
-    let mut states = broker
-        .services
-        .last_states
-        .of_stopped(&broker.image(), ctx.now);
+    let mut states = broker.services.last_states.of_stopped(&broker.image(), ctx.now);
     for state in &mut states {
-        state
-            .events
-            .retain_mut(|event| redact(&mut event.kind, &ctx.access));
+        state.events.retain_mut(|event| redact(&mut event.kind, &ctx.access));
     }
     Ok(states)
 }

@@ -75,11 +75,7 @@ pub(super) fn list_of(
         is_queue || query.topic.is_none() || !group.topics.is_empty()
     });
     let ends = Ends::of(&view, &broker.host, &Remote::for_console());
-    let mut groups: Vec<_> = view
-        .groups
-        .iter()
-        .map(|it| (summary(it, &ends), it))
-        .collect();
+    let mut groups: Vec<_> = view.groups.iter().map(|it| (summary(it, &ends), it)).collect();
     let total = |it: &Summary| it.topics.iter().map(|it| i128::from(it.1)).sum::<i128>();
     groups.sort_by_cached_key(|(summary, _)| Reverse(total(summary)));
 
@@ -94,10 +90,7 @@ pub(super) fn list_of(
         }
         summary
     });
-    List {
-        groups: groups.collect(),
-        is_partial: 0 < view.left_out,
-    }
+    List { groups: groups.collect(), is_partial: 0 < view.left_out }
 }
 
 pub(super) async fn detail(
@@ -114,9 +107,7 @@ pub(super) async fn detail(
         let Some(group) = found else {
             return match states.loading + states.failed {
                 0 => Ok(None),
-                _ => Err(Refusal::Failed(
-                    "Some of its groups are not loaded.".to_owned(),
-                )),
+                _ => Err(Refusal::Failed("Some of its groups are not loaded.".to_owned())),
             };
         };
         Ok(Some(detail_of(broker, access, &id, group)))
@@ -145,11 +136,7 @@ pub(super) fn detail_of(
         kind: group.kind.to_owned(),
         state: group.state.to_owned(),
         commits: commits.collect(),
-        members: group
-            .members
-            .into_iter()
-            .map(|it| member(it, access))
-            .collect(),
+        members: group.members.into_iter().map(|it| member(it, access)).collect(),
         ..Detail::default()
     };
     if let Some(progress) = lock(&broker.services.history.progress).get(id) {
@@ -171,11 +158,7 @@ pub(super) async fn examine(
     blocking(broker, ctx, move |broker, access| {
         let (image, mut rebalances) = (broker.image(), rebalances(broker, access));
         let (mut all, mut row_count) = (Vec::new(), 0);
-        for id in ids
-            .into_iter()
-            .take(EXAMINED_MAX)
-            .filter(|id| access.sees_group(id))
-        {
+        for id in ids.into_iter().take(EXAMINED_MAX).filter(|id| access.sees_group(id)) {
             let mut found = None;
             broker.groups().each(|coordinator| {
                 if let Some(group) = coordinator.detail(&id, &image) {
@@ -221,10 +204,8 @@ fn rebalances(broker: &Broker, access: &Access) -> HashMap<String, Vec<Rebalance
     if !access.has_cluster(Operation::DESCRIBE) {
         return by_group;
     }
-    let events = broker
-        .services
-        .events
-        .newest(|it| matches!(it, Kind::Rebalance { .. }), EVENTS_MAX);
+    let events =
+        broker.services.events.newest(|it| matches!(it, Kind::Rebalance { .. }), EVENTS_MAX);
     for (group, mut rebalance) in events.into_iter().filter_map(Rebalance::of) {
         rebalance.departure = Cause::of(&rebalance.cause).and_then(|cause| match cause {
             Cause::Join | Cause::Rejoin | Cause::Replacement => None,
@@ -248,14 +229,9 @@ pub(super) async fn restarts(
 }
 
 fn restarts_of(broker: &Broker, access: &Access, id: &str) -> Vec<Restart> {
-    let (image, starts) = (
-        broker.image(),
-        lock(&broker.services.events.starts).repeated(id),
-    );
+    let (image, starts) = (broker.image(), lock(&broker.services.events.starts).repeated(id));
     let restarts = starts.into_iter().filter_map(|((topic_id, index), start)| {
-        let topic = image
-            .topic_by_id(topic_id)
-            .filter(|it| access.sees_topic(&it.name))?;
+        let topic = image.topic_by_id(topic_id).filter(|it| access.sees_topic(&it.name))?;
         let [since_ms, .., last_ms] = start.times_ms;
         Some(Restart {
             position: position(&topic.name, index, start.offset),
@@ -301,13 +277,7 @@ pub(super) async fn offsets(
         coordinator.each(|states| queued.extend(states.positions()));
         for (key, at) in queued {
             if let Some(topic) = image.topic_by_id(key.topic_id) {
-                add(
-                    &key.group_id,
-                    true,
-                    &topic.name,
-                    key.partition,
-                    at.start_offset,
-                );
+                add(&key.group_id, true, &topic.name, key.partition, at.start_offset);
             }
         }
         readers
@@ -327,13 +297,9 @@ pub(super) async fn queues(
                 && access.sees_group(group)
                 && access.sees_topic(topic)
         };
-        let partitions = lag::queues(
-            &broker.host,
-            broker.shares(),
-            &Remote::for_console(),
-            is_wanted,
-        )
-        .into_iter();
+        let partitions =
+            lag::queues(&broker.host, broker.shares(), &Remote::for_console(), is_wanted)
+                .into_iter();
         let partitions = partitions.take(ROWS_MAX).map(|it| QueuePartition {
             group: it.group.to_string(),
             start: position(&it.topic, it.index, it.start_offset),
@@ -341,26 +307,21 @@ pub(super) async fn queues(
         });
         let stats = broker.shares().stats().into_iter();
         let stats = stats.filter(|((group, topic), _)| is_wanted(group, topic));
-        let outcomes = stats
-            .take(ROWS_MAX)
-            .map(|((group, topic), (locked, counts))| {
-                let read = |count: &AtomicU64| count.load(Relaxed).cast_signed();
-                let outcomes = Outcomes {
-                    locked,
-                    accepted: read(&counts.accepted),
-                    released: read(&counts.released),
-                    rejected: read(&counts.rejected),
-                    redelivered: read(&counts.redelivered),
-                    exhausted: read(&counts.exhausted),
-                    dead_letters: read(&counts.dead_lettered),
-                    lost_letters: read(&counts.lost),
-                };
-                (group.to_string(), topic.to_string(), outcomes)
-            });
-        QueueParts {
-            partitions: partitions.collect(),
-            outcomes: outcomes.collect(),
-        }
+        let outcomes = stats.take(ROWS_MAX).map(|((group, topic), (locked, counts))| {
+            let read = |count: &AtomicU64| count.load(Relaxed).cast_signed();
+            let outcomes = Outcomes {
+                locked,
+                accepted: read(&counts.accepted),
+                released: read(&counts.released),
+                rejected: read(&counts.rejected),
+                redelivered: read(&counts.redelivered),
+                exhausted: read(&counts.exhausted),
+                dead_letters: read(&counts.dead_lettered),
+                lost_letters: read(&counts.lost),
+            };
+            (group.to_string(), topic.to_string(), outcomes)
+        });
+        QueueParts { partitions: partitions.collect(), outcomes: outcomes.collect() }
     })
     .await
 }
@@ -405,9 +366,7 @@ fn lagging(group: &GroupView, ends: &Ends, count: usize) -> Vec<Position> {
 }
 
 fn member(mut member: MemberView, access: &Access) -> Member {
-    member
-        .assignment
-        .retain(|(topic, indexes)| !indexes.is_empty() && access.sees_topic(topic));
+    member.assignment.retain(|(topic, indexes)| !indexes.is_empty() && access.sees_topic(topic));
     Member {
         id: member.id.to_string(),
         instance_id: member.instance_id,
@@ -419,11 +378,7 @@ fn member(mut member: MemberView, access: &Access) -> Member {
 }
 
 pub(super) fn position(topic: &str, partition: i32, offset: i64) -> Position {
-    Position {
-        topic: topic.to_owned(),
-        partition,
-        offset,
-    }
+    Position { topic: topic.to_owned(), partition, offset }
 }
 
 pub(super) fn describe_group(ctx: &Context, id: &str) -> Result<(), Refusal> {

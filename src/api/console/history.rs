@@ -39,8 +39,5 @@ pub(super) async fn sampling(
     _: Sampling,
 ) -> Result<Sampled, Refusal> {
     let history = &broker.services.history;
-    Ok(Sampled {
-        since_ms: history.since_ms(),
-        fenced_at: history.fenced_at(),
-    })
+    Ok(Sampled { since_ms: history.since_ms(), fenced_at: history.fenced_at() })
 }

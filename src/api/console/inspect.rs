@@ -31,9 +31,7 @@ pub(super) async fn handle(
     let deadline = Instant::now() + READING_TIMEOUT;
     blocking(broker, ctx, move |broker, access| {
         let positions = query.positions.iter().take(INSPECTED_MAX);
-        positions
-            .map(|at| inspect(broker, access, at, deadline))
-            .collect()
+        positions.map(|at| inspect(broker, access, at, deadline)).collect()
     })
     .await
 }

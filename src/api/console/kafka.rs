@@ -28,11 +28,7 @@ pub(super) struct Kafka {
 
 impl Kafka {
     async fn call<R: Outbound>(&self, request: &R) -> Result<R::Response, Refusal> {
-        let response = self
-            .broker
-            .router()
-            .call(Route::Broker(self.id), request)
-            .await;
+        let response = self.broker.router().call(Route::Broker(self.id), request).await;
         response.map_err(|err| Refusal::Failed(format!("Node {} does not respond: {err}", self.id)))
     }
 

@@ -130,23 +130,13 @@ async fn step(
     broker: &Arc<Broker>,
     kafka: Option<&Kafka>,
     ctx: &Context,
-    ScanAs {
-        scan: mut query,
-        decoders,
-    }: ScanAs,
+    ScanAs { scan: mut query, decoders }: ScanAs,
     name: &str,
 ) -> Result<Scanned, Refusal> {
     authorize(ctx, &query.topic)?;
     query.hits_max = query.hits_max.min(HITS_MAX);
-    let mut scanned = Scanned {
-        spans: std::mem::take(&mut query.spans),
-        ..Scanned::default()
-    };
-    let turn = timeout(
-        WAIT_MAX,
-        broker.services.scans.acquire(&ctx.principal, ctx.peer),
-    )
-    .await;
+    let mut scanned = Scanned { spans: std::mem::take(&mut query.spans), ..Scanned::default() };
+    let turn = timeout(WAIT_MAX, broker.services.scans.acquire(&ctx.principal, ctx.peer)).await;
     if let Ok(turn) = turn {
         // Regular expressions can take long to compile.
         let filter = block_in_place(|| Filter::parse(&query.filter));
@@ -175,12 +165,7 @@ async fn step(
 impl Step {
     /// Reads the partition that has come least far in time, again and again. So the hits of all partitions come in one order.
     async fn run(self: Arc<Self>, scanned: &mut Scanned) {
-        let Scan {
-            order,
-            hits_max,
-            surplus,
-            ..
-        } = self.query;
+        let Scan { order, hits_max, surplus, .. } = self.query;
         let rank = |span: &Span| span.reached_ms.map(|time| order.rank(time));
         let spans = scanned.spans.iter().enumerate();
         let mut queue: BinaryHeap<_> = spans.map(|(at, it)| Reverse((rank(it), at))).collect();
@@ -281,10 +266,7 @@ impl Step {
             return Ok(None);
         }
         let offset = scan::next_read(span, self.query.order);
-        let read = match kafka
-            .read(&self.query.topic, span.partition, offset)
-            .await?
-        {
+        let read = match kafka.read(&self.query.topic, span.partition, offset).await? {
             Ok(read) => read,
             Err(log_start_offset) => {
                 span.start = log_start_offset;
@@ -306,10 +288,7 @@ impl Step {
                 read.mark_transactions(&mut found.hits);
                 Some(found)
             });
-            match searched
-                .await
-                .map_err(|err| Refusal::Failed(err.to_string()))?
-            {
+            match searched.await.map_err(|err| Refusal::Failed(err.to_string()))? {
                 None => *freshness = self.catch_up().await,
                 found => return Ok(found),
             }
@@ -371,10 +350,8 @@ impl Step {
     ) -> Option<Found> {
         // A slow read or a wait for the registry must not leave each step a single record.
         let deadline = self.deadline.max(Instant::now() + STEP / 4);
-        let (readable, is_stale) = (
-            Readable::new(&self.broker.services.registry, &self.access),
-            Cell::new(false),
-        );
+        let (readable, is_stale) =
+            (Readable::new(&self.broker.services.registry, &self.access), Cell::new(false));
         let look_up = |part, id| {
             let schema = readable.schema(&format!("{}-{part}", self.query.topic), id);
             schema.map_err(|err| match (err, freshness) {

@@ -42,9 +42,7 @@ pub(super) async fn full_directories(
     describe_cluster(ctx)?;
     let directories = broker.partitions().directories().iter();
     let full = directories.filter(|it| it.file_system().is_some_and(|it| it.is_full()));
-    Ok(full
-        .map(|it| it.path().to_string_lossy().into_owned())
-        .collect())
+    Ok(full.map(|it| it.path().to_string_lossy().into_owned()).collect())
 }
 
 /// Unlike the status, it makes no call that such a directory could block.
@@ -55,9 +53,7 @@ pub(super) async fn hung_directories(
 ) -> Result<Vec<String>, Refusal> {
     describe_cluster(ctx)?;
     let hung = broker.disks().all_directories().filter(|it| it.is_hung());
-    Ok(hung
-        .map(|it| it.path().to_string_lossy().into_owned())
-        .collect())
+    Ok(hung.map(|it| it.path().to_string_lossy().into_owned()).collect())
 }
 
 pub(super) async fn address_warnings(
@@ -84,10 +80,7 @@ pub(super) async fn scrubs(
 
 fn status(broker: &Broker, access: &Access) -> NodeStatus {
     let (partitions, now) = (broker.partitions().all(), clock::now());
-    let (registry, age) = (
-        &broker.fixed_config().registry,
-        broker.services.registry.age(),
-    );
+    let (registry, age) = (&broker.fixed_config().registry, broker.services.registry.age());
     let in_ms = |(listener, seconds): (String, u64)| {
         let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
         (listener, seconds.saturating_mul(1000))

@@ -22,18 +22,12 @@ pub(super) async fn handle(
     query: Telemetry,
 ) -> Result<Report, Refusal> {
     describe_cluster(ctx)?;
-    let Telemetry {
-        client_id,
-        principal,
-    } = query;
+    let Telemetry { client_id, principal } = query;
     blocking(broker, ctx, move |broker, _| {
         let pushes = broker.services.telemetry.instances().pushes().into_iter();
         let pushes = pushes.filter(|it| it.client_id == client_id && *it.principal == *principal);
         let mut report = Report {
-            instances: pushes
-                .take(INSTANCES_MAX)
-                .map(|it| instance(&it, |_| true))
-                .collect(),
+            instances: pushes.take(INSTANCES_MAX).map(|it| instance(&it, |_| true)).collect(),
             ..Report::default()
         };
         for activity in broker.connections.activities() {
@@ -83,33 +77,19 @@ fn note_time(report: &mut Report, host: IpAddr, request_ms: f64) {
 }
 
 fn instance(push: &Push, is_wanted: fn(&str) -> bool) -> Instance {
-    let values = push
-        .points
-        .iter()
-        .filter(|it| it.labels().next().is_none() && is_wanted(it.name()));
-    let latencies = push
-        .points
-        .iter()
-        .filter(|it| it.name().ends_with("_node_request_latency_avg"));
+    let values =
+        push.points.iter().filter(|it| it.labels().next().is_none() && is_wanted(it.name()));
+    let latencies =
+        push.points.iter().filter(|it| it.name().ends_with("_node_request_latency_avg"));
     let latencies = latencies.filter_map(|it| {
-        Some((
-            it.labels()
-                .find(|label| label.0 == "node_id")?
-                .1
-                .parse()
-                .ok()?,
-            it.value,
-        ))
+        Some((it.labels().find(|label| label.0 == "node_id")?.1.parse().ok()?, it.value))
     });
     Instance {
         id: encode_uuid(push.instance_id),
         host: push.host,
         received_ms: push.received_ms,
         is_closed: push.is_terminating,
-        values: values
-            .take(VALUES_MAX)
-            .map(|it| (it.name().to_owned(), it.value))
-            .collect(),
+        values: values.take(VALUES_MAX).map(|it| (it.name().to_owned(), it.value)).collect(),
         request_ms: latencies.take(VALUES_MAX).collect(),
     }
 }

@@ -49,11 +49,8 @@ pub(super) async fn load(broker: &Arc<Broker>, ctx: &Context, _: Topics) -> Resu
             let older = bytes_in.values.len().saturating_sub(RECENT_VALUES);
             bytes_in.values.drain(..older);
             let last = |metric: &str| lines.get(metric).and_then(Line::last).unwrap_or(0.0);
-            let rates = Rates {
-                bytes_in,
-                bytes_out: last(BYTES_OUT),
-                records_in: last(RECORDS_IN),
-            };
+            let rates =
+                Rates { bytes_in, bytes_out: last(BYTES_OUT), records_in: last(RECORDS_IN) };
             load.rates.insert(name.to_string(), rates);
         }
         load
@@ -106,9 +103,8 @@ pub(super) async fn check(
     blocking(broker, ctx, move |broker, access| {
         let (image, mut checked) = (broker.image(), Checked::default());
         let sees_disks = access.has_cluster(Operation::DESCRIBE);
-        let topics = image
-            .topics()
-            .filter(|it| only.as_deref().is_none_or(|only| only == &*it.name));
+        let topics =
+            image.topics().filter(|it| only.as_deref().is_none_or(|only| only == &*it.name));
         for topic in topics.filter(|it| access.sees_topic(&it.name)) {
             if deadline < Instant::now() {
                 checked.is_partial = true;
@@ -181,11 +177,7 @@ pub(super) fn late_copies(broker: &Broker, partition: &Partition, now: i64) -> O
 }
 
 fn gauges(broker: &Broker, partition: &Partition) -> Option<Gauges> {
-    broker
-        .tiering()?
-        .remote_storage()
-        .stats()
-        .gauges(id_of(partition))
+    broker.tiering()?.remote_storage().stats().gauges(id_of(partition))
 }
 
 pub(super) fn describe_cluster(ctx: &Context) -> Result<(), Refusal> {

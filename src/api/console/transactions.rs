@@ -37,9 +37,7 @@ pub(super) async fn handle(
         };
         let mut found = Vec::new();
         let states = broker.transactions().runtime().each(|coordinator| {
-            let wanted = coordinator
-                .states()
-                .filter(|(id, state)| is_wanted(id, state));
+            let wanted = coordinator.states().filter(|(id, state)| is_wanted(id, state));
             found.extend(wanted.map(|(id, state)| (Arc::clone(id), state.clone())));
         });
         let count = found.len();
@@ -49,10 +47,7 @@ pub(super) async fn handle(
         let is_loaded = states.loading + states.failed == 0;
         Report {
             is_complete: query.id.is_none() && is_loaded && found.len() == count,
-            transactions: found
-                .iter()
-                .map(|(id, it)| transaction(id, it, access))
-                .collect(),
+            transactions: found.iter().map(|(id, it)| transaction(id, it, access)).collect(),
             holds: holds(broker, access),
         }
     })
@@ -91,17 +86,11 @@ pub(super) async fn failures(
 }
 
 fn is_open(state: &State) -> bool {
-    matches!(
-        state.status,
-        Status::Ongoing | Status::PrepareCommit | Status::PrepareAbort
-    )
+    matches!(state.status, Status::Ongoing | Status::PrepareCommit | Status::PrepareAbort)
 }
 
 fn transaction(id: &str, state: &State, access: &Access) -> Transaction {
-    let topics = state
-        .partitions
-        .iter()
-        .filter(|(topic, _)| access.sees_topic(topic));
+    let topics = state.partitions.iter().filter(|(topic, _)| access.sees_topic(topic));
     let topics =
         topics.map(|(topic, indexes)| (topic.to_string(), indexes.iter().copied().collect()));
     Transaction {
@@ -128,21 +117,19 @@ fn holds(broker: &Broker, access: &Access) -> Vec<Hold> {
     held.sort_unstable_by_key(|(written_ms, _)| *written_ms);
     let holds = held.iter().take(PARTITIONS_MAX).flat_map(|(_, partition)| {
         let producers = partition.log().producers(clock::now()).unwrap_or_default();
-        producers
-            .into_iter()
-            .filter_map(move |(producer_id, producer)| {
-                Some(Hold {
-                    start_offset: producer.current_txn_first_offset?,
-                    topic: partition.name().topic.to_string(),
-                    partition: partition.name().index,
-                    producer_id,
-                    high_watermark: partition.high_watermark(),
-                    written_ms: match producer.last_seen {
-                        ..0 => producer.last_timestamp,
-                        seen_ms => seen_ms,
-                    },
-                })
+        producers.into_iter().filter_map(move |(producer_id, producer)| {
+            Some(Hold {
+                start_offset: producer.current_txn_first_offset?,
+                topic: partition.name().topic.to_string(),
+                partition: partition.name().index,
+                producer_id,
+                high_watermark: partition.high_watermark(),
+                written_ms: match producer.last_seen {
+                    ..0 => producer.last_timestamp,
+                    seen_ms => seen_ms,
+                },
             })
+        })
     });
     holds.take(ROWS_MAX).collect()
 }

@@ -40,18 +40,12 @@ pub(super) async fn handle(
     let call = call.filter(|it| it.len() <= CALL_SIZE_MAX && ctx.role == Role::Broker);
     match call.and_then(|it| serde_json::from_slice(it).ok()) {
         Some(Call::List) => response(Ok(service.list(ctx).await)),
-        Some(Call::Undelete {
-            topic,
-            topic_id,
-            decisions,
-        }) => response(match authorize(ctx, &topic) {
-            Ok(()) => {
-                service
-                    .undelete(ctx, &topic, topic_id, &decisions, req.timeout_ms)
-                    .await
-            }
-            Err(refusal) => Err(refusal),
-        }),
+        Some(Call::Undelete { topic, topic_id, decisions }) => {
+            response(match authorize(ctx, &topic) {
+                Ok(()) => service.undelete(ctx, &topic, topic_id, &decisions, req.timeout_ms).await,
+                Err(refusal) => Err(refusal),
+            })
+        }
         // The response of a node that does not know the call.
         None => CreateTopicsResponse::default(),
     }

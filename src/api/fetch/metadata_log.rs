@@ -92,9 +92,8 @@ pub(crate) async fn handle(
         }
     };
     let topic = match ctx.version < TOPIC_IDS {
-        true => FetchableTopicResponse::default().with_topic(TopicName(
-            controller::metadata::log::TOPIC.to_owned().into(),
-        )),
+        true => FetchableTopicResponse::default()
+            .with_topic(TopicName(controller::metadata::log::TOPIC.to_owned().into())),
         false => {
             FetchableTopicResponse::default().with_topic_id(controller::metadata::log::TOPIC_ID)
         }
@@ -151,14 +150,10 @@ fn partition_response(
     match read(controller, requested, size_max, &quorum) {
         Ok(Found::Records(records)) => data.with_records(Some(records)),
         Ok(Found::Snapshot(id)) => data.with_snapshot_id(
-            SnapshotId::default()
-                .with_end_offset(id.end_offset)
-                .with_epoch(id.epoch),
+            SnapshotId::default().with_end_offset(id.end_offset).with_epoch(id.epoch),
         ),
         Ok(Found::Divergence { epoch, end_offset }) => data.with_diverging_epoch(
-            EpochEndOffset::default()
-                .with_epoch(epoch)
-                .with_end_offset(end_offset),
+            EpochEndOffset::default().with_epoch(epoch).with_end_offset(end_offset),
         ),
         Err(err) => {
             if err.is_ours() {
@@ -218,12 +213,10 @@ fn read(
             return Ok(Found::Divergence { epoch, end_offset });
         }
     }
-    Ok(
-        match decisions.fetch(offset, size_max, quorum.high_watermark)? {
-            Fetched::Records(records) => Found::Records(records),
-            Fetched::Snapshot(id) => Found::Snapshot(id),
-        },
-    )
+    Ok(match decisions.fetch(offset, size_max, quorum.high_watermark)? {
+        Fetched::Records(records) => Found::Records(records),
+        Fetched::Snapshot(id) => Found::Snapshot(id),
+    })
 }
 
 impl_response!(FetchResponse, quota: exempt, errors: []);

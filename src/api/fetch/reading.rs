@@ -70,9 +70,8 @@ impl PartitionRead {
             return;
         };
         let (known, number) = (self.entry.interest.take(), self.entry.number);
-        let interest = known
-            .filter(|it| it.is_for(partition, limits.isolation))
-            .unwrap_or_else(|| {
+        let interest =
+            known.filter(|it| it.is_for(partition, limits.isolation)).unwrap_or_else(|| {
                 Arc::new(match limits.follower_serves {
                     true => Interest::of_serving_follower(partition, changes, number),
                     false => Interest::new(partition, limits.isolation, changes, number),
@@ -376,10 +375,7 @@ pub(super) fn error_response(
         _ => None,
     };
     if let Some((leader_id, leader_epoch)) = current_leader {
-        data.current_leader = LeaderIdAndEpoch {
-            leader_id,
-            leader_epoch,
-        };
+        data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch };
     }
     data
 }

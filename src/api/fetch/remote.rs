@@ -35,25 +35,16 @@ impl Remote {
             max_bytes: usize::try_from(position.max_bytes).unwrap_or(0),
             isolation,
         };
-        let found = tiering
-            .poll_read(partition, wanted)?
-            .and_then(|mut records| {
-                let next_offset = records.truncate(room_bytes, min_one)?;
-                Some((records, next_offset))
-            });
+        let found = tiering.poll_read(partition, wanted)?.and_then(|mut records| {
+            let next_offset = records.truncate(room_bytes, min_one)?;
+            Some((records, next_offset))
+        });
         let partition = Arc::clone(partition);
-        Ok(Self {
-            tiering: tiering.clone(),
-            partition,
-            wanted,
-            found,
-        })
+        Ok(Self { tiering: tiering.clone(), partition, wanted, found })
     }
 
     pub(super) fn size(&self) -> usize {
-        self.found
-            .as_ref()
-            .map_or(0, |(records, _)| records.bytes.len())
+        self.found.as_ref().map_or(0, |(records, _)| records.bytes.len())
     }
 
     pub(super) fn max_wait(&self) -> Duration {
@@ -63,8 +54,7 @@ impl Remote {
     /// Takes the records for the response, and begins to read the next ones.
     pub(super) fn claim(self) -> Option<RemoteRecords> {
         let (records, next_offset) = self.found?;
-        self.tiering
-            .claim(&self.partition, self.wanted, Some(next_offset));
+        self.tiering.claim(&self.partition, self.wanted, Some(next_offset));
         Some(records)
     }
 }

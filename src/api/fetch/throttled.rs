@@ -41,9 +41,7 @@ pub(super) fn sent(broker: &Broker, partition: &Partition, size: usize) {
 /// Returns whether the rate is above the limit.
 fn record(broker: &Broker, size: usize, limit: u64) -> bool {
     let mut throttle = broker.lock_leader_throttle();
-    throttle
-        .record(size as u64, limit, clock::steady_now())
-        .is_some()
+    throttle.record(size as u64, limit, clock::steady_now()).is_some()
 }
 
 fn is_throttled(broker: &Broker, partition: &Partition) -> bool {

@@ -17,18 +17,13 @@ impl Request {
         }
         let batches = self.topics.iter().flat_map(|topic| &topic.batches);
         let targets = batches.filter_map(|batch| batch.target.as_ref().ok());
-        targets
-            .map(|(partition, _)| partition)
-            .find(|partition| partition.is_handed_over())
+        targets.map(|(partition, _)| partition).find(|partition| partition.is_handed_over())
     }
 
     pub(super) async fn wait_for_handovers(&mut self) {
         while let Some(partition) = self.awaited_handover().cloned() {
             let ended = partition.wait_for_handover();
-            if tokio::time::timeout_at(self.deadline.into(), ended)
-                .await
-                .is_err()
-            {
+            if tokio::time::timeout_at(self.deadline.into(), ended).await.is_err() {
                 return;
             }
         }

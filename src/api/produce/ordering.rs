@@ -45,11 +45,7 @@ pub(super) struct Order<'a> {
 
 impl<'a> Order<'a> {
     pub(super) fn new(broker: &'a Broker, connection: Option<&'a Activity>) -> Self {
-        Self {
-            broker,
-            connection,
-            retries: 0,
-        }
+        Self { broker, connection, retries: 0 }
     }
 
     /// Appends a batch by `append`, unless it would overtake an earlier one.
@@ -76,10 +72,7 @@ impl<'a> Order<'a> {
                 _ => (),
             }
         }
-        let outcome = append(Checks {
-            origin,
-            begins_at_zero: true,
-        });
+        let outcome = append(Checks { origin, begins_at_zero: true });
         let Err(PartitionError::Storage(OutOfOrderSequence { last, .. })) = outcome else {
             return Ok(outcome?);
         };
@@ -154,9 +147,7 @@ impl<'a> Order<'a> {
     fn may_have_missed_a_refusal(&self, partition: &Partition) -> bool {
         let has_had_another_leader =
             0 < partition.leadership().leader_epoch && 1 < self.broker.image().brokers.len();
-        let came_early = self
-            .connection
-            .is_some_and(|it| it.has_missed_partition.load(Relaxed));
+        let came_early = self.connection.is_some_and(|it| it.has_missed_partition.load(Relaxed));
         // A full table cannot count the retries, so they would never end.
         (has_had_another_leader || came_early) && !partition.lock_refused_batches().is_full()
     }
@@ -169,9 +160,7 @@ impl<'a> Order<'a> {
 
 /// The sequences of a new epoch begin at 0, and reuse nothing.
 fn has_same_epoch(partition: &Partition, header: &Header) -> bool {
-    let known = partition
-        .log()
-        .producer_epoch(header.producer_id, clock::now());
+    let known = partition.log().producer_epoch(header.producer_id, clock::now());
     known.is_ok_and(|it| it == Some(header.producer_epoch))
 }
 

@@ -37,9 +37,7 @@ impl Waiting {
                     .with_port(endpoint.port.into())
                     .with_rack(leader.rack.clone().map(Into::into))
             });
-        ProduceResponse::default()
-            .with_responses(topics)
-            .with_node_endpoints(endpoints)
+        ProduceResponse::default().with_responses(topics).with_node_endpoints(endpoints)
     }
 }
 
@@ -61,17 +59,13 @@ impl PartitionWrite {
         err: &Error,
         version: i16,
     ) -> PartitionProduceResponse {
-        let mut response = response
-            .with_error_code(err.code().code())
-            .with_base_offset(-1);
+        let mut response = response.with_error_code(err.code().code()).with_base_offset(-1);
         if let Error::Partition(PartitionError::NotLeader { leader, epoch }) = err
             && CURRENT_LEADER <= version
         {
             let current = LeaderIdAndEpoch::default();
             response = response.with_current_leader(
-                current
-                    .with_leader_id((*leader).into())
-                    .with_leader_epoch(*epoch),
+                current.with_leader_id((*leader).into()).with_leader_epoch(*epoch),
             );
         }
         if let Some(partition) = &self.partition {

@@ -125,11 +125,10 @@ impl Request {
 
     /// The partition of the first batch that is not validated yet.
     fn first_skipped(&mut self) -> Option<Arc<Partition>> {
-        self.batches()
-            .find_map(|batch| match (&batch.target, &batch.validated) {
-                (Ok((partition, _)), None) => Some(Arc::clone(partition)),
-                _ => None,
-            })
+        self.batches().find_map(|batch| match (&batch.target, &batch.validated) {
+            (Ok((partition, _)), None) => Some(Arc::clone(partition)),
+            _ => None,
+        })
     }
 
     /// Returns whether the batches of the wanted partitions are done.
@@ -140,12 +139,7 @@ impl Request {
         is_wanted: impl Fn(&Partition) -> bool,
     ) -> bool {
         let (mut quick, now) = (Quick::default(), self.now);
-        let mut pass = Pass {
-            broker,
-            schemas: &mut self.schemas,
-            effort,
-            deadline: None,
-        };
+        let mut pass = Pass { broker, schemas: &mut self.schemas, effort, deadline: None };
         let (mut is_done, mut began, mut is_due) = (true, None, false);
         self.has_yielded = false;
         for batch in self.topics.iter_mut().flat_map(|topic| &mut topic.batches) {
@@ -207,14 +201,8 @@ impl Pass<'_> {
             // Another pass follows in any case.
             Schemas::Behind => return None,
         };
-        let is_contract = |part| {
-            is_contract(
-                self.broker.fixed_config(),
-                &self.broker.image(),
-                topic,
-                part,
-            )
-        };
+        let is_contract =
+            |part| is_contract(self.broker.fixed_config(), &self.broker.image(), topic, part);
         let mut inspection = Inspection {
             validator: Validator::new(state, topic, validation, self.effort)
                 .with_contracts(is_contract),
@@ -228,16 +216,9 @@ impl Pass<'_> {
             Ok(admitted) => admitted,
             Err(refusal) => return Some(Err(admission_error(refusal))),
         };
-        let Inspection {
-            faults,
-            is_incomplete,
-            ..
-        } = inspection;
+        let Inspection { faults, is_incomplete, .. } = inspection;
 
-        if faults
-            .iter()
-            .any(|(_, fault)| matches!(fault, Fault::Unregistered(..)))
-        {
+        if faults.iter().any(|(_, fault)| matches!(fault, Fault::Unregistered(..))) {
             match *self.schemas {
                 Schemas::CaughtUp(_) => (),
                 Schemas::Unavailable(code) => return Some(Err(Error::RegistryUnavailable(code))),

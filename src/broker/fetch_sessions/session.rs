@@ -79,11 +79,7 @@ impl Recorder<'_> {
             || cached.high_watermark != status.high_watermark
             || cached.log_start_offset != status.log_start_offset;
         // After an error, -1 makes the next response include the partition.
-        cached.high_watermark = if status.is_error {
-            -1
-        } else {
-            status.high_watermark
-        };
+        cached.high_watermark = if status.is_error { -1 } else { status.high_watermark };
         cached.log_start_offset = status.log_start_offset;
         if cached.interest.as_ref().map(Arc::as_ptr) != entry.interest.as_ref().map(Arc::as_ptr) {
             cached.interest.clone_from(&entry.interest);
@@ -216,18 +212,17 @@ impl Session {
     /// The partitions that are due, in response order. They stay due until a response has settled them.
     pub(super) fn due_entries(&mut self) -> Vec<SessionEntry> {
         let mut entries = Vec::with_capacity(self.listed.len());
-        self.listed
-            .retain(|number| match self.partitions.get_mut(number) {
-                Some(cached) if cached.due == Due::Yes => {
-                    entries.push(cached.entry(*number));
-                    true
-                }
-                Some(cached) => {
-                    cached.due = Due::No;
-                    false
-                }
-                None => false,
-            });
+        self.listed.retain(|number| match self.partitions.get_mut(number) {
+            Some(cached) if cached.due == Due::Yes => {
+                entries.push(cached.entry(*number));
+                true
+            }
+            Some(cached) => {
+                cached.due = Due::No;
+                false
+            }
+            None => false,
+        });
         entries.sort_unstable_by_key(|entry| entry.order);
         entries
     }

@@ -72,17 +72,14 @@ impl Certificates {
     pub(crate) fn ends(&self) -> Vec<(String, u64)> {
         let servers = self.servers.load();
         let ends = servers.iter();
-        ends.filter_map(|(name, server)| Some((name.clone(), server.ends_at()?)))
-            .collect()
+        ends.filter_map(|(name, server)| Some((name.clone(), server.ends_at()?))).collect()
     }
 
     /// Opens the stores of listeners that the configuration has added, and drops those of removed ones. Reads files.
     pub(crate) fn open_added(&self, config: &Config) {
         let mut servers = Servers::clone(&self.servers.load());
         servers.retain(|name, _| served(config).any(|served| served == name));
-        let added: Vec<&str> = served(config)
-            .filter(|name| !servers.contains_key(*name))
-            .collect();
+        let added: Vec<&str> = served(config).filter(|name| !servers.contains_key(*name)).collect();
         for name in added {
             match open(config, [name].into_iter()) {
                 Ok(opened) => servers.extend(opened),
@@ -99,10 +96,7 @@ impl Certificates {
             let settings = config.tls.get(listener);
             if let Some(settings) = settings.filter(|it| **it != server.settings()) {
                 let checked = server.check(settings.clone(), now());
-                checked.map_err(|cause| Unusable {
-                    listener: listener.clone(),
-                    cause,
-                })?;
+                checked.map_err(|cause| Unusable { listener: listener.clone(), cause })?;
             }
         }
         let servers = self.servers.load();
@@ -136,10 +130,7 @@ impl Certificates {
         config: Arc<ArcSwap<Config>>,
         mut stopping: watch::Receiver<bool>,
     ) {
-        while timeout(RELOAD_INTERVAL, stopping.wait_for(|it| *it))
-            .await
-            .is_err()
-        {
+        while timeout(RELOAD_INTERVAL, stopping.wait_for(|it| *it)).await.is_err() {
             let (certificates, config) = (Arc::clone(&self), Arc::clone(&config));
             let reload = task::spawn_blocking(move || certificates.follow(&config.load_full()));
             // A file system that hangs must not hold up the stop.
@@ -153,16 +144,10 @@ impl Certificates {
     /// When the first revocation list of each listener expires, in seconds since the epoch.
     pub(crate) fn list_expiries(&self) -> BTreeMap<String, u64> {
         let servers = self.servers.load();
-        let served = servers
-            .iter()
-            .map(|(name, it)| (name, it.lists_expire_at()));
-        let called = self
-            .clients
-            .iter()
-            .map(|(name, it)| (name, it.lists_expire_at()));
+        let served = servers.iter().map(|(name, it)| (name, it.lists_expire_at()));
+        let called = self.clients.iter().map(|(name, it)| (name, it.lists_expire_at()));
         let all = called.chain(served);
-        all.filter_map(|(name, at)| Some((name.clone(), at?)))
-            .collect()
+        all.filter_map(|(name, at)| Some((name.clone(), at?))).collect()
     }
 
     fn warn_of_expired_lists(&self) {
@@ -193,10 +178,8 @@ fn open<'a, C: tls::Side>(
 ) -> Result<BTreeMap<String, Arc<tls::Endpoint<C>>>, Unusable> {
     let encrypted = listeners.filter_map(|name| Some((name, config.tls.get(name)?)));
     let opened = encrypted.map(|(name, settings)| {
-        let endpoint = tls::Endpoint::open(settings.clone()).map_err(|cause| Unusable {
-            listener: name.to_owned(),
-            cause,
-        })?;
+        let endpoint = tls::Endpoint::open(settings.clone())
+            .map_err(|cause| Unusable { listener: name.to_owned(), cause })?;
         Ok((name.to_owned(), Arc::new(endpoint)))
     });
     opened.collect()

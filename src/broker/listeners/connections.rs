@@ -35,10 +35,9 @@ impl AddressLimits {
         let mut own = HashMap::new();
         for (host, limit) in limits {
             let bare = host.trim_start_matches('[').trim_end_matches(']');
-            let found = (bare, 0).to_socket_addrs().map_err(|source| Unresolved {
-                host: host.clone(),
-                source,
-            })?;
+            let found = (bare, 0)
+                .to_socket_addrs()
+                .map_err(|source| Unresolved { host: host.clone(), source })?;
             own.extend(found.map(|found| (found.ip().to_canonical(), *limit)));
         }
         Ok(Self(own))
@@ -165,11 +164,8 @@ impl Connections {
         ip: IpAddr,
         listener: &Arc<str>,
     ) -> Option<ConnectionPermit> {
-        let limits = Limits {
-            all: usize::MAX,
-            from_one_ip: PROVISIONAL_MAX,
-            of_listener: usize::MAX,
-        };
+        let limits =
+            Limits { all: usize::MAX, from_one_ip: PROVISIONAL_MAX, of_listener: usize::MAX };
         self.acquire_as(Standing::Provisional, ip, listener, limits)
     }
 
@@ -254,8 +250,7 @@ impl Counts {
         if has_room {
             self.all += 1;
             self.by_ip.insert(ip, from_ip + 1);
-            self.by_listener
-                .insert(Arc::clone(listener), of_listener + 1);
+            self.by_listener.insert(Arc::clone(listener), of_listener + 1);
         }
         has_room
     }
@@ -325,27 +320,17 @@ mod tests {
     #[test]
     fn a_permit_is_free_again_when_its_connection_ends() {
         let connections = Arc::new(Connections::new(usize::MAX, AddressLimits::default()));
-        let limits = Limits {
-            all: 3,
-            from_one_ip: 2,
-            of_listener: usize::MAX,
-        };
+        let limits = Limits { all: 3, from_one_ip: 2, of_listener: usize::MAX };
         let acquire = |ip, limits| connections.acquire(ip, &"PLAINTEXT".into(), limits);
         let (here, there) = ([127, 0, 0, 1].into(), [127, 0, 0, 2].into());
         let first = acquire(here, limits).expect("the first of two");
         let _second = acquire(here, limits).expect("the second of two");
-        assert!(
-            acquire(here, limits).is_none(),
-            "two from one address are enough"
-        );
+        assert!(acquire(here, limits).is_none(), "two from one address are enough");
         let _third = acquire(there, limits).expect("another address");
         assert!(acquire(there, limits).is_none(), "three are enough");
         drop(first);
         let _again = acquire(here, limits).expect("a free seat");
         let fewer = Limits { all: 2, ..limits };
-        assert!(
-            acquire(there, fewer).is_none(),
-            "there are more than that already"
-        );
+        assert!(acquire(there, fewer).is_none(), "there are more than that already");
     }
 }

@@ -18,10 +18,7 @@ pub(crate) struct Outgoing {
 
 impl Outgoing {
     pub(crate) fn new(config: &Config, certificates: &Certificates) -> Self {
-        let with = |login: &Option<Arc<Login>>, tls| Security {
-            login: login.clone(),
-            tls,
-        };
+        let with = |login: &Option<Arc<Login>>, tls| Security { login: login.clone(), tls };
         let controllers = config.controller_listener_name.as_ref();
         let controllers = controllers.and_then(|name| certificates.client(name));
         let brokers = certificates.client(&config.inter_broker_listener_name);

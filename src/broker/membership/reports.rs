@@ -44,22 +44,17 @@ impl Broker {
         let Some(own) = image.brokers.get(&self.node_id()) else {
             return true;
         };
-        let features = own
-            .features
-            .iter()
-            .map(|(name, (min, max))| SupportedFeature {
-                name: name.clone(),
-                min: *min,
-                max: *max,
-            });
+        let features = own.features.iter().map(|(name, (min, max))| SupportedFeature {
+            name: name.clone(),
+            min: *min,
+            max: *max,
+        });
         // The incarnation id is unchanged, so the broker keeps its epoch.
         let registration = Registration {
             broker_id: self.node_id(),
             cluster_id: image.cluster_id.to_string(),
             incarnation_id: own.incarnation_id,
-            endpoints: self
-                .listeners
-                .endpoints(&self.config().advertised_listeners),
+            endpoints: self.listeners.endpoints(&self.config().advertised_listeners),
             features: features.collect(),
             rack: own.rack.clone(),
             log_dirs: own.log_dirs.clone(),
@@ -108,10 +103,7 @@ impl Broker {
             let mut cordoned = config.cordoned_log_dirs.iter();
             cordoned.any(|path| path == one.path())
         };
-        let cordoned: Vec<Uuid> = directories
-            .filter(is_cordoned)
-            .map(|one| one.id())
-            .collect();
+        let cordoned: Vec<Uuid> = directories.filter(is_cordoned).map(|one| one.id()).collect();
         let image = self.image();
         let known = image.brokers.get(&self.node_id())?;
         (known.cordoned() != cordoned).then_some(cordoned)
@@ -128,19 +120,11 @@ impl Broker {
         let metadata = &self.fixed_config().metadata_log_dir;
         let has_metadata = |one: &&Arc<Directory>| one.path() == metadata;
         let why = if online.is_empty() {
-            let paths = directories
-                .iter()
-                .map(|one| one.path().display().to_string());
+            let paths = directories.iter().map(|one| one.path().display().to_string());
             let paths: Vec<String> = paths.collect();
             Failure::Directory(format!("all log dirs in {} have failed", paths.join(", ")))
-        } else if directories
-            .iter()
-            .any(|one| has_metadata(&one) && one.is_offline())
-        {
-            Failure::Directory(format!(
-                "the metadata log dir {} has failed",
-                metadata.display()
-            ))
+        } else if directories.iter().any(|one| has_metadata(&one) && one.is_offline()) {
+            Failure::Directory(format!("the metadata log dir {} has failed", metadata.display()))
         } else {
             let (id, epoch) = (self.node_id(), self.epoch());
             // A remote controller learns this from heartbeats.

@@ -55,10 +55,7 @@ impl Broker {
             } else if self.can_redirect(&self.image()) {
                 sleep_until(redirect_end(began)).await;
             }
-        } else if timeout(SHUTDOWN_TIMEOUT, self.request_shutdown(began))
-            .await
-            .is_err()
-        {
+        } else if timeout(SHUTDOWN_TIMEOUT, self.request_shutdown(began)).await.is_err() {
             warn!(target: LOG, "other brokers have not taken over what this one leads: it stops all the same");
         }
     }

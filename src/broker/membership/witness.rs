@@ -71,10 +71,8 @@ struct Connected<'a>(&'a Witness, &'a Neighbour);
 impl Broker {
     /// Probes this broker's neighbours for as long as it is polled.
     pub(super) async fn probe_neighbours(self: &Arc<Self>) -> Infallible {
-        let (mut images, mut is_wanted) = (
-            self.router().watch_image(),
-            self.membership.witness.is_wanted.subscribe(),
-        );
+        let (mut images, mut is_wanted) =
+            (self.router().watch_image(), self.membership.witness.is_wanted.subscribe());
         let mut tasks = JoinSet::new();
         let mut probed: Vec<(Neighbour, AbortHandle)> = Vec::new();
         loop {
@@ -85,8 +83,7 @@ impl Broker {
             };
             let ids: Vec<i32> = wanted.iter().map(|it| it.id).collect();
             let now = clock::steady_now();
-            self.contact()
-                .with_lease(|lease| lease.set_witnesses(&ids, now));
+            self.contact().with_lease(|lease| lease.set_witnesses(&ids, now));
             // The probe of a broker that is still a neighbour continues, and keeps the time that it has waited.
             for (_, task) in probed.extract_if(.., |(it, _)| !wanted.contains(it)) {
                 task.abort();
@@ -114,10 +111,7 @@ impl Broker {
     }
 
     fn neighbours(&self) -> Vec<Neighbour> {
-        let (image, listener) = (
-            self.image(),
-            &self.fixed_config().inter_broker_listener_name,
-        );
+        let (image, listener) = (self.image(), &self.fixed_config().inter_broker_listener_name);
         let neighbours = neighbours(&image, self.node_id()).into_iter();
         let reachable = neighbours.filter_map(|broker| {
             Some(Neighbour {
@@ -144,8 +138,7 @@ impl Witness {
 
     /// Sets whether the active controller accepts reports.
     pub(super) fn set_wanted(&self, is_wanted: bool) {
-        self.is_wanted
-            .send_if_modified(|known| std::mem::replace(known, is_wanted) != is_wanted);
+        self.is_wanted.send_if_modified(|known| std::mem::replace(known, is_wanted) != is_wanted);
     }
 
     /// The current reports, as a heartbeat carries them.
@@ -252,17 +245,11 @@ impl Drop for Connected<'_> {
 impl Reporting<'_> {
     fn set(&self, silent_ms: i64) {
         let Reporting(witness, neighbour) = self;
-        let report = Report {
-            broker_id: neighbour.id,
-            broker_epoch: neighbour.epoch,
-            silent_ms,
-        };
-        witness
-            .reports
-            .send_if_modified(|reports| match OVERDUE_MS <= silent_ms {
-                true => reports.insert(neighbour.id, report) != Some(report),
-                false => reports.remove(&neighbour.id).is_some(),
-            });
+        let report = Report { broker_id: neighbour.id, broker_epoch: neighbour.epoch, silent_ms };
+        witness.reports.send_if_modified(|reports| match OVERDUE_MS <= silent_ms {
+            true => reports.insert(neighbour.id, report) != Some(report),
+            false => reports.remove(&neighbour.id).is_some(),
+        });
     }
 }
 

@@ -34,10 +34,7 @@ impl Logged {
 pub(super) fn actions(image: &ClusterImage, done: &Actions) {
     let name = |id| image.topic_by_id(id).map(|it| &*it.name);
     for started in &done.start {
-        let (partition, reason) = (
-            format!("{}-{}", started.topic, started.index),
-            started.reason,
-        );
+        let (partition, reason) = (format!("{}-{}", started.topic, started.index), started.reason);
         let (from, to, size_bytes) = (&started.before, &started.after, started.size_bytes);
         info!(target: LOG, partition, ?from, ?to, %reason, size_bytes, "the balancer moves a partition");
     }

@@ -69,9 +69,7 @@ impl HandOver for CreateTopicsRequest {
             }
             Err(err) => {
                 let err = err.into();
-                topics
-                    .map(|name| create_topics::refused(name, &err))
-                    .collect()
+                topics.map(|name| create_topics::refused(name, &err)).collect()
             }
         };
         CreateTopicsResponse::default().with_topics(results)

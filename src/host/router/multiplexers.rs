@@ -31,10 +31,7 @@ enum Outcome {
 
 impl Multiplexers {
     pub(super) fn new(caller: Caller) -> Self {
-        Self {
-            caller,
-            attempts: Mutex::default(),
-        }
+        Self { caller, attempts: Mutex::default() }
     }
 
     /// `None` if the broker at `address` does not multiplex.
@@ -44,10 +41,7 @@ impl Multiplexers {
         timeout: Duration,
     ) -> Result<Option<Arc<Multiplexer>>, Arc<peer::Error>> {
         let attempt = self.attempt(address);
-        match attempt
-            .get_or_init(|| Box::pin(self.connect(address, timeout)))
-            .await
-        {
+        match attempt.get_or_init(|| Box::pin(self.connect(address, timeout))).await {
             Outcome::Connected(multiplexer) => Ok(Some(Arc::clone(multiplexer))),
             Outcome::Declined(_) => Ok(None),
             Outcome::Failed(err) => Err(Arc::clone(err)),

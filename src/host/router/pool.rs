@@ -28,10 +28,7 @@ pub(super) struct Pool {
 
 impl Pool {
     pub(super) fn new(caller: Caller) -> Self {
-        Self {
-            caller,
-            idle: Mutex::default(),
-        }
+        Self { caller, idle: Mutex::default() }
     }
 
     /// An idle connection, or else a new one.

@@ -38,22 +38,11 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
 }
 
 fn scrape_balancer(status: &Status, to: &mut Scrape<'_>) {
-    for (state, count) in [
-        ("moving", status.moving.len()),
-        ("planned", status.planned_count),
-    ] {
+    for (state, count) in [("moving", status.moving.len()), ("planned", status.planned_count)] {
         to.gauge(&list::BALANCER_MOVES, &[("state", state)], count as f64);
     }
-    to.gauge(
-        &list::BALANCER_REMAINING_BYTES,
-        &[],
-        status.remaining_bytes as f64,
-    );
-    to.gauge(
-        &list::BALANCER_OBSTACLES,
-        &[],
-        status.obstacles.len() as f64,
-    );
+    to.gauge(&list::BALANCER_REMAINING_BYTES, &[], status.remaining_bytes as f64);
+    to.gauge(&list::BALANCER_OBSTACLES, &[], status.obstacles.len() as f64);
 }
 
 fn scrape_fencings(fencings: &Fencings, to: &mut Scrape<'_>) {
@@ -65,11 +54,7 @@ fn scrape_fencings(fencings: &Fencings, to: &mut Scrape<'_>) {
     for (id, (cause, at_ms)) in &fencings.last {
         let witnesses: Vec<String> = cause.witnesses().iter().map(i32::to_string).collect();
         let (id, witnesses) = (id.to_string(), witnesses.join(","));
-        let labels = [
-            ("broker", &*id),
-            ("reason", cause.label()),
-            ("witnesses", &*witnesses),
-        ];
+        let labels = [("broker", &*id), ("reason", cause.label()), ("witnesses", &*witnesses)];
         to.gauge(&list::BROKER_LAST_FENCED, &labels, *at_ms as f64 / 1000.0);
     }
 }

@@ -43,27 +43,16 @@ pub(super) fn scrape(broker: &Broker, rates: &FetchRates, to: &mut Scrape<'_>) {
         // Apache Kafka's name for the thread.
         let thread = format!("ReplicaFetcherThread-{}-{}", one.fetcher, one.leader);
         let partition = one.name.index.to_string();
-        let labels = [
-            ("clientId", &*thread),
-            ("topic", &*one.name.topic),
-            ("partition", &*partition),
-        ];
+        let labels =
+            [("clientId", &*thread), ("topic", &*one.name.topic), ("partition", &*partition)];
         to.gauge(&list::FETCHER_LAG, &labels, one.lag as f64);
     }
     let max_lag = followed.iter().map(|one| one.lag).max().unwrap_or(0);
     let failed = followed.iter().filter(|one| one.has_failed).count();
     let min_rate = rates.min(fetchers, to);
-    to.gauge(
-        &list::FETCHERS_MAX_LAG,
-        &ALL_IN_BOTH_SPELLINGS,
-        max_lag as f64,
-    );
+    to.gauge(&list::FETCHERS_MAX_LAG, &ALL_IN_BOTH_SPELLINGS, max_lag as f64);
     to.gauge(&list::FETCHERS_MIN_RATE, &ALL_IN_BOTH_SPELLINGS, min_rate);
     to.gauge(&list::FETCHERS_FAILED_PARTITIONS, &ALL, failed as f64);
     to.gauge(&list::FETCHERS_DEAD, &ALL, fetchers.dead() as f64);
-    to.counter(
-        &list::REPLICATION_BYTES_IN,
-        &[],
-        fetchers.received_bytes() as f64,
-    );
+    to.counter(&list::REPLICATION_BYTES_IN, &[], fetchers.received_bytes() as f64);
 }

@@ -29,14 +29,8 @@ const CLASSIC_STATES: [(&str, &Metric); 5] = [
 ];
 const CONSUMER_STATES: [&str; 5] = ["Empty", "Assigning", "Reconciling", "Stable", "Dead"];
 const SHARE_STATES: [&str; 3] = ["Empty", "Stable", "Dead"];
-const STREAMS_STATES: [&str; 6] = [
-    "Empty",
-    "NotReady",
-    "Assigning",
-    "Reconciling",
-    "Stable",
-    "Dead",
-];
+const STREAMS_STATES: [&str; 6] =
+    ["Empty", "NotReady", "Assigning", "Reconciling", "Stable", "Dead"];
 
 #[derive(Clone, Copy)]
 enum Pass {
@@ -46,11 +40,9 @@ enum Pass {
 
 pub(super) fn scrape(broker: &Arc<Broker>, runtime: &Handle, to: &mut Scrape<'_>) {
     let (mut view, states) = lag::view(broker.groups());
-    for (state, count) in [
-        ("loading", states.loading),
-        ("active", states.active),
-        ("failed", states.failed),
-    ] {
+    for (state, count) in
+        [("loading", states.loading), ("active", states.active), ("failed", states.failed)]
+    {
         to.gauge(&list::GROUP_PARTITIONS, &[("state", state)], count as f64);
     }
     scrape_counts(&view, to);
@@ -101,10 +93,7 @@ fn scrape_counts(view: &View, to: &mut Scrape<'_>) {
         to.gauge(&list::STREAMS_GROUPS, &[("state", state)], count);
     }
     for protocol in ["classic", "consumer", "share", "streams"] {
-        let of_protocol = view
-            .counts
-            .iter()
-            .filter(|((known, _), _)| *known == protocol);
+        let of_protocol = view.counts.iter().filter(|((known, _), _)| *known == protocol);
         let count = of_protocol.map(|(_, count)| count).sum::<usize>() as f64;
         to.gauge(&list::GROUPS_BY_PROTOCOL, &[("protocol", protocol)], count);
         if protocol == "classic" {
@@ -160,17 +149,11 @@ fn scrape_partitions(group: &GroupView, ends: &Ends, to: &mut Scrape<'_>) {
     for read in &group.topics {
         for &(index, offset) in &read.offsets {
             let partition = index.to_string();
-            let labels = [
-                ("consumergroup", &*id),
-                ("topic", &*read.name),
-                ("partition", &*partition),
-            ];
+            let labels =
+                [("consumergroup", &*id), ("topic", &*read.name), ("partition", &*partition)];
             to.gauge(&list::GROUP_OFFSET, &labels, offset as f64);
             // As `kafka_exporter` marks a partition without an offset.
-            if let Some(lag) = ends
-                .lag(&read.name, index, offset)
-                .or((offset < 0).then_some(-1))
-            {
+            if let Some(lag) = ends.lag(&read.name, index, offset).or((offset < 0).then_some(-1)) {
                 to.gauge(&list::GROUP_LAG, &labels, lag as f64);
             }
         }

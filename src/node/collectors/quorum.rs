@@ -19,12 +19,7 @@ impl Quorum {
         let now = Instant::now();
         let [appended, fetched, commits, commit_time] =
             totals(status).map(|total| Rate::starting(now, total));
-        Quorum {
-            appended,
-            fetched,
-            commits,
-            commit_time,
-        }
+        Quorum { appended, fetched, commits, commit_time }
     }
 
     pub(super) fn scrape(&self, status: &Status, to: &mut Scrape<'_>) {
@@ -47,14 +42,8 @@ impl Quorum {
             (&list::RAFT_EPOCH, f64::from(status.epoch)),
             (&list::RAFT_HIGH_WATERMARK, status.high_watermark as f64),
             (&list::RAFT_LOG_END_OFFSET, status.log_end_offset as f64),
-            (
-                &list::RAFT_APPEND_RATE,
-                self.appended.per_second(now, appended),
-            ),
-            (
-                &list::RAFT_FETCH_RATE,
-                self.fetched.per_second(now, fetched),
-            ),
+            (&list::RAFT_APPEND_RATE, self.appended.per_second(now, appended)),
+            (&list::RAFT_FETCH_RATE, self.fetched.per_second(now, fetched)),
             (&list::RAFT_COMMIT_LATENCY, commit_latency),
         ] {
             to.gauge(metric, &[], value);

@@ -10,11 +10,8 @@ use crate::{
 pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     let waited = broker.quotas.waited();
     let rows = waited.iter().map(|it| {
-        let labels = [
-            ("resource", resource(it.key)),
-            ("user", &*it.user),
-            ("clientId", &*it.client_id),
-        ];
+        let labels =
+            [("resource", resource(it.key)), ("user", &*it.user), ("clientId", &*it.client_id)];
         (it, labels)
     });
     for (it, labels) in rows.clone() {

@@ -18,10 +18,7 @@ pub(crate) fn register(metrics: &Metrics, spaces: &Arc<Spaces>) {
                 for (metric, value) in [
                     (&list::LOG_DIRECTORY_TOTAL_BYTES, space.total),
                     (&list::LOG_DIRECTORY_USABLE_BYTES, space.usable),
-                    (
-                        &list::LOG_DIRECTORY_RESERVE_BYTES,
-                        file_system.reserve_bytes(),
-                    ),
+                    (&list::LOG_DIRECTORY_RESERVE_BYTES, file_system.reserve_bytes()),
                     (&list::LOG_DIRECTORY_FULL, file_system.is_full().into()),
                 ] {
                     to.gauge(metric, &labels, value as f64);

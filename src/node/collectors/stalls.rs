@@ -16,9 +16,7 @@ pub(super) struct Stalls {
 impl Stalls {
     pub(super) fn of(broker: &Broker) -> Self {
         let count = broker.partitions().directories().len();
-        Self {
-            appends: Mutex::new(vec![Peak::new(Instant::now()); count]),
-        }
+        Self { appends: Mutex::new(vec![Peak::new(Instant::now()); count]) }
     }
 
     pub(super) fn scrape(&self, broker: &Broker, to: &mut Scrape<'_>) {
@@ -30,17 +28,12 @@ impl Stalls {
         }
         for directory in broker.disks().all_directories() {
             let labels = [("logDirectory", &*directory.path().to_string_lossy())];
-            to.gauge(
-                &list::LOG_DIRECTORY_HUNG,
-                &labels,
-                directory.is_hung().into(),
-            );
+            to.gauge(&list::LOG_DIRECTORY_HUNG, &labels, directory.is_hung().into());
         }
         if let Some(delays) = workers::delays() {
-            for (metric, peak) in [
-                (&list::LONGEST_TASK_DELAY, delays.task),
-                (&list::LONGEST_PAUSE, delays.watchdog),
-            ] {
+            for (metric, peak) in
+                [(&list::LONGEST_TASK_DELAY, delays.task), (&list::LONGEST_PAUSE, delays.watchdog)]
+            {
                 to.gauge(metric, &[], peak.longest().as_secs_f64());
             }
         }

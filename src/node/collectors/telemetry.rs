@@ -28,10 +28,7 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     for are_of_partitions in [false, true] {
         for push in &pushes {
             let points = push.points.of_partitions(are_of_partitions);
-            to.client_metrics(
-                &labels(push),
-                points.map(|it| (it.name(), it.labels(), it.value)),
-            );
+            to.client_metrics(&labels(push), points.map(|it| (it.name(), it.labels(), it.value)));
         }
     }
 }

@@ -28,28 +28,16 @@ pub(super) fn scrape(broker: &Arc<Broker>, to: &mut Scrape<'_>) {
             if let Some(gauges) = &gauges {
                 scrape_retention(&partition, gauges, to);
             }
-            topics
-                .entry(Arc::clone(&partition.name().topic))
-                .or_default()
-                .extend(gauges);
+            topics.entry(Arc::clone(&partition.name().topic)).or_default().extend(gauges);
         }
     }
     for (topic, partitions) in &topics {
-        scrape_series(
-            &[("topic", topic)],
-            remote.stats().counts(topic),
-            partitions,
-            to,
-        );
+        scrape_series(&[("topic", topic)], remote.stats().counts(topic), partitions, to);
     }
     let all: Vec<Gauges> = topics.into_values().flatten().collect();
     scrape_series(&[], remote.stats().counts(""), &all, to);
     to.gauge(&list::REMOTE_READS, &[], tiering.running_reads() as f64);
-    to.gauge(
-        &list::REMOTE_UNOWNED_BYTES,
-        &[],
-        remote.unowned_bytes() as f64,
-    );
+    to.gauge(&list::REMOTE_UNOWNED_BYTES, &[], remote.unowned_bytes() as f64);
     to.gauge(&list::REMOTE_CACHE_BYTES, &[], remote.cached_bytes() as f64);
 }
 
@@ -59,23 +47,11 @@ fn scrape_retention(partition: &Partition, gauges: &Gauges, to: &mut Scrape<'_>)
     let (index, config) = (name.index.to_string(), log.config());
     let local_limit = config.tiering.map_or(-1, |it| it.local_retention_bytes);
     for (metric, size, limit) in [
-        (
-            &list::REMOTE_RETENTION_PERCENT,
-            gauges.log_bytes,
-            config.retention_bytes,
-        ),
+        (&list::REMOTE_RETENTION_PERCENT, gauges.log_bytes, config.retention_bytes),
         (&list::LOCAL_RETENTION_PERCENT, log.size(), local_limit),
     ] {
-        let percent = if 0 < limit {
-            100.0 * size as f64 / limit as f64
-        } else {
-            0.0
-        };
-        to.gauge(
-            metric,
-            &[("topic", &name.topic), ("partition", &index)],
-            percent.floor(),
-        );
+        let percent = if 0 < limit { 100.0 * size as f64 / limit as f64 } else { 0.0 };
+        to.gauge(metric, &[("topic", &name.topic), ("partition", &index)], percent.floor());
     }
 }
 
@@ -105,19 +81,10 @@ fn scrape_series(
     let age_ms = oldest.map_or(0, |since| clock::now().saturating_sub(since).max(0));
     for (metric, value) in [
         (&list::REMOTE_COPY_LAG_BYTES, sum(|it| it.copy_lag_bytes)),
-        (
-            &list::REMOTE_COPY_LAG_SEGMENTS,
-            sum(|it| it.copy_lag_segments),
-        ),
+        (&list::REMOTE_COPY_LAG_SEGMENTS, sum(|it| it.copy_lag_segments)),
         (&list::REMOTE_COPY_LAG_AGE, age_ms as f64 / 1000.0),
-        (
-            &list::REMOTE_DELETE_LAG_BYTES,
-            sum(|it| it.delete_lag_bytes),
-        ),
-        (
-            &list::REMOTE_DELETE_LAG_SEGMENTS,
-            sum(|it| it.delete_lag_segments),
-        ),
+        (&list::REMOTE_DELETE_LAG_BYTES, sum(|it| it.delete_lag_bytes)),
+        (&list::REMOTE_DELETE_LAG_SEGMENTS, sum(|it| it.delete_lag_segments)),
         (&list::REMOTE_LOG_SIZE, sum(|it| it.remote_bytes)),
         (&list::REMOTE_METADATA_COUNT, sum(|it| it.metadata_count)),
     ] {

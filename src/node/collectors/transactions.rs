@@ -30,11 +30,9 @@ pub(super) fn scrape(broker: &Broker, to: &mut Scrape<'_>) {
     for ((name, _), count) in STATUSES.iter().zip(counts) {
         to.gauge(&list::TRANSACTIONAL_IDS, &[("state", name)], count as f64);
     }
-    for (state, count) in [
-        ("loading", states.loading),
-        ("active", states.active),
-        ("failed", states.failed),
-    ] {
+    for (state, count) in
+        [("loading", states.loading), ("active", states.active), ("failed", states.failed)]
+    {
         let labels = [("state", state)];
         to.gauge(&list::TRANSACTION_PARTITIONS, &labels, count as f64);
     }

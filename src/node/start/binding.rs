@@ -35,10 +35,9 @@ pub(super) async fn bind(
     for (listener, role) in brokers.chain(controllers) {
         let tls = certificates.server(&listener.name);
         let bound = Listener::bind(listener, role, tls, config).await;
-        listeners.push(bound.map_err(|source| StartError::Listen {
-            listener: listener.clone(),
-            source,
-        })?);
+        listeners.push(
+            bound.map_err(|source| StartError::Listen { listener: listener.clone(), source })?,
+        );
     }
     Ok(listeners)
 }
@@ -113,9 +112,9 @@ pub(super) struct HttpPort {
 impl HttpPort {
     pub(super) async fn of_registry(config: &Config) -> Result<Option<Self>, StartError> {
         match &config.registry.listener {
-            Some(listener) => Self::reserve("sordini.registry.listener", listener, config)
-                .await
-                .map(Some),
+            Some(listener) => {
+                Self::reserve("sordini.registry.listener", listener, config).await.map(Some)
+            }
             None => Ok(None),
         }
     }
@@ -178,16 +177,8 @@ impl HttpPort {
     ) -> Result<Self, StartError> {
         let address = listener.address;
         let port = Port::reserve(&address.ip().to_string(), address.port(), config.sockets).await;
-        let port = port.map_err(|source| StartError::Http {
-            key,
-            address,
-            source,
-        })?;
-        Ok(Self {
-            port,
-            key,
-            listener: listener.clone(),
-        })
+        let port = port.map_err(|source| StartError::Http { key, address, source })?;
+        Ok(Self { port, key, listener: listener.clone() })
     }
 
     /// Opens the port, and serves it until the broker stops.
@@ -199,15 +190,10 @@ impl HttpPort {
         connections: usize,
     ) -> Result<JoinHandle<()>, StartError> {
         let (key, address, listener) = (self.key, self.address(), &self.listener.security.name);
-        let socket = self.port.listen().map_err(|source| StartError::Http {
-            key,
-            address,
-            source,
-        })?;
-        let (tls, limits) = (
-            broker.certificates.server(listener),
-            http::Limits::of_service(connections),
-        );
+        let socket =
+            self.port.listen().map_err(|source| StartError::Http { key, address, source })?;
+        let (tls, limits) =
+            (broker.certificates.server(listener), http::Limits::of_service(connections));
         let scheme = if tls.is_some() { "https" } else { "http" };
         info!(target: LOG, %address, security_listener = listener, "serving {service} at {scheme}://{address}");
         Ok(broker.spawn_until_stop(|_| http::Endpoint(socket).serve_routes(routes, tls, limits)))

@@ -58,35 +58,24 @@ impl fmt::Display for StartError {
             Self::Directory(err) => write!(f, "{err}"),
             Self::Listen { listener, source } => write!(f, "cannot listen on {listener}: {source}"),
             Self::Metrics { address, source } => {
-                write!(
-                    f,
-                    "cannot serve metrics on {address} ({METRICS_LISTENER}): {source}"
-                )
+                write!(f, "cannot serve metrics on {address} ({METRICS_LISTENER}): {source}")
             }
-            Self::Http {
-                key,
-                address,
-                source,
-            } => write!(f, "cannot listen on {address} ({key}): {source}"),
+            Self::Http { key, address, source } => {
+                write!(f, "cannot listen on {address} ({key}): {source}")
+            }
             Self::Tiering(why) => write!(f, "tiered storage: {why}"),
             Self::Host { key, host, source } => {
                 write!(f, "the host {host} of {key} has no address: {source}")
             }
             Self::Certificates(err) => err.fmt(f),
             Self::Keys { listener, source } => {
-                write!(
-                    f,
-                    "nobody can log in at the listener {listener} by Kerberos: {source}"
-                )
+                write!(f, "nobody can log in at the listener {listener} by Kerberos: {source}")
             }
             Self::Controller(err) => write!(f, "the controller does not start: {err}"),
             Self::Metadata(err) => write!(f, "the broker cannot join its cluster: {err}"),
             Self::Failed(why) => why.fmt(f),
             Self::Refused(refusal) => {
-                write!(
-                    f,
-                    "the controller refuses to register this broker: {refusal}"
-                )
+                write!(f, "the controller refuses to register this broker: {refusal}")
             }
         }
     }

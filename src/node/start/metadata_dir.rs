@@ -48,16 +48,10 @@ pub(super) fn stay_in_log_dirs(disk: &dyn Disk, config: &mut Config) {
 
 /// Has a cluster begun in this directory? It need not exist.
 pub(crate) fn has_metadata(disk: &dyn Disk, dir: &Path) -> Result<bool, Error> {
-    if disk
-        .size(dir)
-        .is_err_and(|err| err.kind() == io::ErrorKind::NotFound)
-    {
+    if disk.size(dir).is_err_and(|err| err.kind() == io::ErrorKind::NotFound) {
         return Ok(false);
     }
-    Ok(matches!(
-        opening(disk, dir)?,
-        Opening::Ours | Opening::Kafkas
-    ))
+    Ok(matches!(opening(disk, dir)?, Opening::Ours | Opening::Kafkas))
 }
 
 /// Returns the metadata's directory from the open log `directories`, or opens it.
@@ -72,10 +66,7 @@ pub(super) fn open(
     if let Some(open) = directories.iter().find(|it| it.path() == path) {
         return Ok(Arc::clone(open));
     }
-    let identity = Identity {
-        cluster_id: cluster_id.to_owned(),
-        node_id: config.node_id,
-    };
+    let identity = Identity { cluster_id: cluster_id.to_owned(), node_id: config.node_id };
     directory::create(&**disk, path)?;
     let opened = Directory::open(Arc::clone(disk), path, &identity, FILES_MAX, now)?;
     Ok(Arc::new(opened))

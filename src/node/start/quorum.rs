@@ -56,16 +56,8 @@ pub(super) async fn voters(
     if is_unlisted {
         initial.clear();
     } else if initial.is_empty() && config.initial_controllers.iter().any(|it| it.id == node_id) {
-        let listener = config
-            .controller_listener_name
-            .as_deref()
-            .unwrap_or_default();
-        initial.extend(
-            config
-                .initial_controllers
-                .iter()
-                .map(|it| it.voter(listener)),
-        );
+        let listener = config.controller_listener_name.as_deref().unwrap_or_default();
+        initial.extend(config.initial_controllers.iter().map(|it| it.voter(listener)));
     }
     let is_standalone = formatted_voters(disk, home, node_id)? == [node_id];
     let is_undecided = config.controller_quorum_voters.is_empty()
@@ -89,18 +81,13 @@ pub(super) async fn voters(
     };
     if is_alone && initial.is_empty() {
         // The first active controller writes its endpoints itself.
-        initial.push(VoterNode {
-            voter_id: node_id,
-            ..VoterNode::default()
-        });
+        initial.push(VoterNode { voter_id: node_id, ..VoterNode::default() });
     }
     let voters = config.controller_quorum_voters.iter();
     let settings = Settings {
         node_id,
         cluster_id,
-        voters: voters
-            .map(|it| (it.id, format!("{}:{}", it.host, it.port)))
-            .collect(),
+        voters: voters.map(|it| (it.id, format!("{}:{}", it.host, it.port))).collect(),
         initial,
         bootstrap_servers: config.controller_quorum_bootstrap_servers.clone(),
         listener: config.controller_listener_name.clone(),
@@ -195,9 +182,7 @@ async fn begins_alone(
 }
 
 async fn is_this_node(address: &str, config: &Config, bound: &[SocketAddr]) -> bool {
-    let Some((host, Ok(port))) = address
-        .rsplit_once(':')
-        .map(|(host, port)| (host, port.parse()))
+    let Some((host, Ok(port))) = address.rsplit_once(':').map(|(host, port)| (host, port.parse()))
     else {
         return false;
     };

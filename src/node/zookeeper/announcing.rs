@@ -77,10 +77,7 @@ pub(super) async fn run(
         // A voter may move while the list cannot be read.
         announcer.voters.override_addresses(BTreeMap::new());
         announcer.probe_strangers().await;
-        let outage = announcer
-            .connected_at
-            .elapsed()
-            .saturating_sub(LATE_START_MAX);
+        let outage = announcer.connected_at.elapsed().saturating_sub(LATE_START_MAX);
         let backoff = match announcer.voters.are_several() {
             true => BACKOFF_MIN,
             false => (outage / 20).clamp(BACKOFF_MIN, BACKOFF_MAX),
@@ -132,8 +129,7 @@ impl Announcer {
         let is_own = |it: &&Entry| it.cluster.is_none() || it.cluster == self.own.cluster;
         let (own, others): (Vec<_>, Vec<_>) =
             brokers.entries.values().chain(replaced).partition(is_own);
-        self.strangers
-            .extend(others.into_iter().map(Entry::address));
+        self.strangers.extend(others.into_iter().map(Entry::address));
         // A member may have inherited the address of a stranger that is gone.
         for entry in own {
             self.strangers.remove(&entry.address());
@@ -149,10 +145,7 @@ impl Announcer {
 
     fn log_state(&mut self, brokers: &Brokers) {
         if !replace(&mut self.logged.listed, true) {
-            info!(
-                "ZooKeeper lists this broker, with its controller at {}",
-                self.own.address()
-            );
+            info!("ZooKeeper lists this broker, with its controller at {}", self.own.address());
         }
         let others = (brokers.members()).filter(|(_, it, _)| it.cluster != self.own.cluster);
         let others = Vec::from_iter(others.map(|(id, ..)| id));

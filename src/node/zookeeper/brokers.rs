@@ -103,11 +103,9 @@ impl Brokers {
         };
         match self.members().all(|(_, it, _)| is_gone(it)) {
             true => Decision::Begin,
-            false => Decision::Await(
-                self.members()
-                    .map(|(id, it, _)| (id, it.address()))
-                    .collect(),
-            ),
+            false => {
+                Decision::Await(self.members().map(|(id, it, _)| (id, it.address())).collect())
+            }
         }
     }
 }

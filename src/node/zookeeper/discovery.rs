@@ -241,11 +241,7 @@ impl Discovery<'_> {
         let decision = brokers.decide(&own, &running, self.generated_ids(&brokers));
         // A node that was killed while it began a cluster has that id on its disk. It must not let another node go first.
         let is_later = LATER_IDS.contains(&id) && !brokers.entries.is_empty();
-        let delay = if is_later {
-            2 * BEGIN_DELAY
-        } else {
-            BEGIN_DELAY
-        };
+        let delay = if is_later { 2 * BEGIN_DELAY } else { BEGIN_DELAY };
         let may_begin = listed.members().next().is_some() || delay <= self.waited();
         own.cluster = match (&decision, &self.node.history) {
             (Decision::Join(cluster), _) => Some(cluster.clone()),

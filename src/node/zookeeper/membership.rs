@@ -33,10 +33,6 @@ impl Membership {
     pub(super) fn write(&self, disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
         let path = dir.join(FILE);
         let write = || checkpoint::replace(disk, &path, &serde_json::to_vec(self)?);
-        write().map_err(|source| Error::Io {
-            op: "write",
-            path,
-            source,
-        })
+        write().map_err(|source| Error::Io { op: "write", path, source })
     }
 }

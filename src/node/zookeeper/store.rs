@@ -37,11 +37,7 @@ impl Store {
         if zookeeper.sets_acl {
             session.keep_private();
         }
-        Ok(Self {
-            session,
-            chroot: zookeeper.chroot.clone(),
-            version: None,
-        })
+        Ok(Self { session, chroot: zookeeper.chroot.clone(), version: None })
     }
 
     pub(super) async fn read(&mut self) -> Result<Brokers, Error> {

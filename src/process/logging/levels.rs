@@ -30,14 +30,8 @@ pub(crate) enum Level {
 impl Level {
     /// The level of this name, of those that a client may set.
     pub(crate) fn parse(name: &str) -> Option<Level> {
-        let settable = [
-            Level::Fatal,
-            Level::Error,
-            Level::Warn,
-            Level::Info,
-            Level::Debug,
-            Level::Trace,
-        ];
+        let settable =
+            [Level::Fatal, Level::Error, Level::Warn, Level::Info, Level::Debug, Level::Trace];
         settable.into_iter().find(|level| level.name() == name)
     }
 
@@ -88,14 +82,9 @@ pub(crate) struct Levels {
 impl Levels {
     /// The levels that a filter in the words of `tracing` sets: `info,sordini::server=debug`.
     pub(crate) fn of_filter(filter: &str) -> Levels {
-        let mut levels = Levels {
-            root: Level::Off,
-            own: BTreeMap::new(),
-        };
+        let mut levels = Levels { root: Level::Off, own: BTreeMap::new() };
         // A directive that selects spans has no equivalent among Kafka's levels.
-        let readable = filter
-            .split(',')
-            .filter_map(|one| Targets::from_str(one).ok());
+        let readable = filter.split(',').filter_map(|one| Targets::from_str(one).ok());
         for directive in readable {
             if let Some(level) = directive.default_level() {
                 levels.root = level.into();
@@ -208,10 +197,7 @@ mod tests {
         levels.set("sordini.broker", Level::Debug);
         let directives = levels.directives();
         for one in ["info", "sordini::broker=debug", "sordini::server=info"] {
-            assert!(
-                directives.iter().any(|other| other == one),
-                "{directives:?}"
-            );
+            assert!(directives.iter().any(|other| other == one), "{directives:?}");
         }
     }
 

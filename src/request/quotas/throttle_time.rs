@@ -16,10 +16,7 @@ pub(crate) fn raise(throttle_time_ms: &mut i32, mut throttling: Throttling) -> T
 /// The throttle time (ms) in a remote controller's response to a request that creates or deletes partitions. 0 for other requests.
 pub(crate) fn of_controller(key: ApiKey, version: i16, response: &Bytes) -> i32 {
     const SIZE_AND_CORRELATION_ID: usize = 8;
-    if !matches!(
-        key,
-        ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions
-    ) {
+    if !matches!(key, ApiKey::CreateTopics | ApiKey::DeleteTopics | ApiKey::CreatePartitions) {
         return 0;
     }
     // The header ends with an empty list of tagged fields in newer versions. The field is the first of each of these bodies.

@@ -28,9 +28,7 @@ pub(crate) struct QuotaUsage {
 
 impl fmt::Debug for QuotaUsage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("QuotaUsage")
-            .field("size", &self.size)
-            .finish()
+        f.debug_struct("QuotaUsage").field("size", &self.size).finish()
     }
 }
 
@@ -137,10 +135,7 @@ impl QuotaUsage {
     }
 
     fn throttling(self: &Arc<Self>, throttle_time: Duration) -> Throttling {
-        Throttling {
-            usage: Arc::clone(self),
-            throttle_time,
-        }
+        Throttling { usage: Arc::clone(self), throttle_time }
     }
 
     fn elapsed(&self) -> u64 {

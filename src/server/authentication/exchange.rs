@@ -95,12 +95,7 @@ impl Exchange {
         let step = match mem::take(self) {
             Self::Handshake => return None,
             Self::First(_) => self.first(message, mechanism, offer, accounts, now_ms),
-            Self::Proof {
-                server,
-                user,
-                identity,
-                ..
-            } => {
+            Self::Proof { server, user, identity, .. } => {
                 let user = shown(&user);
                 match (server.finish(message), identity) {
                     (Ok(answer), Some(identity)) => Ok(Step::Done(identity, answer)),
@@ -192,12 +187,7 @@ impl Exchange {
                 };
                 let nonce = scram::new_nonce();
                 let (server, answer) = scram::Server::begin(hash, &first, credential, &nonce);
-                *self = Self::Proof {
-                    server,
-                    hash,
-                    user: first.user,
-                    identity,
-                };
+                *self = Self::Proof { server, hash, user: first.user, identity };
                 Ok(Step::Continue(answer))
             }
             (Users::Unsecured(tokens), _) => {

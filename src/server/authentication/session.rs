@@ -46,12 +46,7 @@ pub(in crate::server) enum Met {
 
 impl Session {
     pub(in crate::server) fn new(sasl: Arc<Sasl>, login: Login) -> Self {
-        Self {
-            sasl,
-            login,
-            renewed: None,
-            exchange: Exchange::Handshake,
-        }
+        Self { sasl, login, renewed: None, exchange: Exchange::Handshake }
     }
 
     pub(in crate::server) fn is_by_token(&self) -> bool {
@@ -80,9 +75,7 @@ impl Session {
         };
         match request {
             Body::Codec(RequestKind::SaslHandshake(asked))
-                if self
-                    .renewed
-                    .is_none_or(|began| BETWEEN_LOGINS <= now.duration_since(began)) =>
+                if self.renewed.is_none_or(|began| BETWEEN_LOGINS <= now.duration_since(began)) =>
             {
                 self.renewed = Some(now);
                 if self.exchange.choose(&asked.mechanism, &self.sasl).is_err() {
@@ -94,9 +87,7 @@ impl Session {
                 Met::Login(handshake_answer(None, Some(&self.sasl)).into())
             }
             Body::Codec(RequestKind::SaslAuthenticate(asked)) => {
-                let taken = self
-                    .exchange
-                    .take(&asked.auth_bytes, &self.sasl, accounts, now_ms);
+                let taken = self.exchange.take(&asked.auth_bytes, &self.sasl, accounts, now_ms);
                 // It is answered as on a connection without an end.
                 let Some(outcome) = taken else {
                     return Met::Request;
@@ -180,15 +171,9 @@ mod tests {
             let Some(Outcome::Done(login, _)) = outcome else {
                 panic!("{outcome:?}");
             };
-            assert_eq!(
-                (login.mechanism, login.ends_at),
-                (Mechanism::Plain, Some(NOW + 10_000))
-            );
+            assert_eq!((login.mechanism, login.ends_at), (Mechanism::Plain, Some(NOW + 10_000)));
             let began = Instant::now();
-            Self {
-                session: Session::new(sasl, login),
-                began,
-            }
+            Self { session: Session::new(sasl, login), began }
         }
 
         fn meet(&mut self, after_ms: u64, request: impl Into<RequestKind>) -> String {
@@ -247,10 +232,8 @@ mod tests {
     #[test]
     fn a_client_is_told_that_its_new_login_was_refused() {
         let refused = Refused::silently("a wrong password");
-        let outcome = Outcome::Refused(
-            Mechanism::Scram(security::sasl::scram::Hash::Sha256),
-            refused,
-        );
+        let outcome =
+            Outcome::Refused(Mechanism::Scram(security::sasl::scram::Hash::Sha256), refused);
         let Outcome::Refused(mechanism, refused) = Case::new().session.repeated(outcome) else {
             panic!("not refused");
         };

@@ -61,9 +61,7 @@ impl Connection {
                 let listener = self.broker.metrics().listener(&self.listener);
                 listener.expired.fetch_add(1, Relaxed);
                 let silent_ms = self.idle_max.as_millis();
-                self.log_close(&format!(
-                    "silent for {silent_ms} ms (connections.max.idle.ms)"
-                ));
+                self.log_close(&format!("silent for {silent_ms} ms (connections.max.idle.ms)"));
             }
             Err(Close::Refused) => (),
             Err(Close::Protocol(reason)) => self.log_close(&reason),

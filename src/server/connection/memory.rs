@@ -180,8 +180,7 @@ impl Holdings {
         let is_contended =
             self.is_receiving(inbox) && self.buffer.as_ref().is_some_and(Grant::is_contended);
         let arrived = inbox.arrived().len();
-        self.pace
-            .is_too_slow(arrived, arrived + inbox.missing(), is_contended)
+        self.pace.is_too_slow(arrived, arrived + inbox.missing(), is_contended)
     }
 
     /// Ticks while the connection is muted. It never completes.
@@ -210,11 +209,7 @@ impl Holdings {
     }
 
     fn has_held_too_long(&mut self, is_contended: bool) -> bool {
-        self.contended_ticks = if is_contended {
-            self.contended_ticks + 1
-        } else {
-            0
-        };
+        self.contended_ticks = if is_contended { self.contended_ticks + 1 } else { 0 };
         HOLD_TICKS_MAX < self.contended_ticks
     }
 
@@ -358,10 +353,7 @@ mod tests {
     fn a_buffer_is_kept_until_another_request_waits_for_it() {
         let (budget, mut inbox) = (Budget::new(32 * SIZE), Inbox::default());
         let charge = || budget.charge(Sender::Client, Stage::Frame, SIZE);
-        let mut holdings = Holdings {
-            buffer: charge().ok(),
-            ..Holdings::default()
-        };
+        let mut holdings = Holdings { buffer: charge().ok(), ..Holdings::default() };
         inbox.reserve(SIZE);
         holdings.begin(ApiKey::Produce);
         holdings.finish(&mut inbox);

@@ -28,9 +28,7 @@ impl Connection {
     ) -> Result<(), Close> {
         let api_key = meter.api_key;
         if !versions::MULTIPLEXED.contains(&api_key) {
-            return Err(Close::Protocol(format!(
-                "a multiplexer has sent {api_key:?}"
-            )));
+            return Err(Close::Protocol(format!("a multiplexer has sent {api_key:?}")));
         }
         self.memory.finish(&mut self.inbox);
         let (broker, activity) = (Arc::clone(&self.broker), Arc::clone(&self.activity));

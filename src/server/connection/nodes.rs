@@ -28,9 +28,7 @@ impl Connection {
     /// The context of a request of `size` bytes, with the permissions and the quotas of its sender.
     pub(super) fn request_context(&self, api_key: ApiKey, version: i16, size: usize) -> Context {
         let mut ctx = self.context(api_key, version, self.client_id.clone());
-        ctx.node = self
-            .claimed_node
-            .filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
+        ctx.node = self.claimed_node.filter(|_| ctx.access.has_cluster(Operation::CLUSTER_ACTION));
         match ctx.node {
             Some(_) if OWN_WORK.contains(&api_key) => ctx.access = Access::default(),
             None if self.role == Role::Broker => {
@@ -51,10 +49,7 @@ impl Connection {
             self.activity.set_node();
             return Ok(());
         }
-        if !self
-            .admission
-            .accept_client(broker, &self.listener, self.peer)
-        {
+        if !self.admission.accept_client(broker, &self.listener, self.peer) {
             return Err(Close::Refused);
         }
         if let Some(size) = broker.fixed_config().sockets.send_buffer_bytes {

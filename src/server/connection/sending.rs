@@ -124,8 +124,7 @@ impl Connection {
         if let Some(grant) = meter.grant {
             self.memory.release_response(grant);
         }
-        self.activity
-            .count_response(meter.api_key, size, sending.end - meter.read_at);
+        self.activity.count_response(meter.api_key, size, sending.end - meter.read_at);
         meter.record(self.broker.metrics(), sending, size);
     }
 
@@ -168,10 +167,7 @@ impl Connection {
         &mut self,
         meter: Meter,
         reply: Reply,
-        Throttling {
-            usage,
-            throttle_time,
-        }: Throttling,
+        Throttling { usage, throttle_time }: Throttling,
     ) -> Result<(), Close> {
         // The mute is timed from before the send. The client begins its own wait when it has the response, so the mute ends first.
         let until = Instant::now().checked_add(throttle_time);

@@ -114,9 +114,7 @@ impl Activity {
 
     /// Samples the totals. To be called each [`SAMPLE_INTERVAL`].
     pub(crate) fn sample(&self, now: i64) {
-        let State {
-            samples, served, ..
-        } = &mut *lock(&self.state);
+        let State { samples, served, .. } = &mut *lock(&self.state);
         *samples = [samples[1], (now, self.totals())];
         *served = [served[1], self.served()];
     }
@@ -245,13 +243,11 @@ impl Activity {
                 bytes_in: rate(totals.bytes_in, before.bytes_in),
                 bytes_out: rate(totals.bytes_out, before.bytes_out),
             },
-            throttling: state
-                .throttling
-                .map(|(last_ms, api_key, total_ms)| Throttling {
-                    last_ms,
-                    request: format!("{api_key:?}"),
-                    total_ms,
-                }),
+            throttling: state.throttling.map(|(last_ms, api_key, total_ms)| Throttling {
+                last_ms,
+                request: format!("{api_key:?}"),
+                total_ms,
+            }),
             last_error: state.last_error.map(|(at_ms, api_key, code)| LastError {
                 at_ms,
                 request: format!("{api_key:?}"),

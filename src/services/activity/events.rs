@@ -78,12 +78,7 @@ pub(super) fn cut(text: &str, max: usize) -> String {
 
 fn with_cut_texts(mut kind: Kind) -> Kind {
     let (client, mut texts) = match &mut kind {
-        Kind::RefusedBatch {
-            client,
-            topic,
-            reason,
-            ..
-        } => match reason {
+        Kind::RefusedBatch { client, topic, reason, .. } => match reason {
             Reason::SchemaViolation(Some(message)) | Reason::Other { message, .. } => {
                 (Some(client), vec![topic, message])
             }
@@ -93,23 +88,13 @@ fn with_cut_texts(mut kind: Kind) -> Kind {
         Kind::InvalidRequest { client, reason, .. } | Kind::FailedLogin { client, reason, .. } => {
             (Some(client), vec![reason])
         }
-        Kind::Denial {
-            client,
-            resource_name,
-            rule,
-            ..
-        } => match rule {
-            Some(rule) => (
-                Some(client),
-                vec![resource_name, &mut rule.resource_name, &mut rule.principal],
-            ),
+        Kind::Denial { client, resource_name, rule, .. } => match rule {
+            Some(rule) => {
+                (Some(client), vec![resource_name, &mut rule.resource_name, &mut rule.principal])
+            }
             None => (Some(client), vec![resource_name]),
         },
-        Kind::Rebalance {
-            group,
-            member,
-            cause,
-        } => (None, vec![group, member, cause]),
+        Kind::Rebalance { group, member, cause } => (None, vec![group, member, cause]),
         Kind::LeaderChange { .. } | Kind::IsrChange { .. } | Kind::Fencing { .. } => {
             (None, Vec::new())
         }
@@ -154,10 +139,7 @@ mod tests {
     #[test]
     fn a_flood_of_one_kind_displaces_only_its_own_oldest_events() {
         let events = Events::default();
-        let fencing = Kind::Fencing {
-            node: 2,
-            is_fenced: true,
-        };
+        let fencing = Kind::Fencing { node: 2, is_fenced: true };
         events.record(fencing.clone());
         (0..3000).for_each(|cause| events.record(rebalance(&cause.to_string())));
         let kept = events.newest(|_| true, usize::MAX);

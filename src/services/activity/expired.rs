@@ -32,11 +32,7 @@ impl Expired {
             return;
         }
         let (name, mut topics) = (partition.name(), lock(&self.0));
-        let batch = ExpiredBatch {
-            partition: name.index,
-            timestamp,
-            arrived_ms: now,
-        };
+        let batch = ExpiredBatch { partition: name.index, timestamp, arrived_ms: now };
         if topics.insert(name.topic_id, batch).is_none() && topics.len() == topics.capacity() {
             topics.retain(|_, it| now - it.arrived_ms < KEPT_MS);
         }

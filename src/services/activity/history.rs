@@ -173,11 +173,8 @@ impl Busiest {
                 let name = Arc::clone(name);
                 tracked.remove(&name);
             }
-            let mut subject = Tracked {
-                rings: Rings::default(),
-                score: DECAY * sample.weight,
-                busy_ms: now,
-            };
+            let mut subject =
+                Tracked { rings: Rings::default(), score: DECAY * sample.weight, busy_ms: now };
             subject.rings.advance(now);
             subject.add(now, &sample);
             tracked.insert(sample.name, subject);
@@ -245,15 +242,10 @@ impl Rings {
     fn lines(&self) -> Lines {
         let line = |ring: &VecDeque<f32>| Line {
             end_ms: self.end_ms,
-            values: ring
-                .iter()
-                .map(|it| it.is_finite().then_some(*it))
-                .collect(),
+            values: ring.iter().map(|it| it.is_finite().then_some(*it)).collect(),
         };
         let rings = self.values.iter();
-        rings
-            .map(|(it, ring)| (it.to_string(), line(ring)))
-            .collect()
+        rings.map(|(it, ring)| (it.to_string(), line(ring))).collect()
     }
 }
 
@@ -266,11 +258,7 @@ mod tests {
     use super::*;
 
     fn sample(name: impl ToString, weight: f64) -> Sample<1> {
-        Sample {
-            name: name.to_string().into(),
-            weight,
-            values: [("rate", weight)],
-        }
+        Sample { name: name.to_string().into(), weight, values: [("rate", weight)] }
     }
 
     #[test]

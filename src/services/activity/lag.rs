@@ -65,10 +65,7 @@ pub(crate) fn queues(
     let image = host.image();
     let topic = |key: &Key| image.topic_by_id(key.topic_id).map(|it| &it.name);
     positions.retain(|(key, _)| topic(key).is_some_and(|topic| is_wanted(&key.group_id, topic)));
-    let place = |key: &Key| TopicIdPartition {
-        topic_id: key.topic_id,
-        index: key.partition,
-    };
+    let place = |key: &Key| TopicIdPartition { topic_id: key.topic_id, index: key.partition };
     let places: Vec<_> = positions.iter().map(|(key, _)| place(key)).collect();
     let queued = positions.into_iter().zip(remote.extents(host, &places));
     let queued = queued.filter_map(|((key, position), extent)| {
@@ -110,10 +107,7 @@ impl Ends {
 
     /// The offsets from the log's start to the high watermark. `None` as in [`Self::get`].
     pub(crate) fn extent(&self, topic: &str, index: i32) -> Option<Range<i64>> {
-        self.0
-            .get(topic)?
-            .get(usize::try_from(index).ok()?)?
-            .clone()
+        self.0.get(topic)?.get(usize::try_from(index).ok()?)?.clone()
     }
 
     /// `None` if the high watermark is unknown, or the offset is negative, which means no offset. An offset beyond the end has a lag of 0.

@@ -54,10 +54,7 @@ pub(crate) async fn share_last(services: &Services, failure: String) {
 /// Sends this broker's state to its keepers. It makes no call that a disk could block.
 async fn share(services: &Services, failure: Option<String>) {
     let (host, image) = (&services.host, services.host.image());
-    let others = image
-        .brokers
-        .values()
-        .filter(|it| !it.fenced && it.id != host.node_id());
+    let others = image.brokers.values().filter(|it| !it.fenced && it.id != host.node_id());
     let mut keepers: Vec<i32> = others.map(|it| it.id).collect();
     if keepers.is_empty() || !host.fixed_config().is_broker {
         return;
@@ -66,11 +63,8 @@ async fn share(services: &Services, failure: Option<String>) {
     let Ok(body) = serde_json::to_vec(&state(services, failure)) else {
         return;
     };
-    let request = ConsoleRequest {
-        query: Some(KEEP.into()),
-        body: body.into(),
-        ..ConsoleRequest::default()
-    };
+    let request =
+        ConsoleRequest { query: Some(KEEP.into()), body: body.into(), ..ConsoleRequest::default() };
     // Apache Kafka and older releases keep no state.
     let candidates = Mutex::new(keepers.into_iter());
     let next = || lock(&candidates).next();
@@ -96,24 +90,16 @@ fn state(services: &Services, failure: Option<String>) -> LastState {
         ..LastState::default()
     };
     for directory in services.host.partitions().directories() {
-        let (path, space) = (
-            directory.path().to_string_lossy().into_owned(),
-            directory.known_space(),
-        );
+        let (path, space) =
+            (directory.path().to_string_lossy().into_owned(), directory.known_space());
         let is_full = directory.file_system().is_some_and(|it| it.is_full());
         state.full_directories.extend(is_full.then(|| path.clone()));
-        state
-            .hung_directories
-            .extend(directory.is_hung().then(|| path.clone()));
+        state.hung_directories.extend(directory.is_hung().then(|| path.clone()));
         let space = (!directory.is_offline()).then_some(Space {
             total_bytes: space.map_or(0, |it| it.total),
             usable_bytes: space.map_or(0, |it| it.usable),
         });
-        state.directories.push(Directory {
-            path,
-            space,
-            ..Directory::default()
-        });
+        state.directories.push(Directory { path, space, ..Directory::default() });
     }
     state
 }
@@ -145,11 +131,6 @@ impl LastStates {
             Some(broker) => broker.fenced || now.saturating_sub(state.at_ms) < KEPT_MS,
             None => false,
         };
-        lock(&self.0)
-            .values()
-            .flatten()
-            .filter(has_stopped)
-            .cloned()
-            .collect()
+        lock(&self.0).values().flatten().filter(has_stopped).cloned().collect()
     }
 }

@@ -38,10 +38,7 @@ pub(crate) struct Refusals {
 impl Refusals {
     pub(crate) fn report(&self, query: &refusals::Refusals) -> Report {
         let selected = (self.ring.newest_first()).filter(|it| query.selects(&it.item));
-        Report {
-            refusals: selected.cloned().collect(),
-            dropped_ms: self.dropped_ms,
-        }
+        Report { refusals: selected.cloned().collect(), dropped_ms: self.dropped_ms }
     }
 
     fn record(&mut self, key: u64, describe: impl FnOnce() -> Refused, now: i64) {
@@ -92,10 +89,7 @@ impl Activity {
         let now = clock::now();
         self.set_last_error(api_key, first.code(), now);
         for (code, names) in errors {
-            let error = Error::Kafka {
-                api_key: api_key as i16,
-                code: code.code(),
-            };
+            let error = Error::Kafka { api_key: api_key as i16, code: code.code() };
             for named in names {
                 let describe = |client| Refused {
                     client,
@@ -130,9 +124,7 @@ impl Activity {
     }
 
     pub(super) fn record_throttling(&self, api_key: ApiKey, now: i64) {
-        let error = Error::Throttled {
-            api_key: api_key as i16,
-        };
+        let error = Error::Throttled { api_key: api_key as i16 };
         let describe = |client| Refused {
             client,
             error,

@@ -62,12 +62,7 @@ impl<T: Item> Ring<T> {
         self.0.push_back(Entry {
             key,
             class: item.class(),
-            series: Box::new(Series {
-                first_ms: now,
-                last_ms: now,
-                count: 1,
-                item,
-            }),
+            series: Box::new(Series { first_ms: now, last_ms: now, count: 1, item }),
         });
         evicted
     }

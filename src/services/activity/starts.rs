@@ -48,10 +48,7 @@ pub(crate) struct Start {
 
 impl Starts {
     pub(crate) fn note_rebalance(&mut self, group: &str, cause: Option<Cause>) {
-        if !matches!(
-            cause,
-            Some(Cause::Join | Cause::Rejoin | Cause::Replacement)
-        ) {
+        if !matches!(cause, Some(Cause::Join | Cause::Rejoin | Cause::Replacement)) {
             return;
         }
         self.rebalance_count += 1;
@@ -68,10 +65,8 @@ impl Starts {
         offsets: impl Iterator<Item = ((Uuid, i32), i64)>,
         now: i64,
     ) {
-        let Some(Group {
-            rebalance,
-            partitions,
-        }) = self.groups.get_mut(&self.hasher.hash_one(group))
+        let Some(Group { rebalance, partitions }) =
+            self.groups.get_mut(&self.hasher.hash_one(group))
         else {
             return;
         };
@@ -103,9 +98,7 @@ impl Starts {
         let group = self.groups.get(&self.hasher.hash_one(group));
         let starts = group.into_iter().flat_map(|it| &it.partitions);
         let repeated = starts.filter(|(_, it)| RESTARTS_MIN as u64 <= it.count);
-        repeated
-            .map(|(partition, start)| (*partition, *start))
-            .collect()
+        repeated.map(|(partition, start)| (*partition, *start)).collect()
     }
 
     fn shrink(&mut self) {
@@ -126,11 +119,7 @@ mod tests {
     fn count(steps: &[(bool, u16, i64)]) -> Option<u64> {
         let mut starts = Starts::default();
         for &(has_joined, port, offset) in steps {
-            let cause = if has_joined {
-                Cause::Join
-            } else {
-                Cause::Leave
-            };
+            let cause = if has_joined { Cause::Join } else { Cause::Leave };
             starts.note_rebalance("g", Some(cause));
             let offsets = [((Uuid::nil(), 0), offset)].into_iter();
             starts.note_fetch("g", ([127, 0, 0, 1], port).into(), offsets, 0);
@@ -140,14 +129,8 @@ mod tests {
 
     #[test]
     fn only_a_new_consumer_at_the_same_offset_is_a_restart() {
-        assert_eq!(
-            count(&[(true, 1, 0), (true, 2, 7), (true, 3, 7), (true, 4, 7)]),
-            Some(3)
-        );
-        assert_eq!(
-            count(&[(true, 1, 7), (true, 2, 7), (true, 3, 7), (true, 4, 8)]),
-            None
-        );
+        assert_eq!(count(&[(true, 1, 0), (true, 2, 7), (true, 3, 7), (true, 4, 7)]), Some(3));
+        assert_eq!(count(&[(true, 1, 7), (true, 2, 7), (true, 3, 7), (true, 4, 8)]), None);
         // A member that stays through rebalances, and a monitor.
         assert_eq!(count(&[(true, 1, 7), (true, 1, 7), (true, 1, 7)]), None);
         assert_eq!(count(&[(true, 1, 7), (false, 2, 7), (false, 3, 7)]), None);
@@ -161,9 +144,6 @@ mod tests {
             let offsets = (0..100).map(|index| ((Uuid::nil(), index), 0));
             starts.note_fetch(&group, ([127, 0, 0, 1], 1).into(), offsets, 0);
         }
-        assert_eq!(
-            (starts.groups.len(), starts.partition_count),
-            (200, PARTITIONS_MAX)
-        );
+        assert_eq!((starts.groups.len(), starts.partition_count), (200, PARTITIONS_MAX));
     }
 }

@@ -58,13 +58,8 @@ pub(super) async fn complete(groups: &Groups, job: &Job<TransactionCoordinator>)
 /// Returns `false` if another coordinator must write the markers.
 async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bool {
     let host = groups.host();
-    let WriteMarkers {
-        producer,
-        commit,
-        partitions,
-        transaction_version,
-        transactional_id,
-    } = &job.task;
+    let WriteMarkers { producer, commit, partitions, transaction_version, transactional_id } =
+        &job.task;
     let marker = Marker {
         producer_id: producer.id,
         producer_epoch: producer.epoch,
@@ -101,13 +96,9 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
             yield_if_due().await;
         }
         let deadline = std::time::Instant::now() + host.config().groups.offsets_commit_timeout;
-        GroupCommit::begin(
-            written
-                .iter()
-                .map(|(_, _, partition, appended)| (partition, appended)),
-        )
-        .wait()
-        .await;
+        GroupCommit::begin(written.iter().map(|(_, _, partition, appended)| (partition, appended)))
+            .wait()
+            .await;
         for (topic, index, partition, appended) in written {
             if let Err(err) = partition.committed(&appended, true, deadline).await {
                 failed.push((topic, index, err.into()));
@@ -143,10 +134,7 @@ async fn write_markers(groups: &Groups, job: &Job<TransactionCoordinator>) -> bo
             warn_at = Instant::now() + WARNING_INTERVAL;
         }
         tokio::time::sleep(RETRY).await;
-        left = failed
-            .into_iter()
-            .map(|(topic, index, _)| (topic, index))
-            .collect();
+        left = failed.into_iter().map(|(topic, index, _)| (topic, index)).collect();
     }
 }
 

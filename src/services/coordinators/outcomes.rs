@@ -15,23 +15,16 @@ const RECORDS_SIZE_MAX: usize = 64 << 20;
 /// Shows all committed records to `search`.
 pub(crate) async fn read(host: &Host, search: &mut Search) -> Result<(), ErrorCode> {
     let image = host.image();
-    for index in image
-        .topic(TRANSACTIONS)
-        .iter()
-        .flat_map(|it| it.partitions.keys())
-    {
+    for index in image.topic(TRANSACTIONS).iter().flat_map(|it| it.partitions.keys()) {
         let leader = host.leader(TRANSACTIONS, *index)?;
         let (mut offset, end) = (leader.start_offset().await?, leader.end_offset().await?);
         while offset < end {
             let batches = leader.fetch(offset, FETCH_MAX_BYTES).await?;
             let next_offset = batches.last().map(|it| it.header().next_offset());
-            offset = next_offset
-                .filter(|it| offset < *it)
-                .ok_or(ErrorCode::OffsetNotAvailable)?;
+            offset = next_offset.filter(|it| offset < *it).ok_or(ErrorCode::OffsetNotAvailable)?;
             for batch in batches.iter().filter(|it| !it.header().is_control()) {
-                for record in batch
-                    .records(RECORDS_SIZE_MAX)
-                    .map_err(|_| ErrorCode::CorruptMessage)?
+                for record in
+                    batch.records(RECORDS_SIZE_MAX).map_err(|_| ErrorCode::CorruptMessage)?
                 {
                     let record = record.map_err(|_| ErrorCode::CorruptMessage)?;
                     let record =

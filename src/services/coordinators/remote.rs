@@ -43,10 +43,7 @@ pub(super) async fn write_marker(
     }
     let missing = ErrorCode::UnknownServerError.code();
     let code_of = |(topic, index): &(Arc<str>, i32)| codes.get(&(&**topic, *index)).copied();
-    partitions
-        .iter()
-        .map(|partition| code_of(partition).unwrap_or(missing))
-        .collect()
+    partitions.iter().map(|partition| code_of(partition).unwrap_or(missing)).collect()
 }
 
 fn marker_request(marker: &Marker, partitions: &[(Arc<str>, i32)]) -> WriteTxnMarkersRequest {

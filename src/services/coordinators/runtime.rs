@@ -192,8 +192,7 @@ impl<M: Machine> Runtime<M> {
         index: i32,
         request: M::Request,
     ) -> Outcome<M> {
-        self.call_in_transaction(index, request, VerificationGuard::Unverified)
-            .await
+        self.call_in_transaction(index, request, VerificationGuard::Unverified).await
     }
 
     /// Like [`Self::call_partition`], for a request that may write transactional records. The last argument is the result of verifying the
@@ -300,9 +299,7 @@ impl<M: Machine> Runtime<M> {
             after.insert(index, shard);
         }
         let unloaded = before.iter().filter(|(index, shard)| {
-            !after
-                .get(index)
-                .is_some_and(|kept| Arc::ptr_eq(kept, shard))
+            !after.get(index).is_some_and(|kept| Arc::ptr_eq(kept, shard))
         });
         let unloaded: Vec<Arc<Shard<M>>> = unloaded.map(|(_, shard)| Arc::clone(shard)).collect();
         self.shards.store(Arc::new(after));
@@ -404,10 +401,7 @@ impl<M: Machine> Runtime<M> {
         let Some(topic) = image.topic(self.topic) else {
             return HashMap::new();
         };
-        let led = topic
-            .partitions
-            .iter()
-            .filter(|(_, info)| info.leader == self.host.node_id());
+        let led = topic.partitions.iter().filter(|(_, info)| info.leader == self.host.node_id());
         let found = led.filter_map(|(&index, info)| {
             let partition = self.host.partition(self.topic, index).ok()?;
             // A suspended partition has skipped this epoch, and a fetcher may still append to it.
@@ -452,13 +446,7 @@ impl<M: Machine> Runtime<M> {
         effects: Effects<M>,
         guard: VerificationGuard,
     ) {
-        let Effects {
-            append,
-            producer,
-            responses,
-            then,
-            tasks,
-        } = effects;
+        let Effects { append, producer, responses, then, tasks } = effects;
         let mut written = Ok(());
         if !append.is_empty() {
             let now = clock::now();
@@ -547,9 +535,7 @@ impl<M: Machine> Runtime<M> {
         match M::compression(&self.host.config()) {
             Compression::None => batch_bytes,
             // The compressed size is known only after compression.
-            _ => batch_bytes
-                .saturating_mul(COMPRESSION_MAX)
-                .min(DECOMPRESSED_MAX / 2),
+            _ => batch_bytes.saturating_mul(COMPRESSION_MAX).min(DECOMPRESSED_MAX / 2),
         }
     }
 
@@ -559,10 +545,7 @@ impl<M: Machine> Runtime<M> {
         let first = records.first().map(|it| format!("{it:?}"));
         let first = first.iter().flat_map(|it| it.chars());
         let first: String = first.take(RECORD_SHOWN_MAX).collect();
-        if self
-            .log_throttle
-            .should_log(&format!("{partition} {first}"))
-        {
+        if self.log_throttle.should_log(&format!("{partition} {first}")) {
             let (record_count, max) = (records.len(), shard.partition.max_message_bytes());
             error!(
                 target: LOG,
@@ -638,9 +621,9 @@ impl<M: Machine> Active<M> {
 
 /// Kafka's rule: the absolute value of the key's Java `hashCode`, modulo the partition count.
 fn partition_of(key: &str, count: i32) -> i32 {
-    let hash = key.encode_utf16().fold(0_i32, |hash, unit| {
-        hash.wrapping_mul(31).wrapping_add(unit.into())
-    });
+    let hash = key
+        .encode_utf16()
+        .fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
     hash.checked_abs().unwrap_or(0) % count.max(1)
 }
 

@@ -110,21 +110,13 @@ fn local_request(transactions: &Transactions, verification: &Verification) -> (R
     let (producer, partitions) = (verification.producer, verification.partitions.clone());
     match verification.client {
         Client::Adding => {
-            let request = Request::Add {
-                transactional_id,
-                producer,
-                partitions,
-                client_version: BUMPING,
-            };
+            let request =
+                Request::Add { transactional_id, producer, partitions, client_version: BUMPING };
             let config = transactions.runtime().host().config();
             (request, config.transactions.add_partitions_retry_max)
         }
         Client::First | Client::Abortable => {
-            let request = Request::Verify {
-                transactional_id,
-                producer,
-                partitions,
-            };
+            let request = Request::Verify { transactional_id, producer, partitions };
             (request, Duration::ZERO)
         }
     }

@@ -46,9 +46,8 @@ impl Disks {
     ) -> Infallible {
         let timeout = self.host.fixed_config().log_dir_hang_timeout;
         let directories = self.all_directories();
-        let mut stalls: Vec<_> = directories
-            .map(|it| (it, Stall::new(timeout), Room::default()))
-            .collect();
+        let mut stalls: Vec<_> =
+            directories.map(|it| (it, Stall::new(timeout), Room::default())).collect();
         let mut applying = Stall::new(timeout);
         loop {
             tokio::time::sleep(SAMPLE_INTERVAL).await;
@@ -68,9 +67,7 @@ impl Disks {
             let is_stuck = is_applying_stuck || self.host.link().is_metadata_hung();
             let is_behind = self.host.applied_image().offset < self.newest_offset.load(Relaxed);
             self.is_metadata_stale.store(is_stuck && is_behind, Relaxed);
-            let report = self
-                .report_of(&states, is_applying_stuck)
-                .with_damaged(damaged_logs());
+            let report = self.report_of(&states, is_applying_stuck).with_damaged(damaged_logs());
             self.report_to_own_controller(&report);
             self.report.send_if_modified(|known| {
                 let is_news = *known != report;
@@ -82,11 +79,7 @@ impl Disks {
 
     /// The progress of applying images. Only a hang counts as a reason, because opening many logs takes long too.
     fn applying(&self, any_hung: bool) -> Progress {
-        let applied = self
-            .host
-            .partitions()
-            .applied_image()
-            .map_or(0, |it| it.offset);
+        let applied = self.host.partitions().applied_image().map_or(0, |it| it.offset);
         Progress {
             is_waiting: any_hung && applied < self.host.image().offset,
             returned: applied.unsigned_abs(),
@@ -94,10 +87,7 @@ impl Disks {
     }
 
     fn report_of(&self, states: &[(&Arc<Directory>, State)], is_applying_stuck: bool) -> Report {
-        let is_metadata = |it| {
-            self.metadata_directory()
-                .is_some_and(|own| Arc::ptr_eq(own, it))
-        };
+        let is_metadata = |it| self.metadata_directory().is_some_and(|own| Arc::ptr_eq(own, it));
         let metadata = states.iter().find(|(it, _)| is_metadata(it));
         let least = match metadata {
             _ if is_applying_stuck => State::CannotLead,
@@ -105,9 +95,7 @@ impl Disks {
             Some((_, State::Slow)) => State::Slow,
             _ => State::Healthy,
         };
-        let of_logs = states
-            .iter()
-            .take(self.host.partitions().directories().len());
+        let of_logs = states.iter().take(self.host.partitions().directories().len());
         Report::new(of_logs.map(|(it, state)| (it.id(), least.max(*state))))
     }
 
@@ -146,9 +134,7 @@ impl Disks {
                 self.host.partitions().suspend(directory);
                 self.hang_began.send_replace(());
                 let host = Arc::clone(&self.host);
-                drop(task::spawn_blocking(move || {
-                    host.partitions().replace_fetchers()
-                }));
+                drop(task::spawn_blocking(move || host.partitions().replace_fetchers()));
             }
             (true, false) => {
                 info!(target: LOG, %dir, "the log directory responds again");

@@ -115,11 +115,8 @@ impl Disks {
 
     /// Moves one replica at a time off a disk that is above the limit.
     fn relieve_own_disk(&self, report: &Report, disks: &[Directories]) {
-        let (config, image, partitions) = (
-            self.host.config(),
-            self.host.image(),
-            self.host.partitions(),
-        );
+        let (config, image, partitions) =
+            (self.host.config(), self.host.image(), self.host.partitions());
         if config.balancer().mode < Mode::Heal || !partitions.relocations().is_empty() {
             return;
         }
@@ -127,10 +124,7 @@ impl Disks {
             let topic = image.topic_by_id(id)?;
             let is_idle = !topic.partitions.get(&index)?.is_reassigning()
                 && !config.balancer().excludes(&topic.name);
-            partitions
-                .partition(&topic.name, index)
-                .ok()
-                .filter(|it| is_idle && !it.is_suspended())
+            partitions.partition(&topic.name, index).ok().filter(|it| is_idle && !it.is_suspended())
         };
         let Some((key, disk)) =
             balancer::directories::relieve(report, config.balancer(), |key| find(key).is_some())
@@ -138,9 +132,8 @@ impl Disks {
             return;
         };
         let to = disks[disk].iter().find(|it| takes_replicas(&self.host, it));
-        if let Some((partition, to)) = find(key)
-            .zip(to)
-            .filter(|(it, to)| partitions.has_room_to_relocate(it, to))
+        if let Some((partition, to)) =
+            find(key).zip(to).filter(|(it, to)| partitions.has_room_to_relocate(it, to))
         {
             info!(
                 target: LOG,
@@ -156,10 +149,7 @@ impl Disks {
 impl Samples {
     /// Updates the write rates. A log's growth counts only if it has neither caught up nor lost segments meanwhile.
     fn take(&mut self, host: &Host) {
-        let elapsed = self
-            .at
-            .replace(Instant::now())
-            .map_or(Duration::ZERO, |at| at.elapsed());
+        let elapsed = self.at.replace(Instant::now()).map_or(Duration::ZERO, |at| at.elapsed());
         let elapsed_ms = u32::try_from(elapsed.as_millis()).unwrap_or(u32::MAX);
         let sample = |partition: Arc<Partition>| {
             let (log, earlier) = (partition.log(), self.logs.get(&key(&partition)));
@@ -186,16 +176,9 @@ impl Samples {
     fn report(&mut self, host: &Host) -> (Report, Vec<Directories>) {
         let partitions = host.partitions();
         let mut disks: Vec<Directories> = Vec::new();
-        for directory in partitions
-            .directories()
-            .iter()
-            .filter(|it| !it.is_offline())
-        {
+        for directory in partitions.directories().iter().filter(|it| !it.is_offline()) {
             let file_system = |it: &Directory| it.file_system().map(Arc::as_ptr);
-            match disks
-                .iter_mut()
-                .find(|it| file_system(&it[0]) == file_system(directory))
-            {
+            match disks.iter_mut().find(|it| file_system(&it[0]) == file_system(directory)) {
                 Some(shared) => shared.push(Arc::clone(directory)),
                 None => disks.push(vec![Arc::clone(directory)]),
             }
@@ -205,38 +188,24 @@ impl Samples {
             let is_here = |directory: &Arc<Directory>| {
                 directories.iter().any(|it| Arc::ptr_eq(it, directory))
             };
-            let replicas = all
-                .iter()
-                .filter(|it| is_here(&it.home().directory))
-                .map(|it| Replica {
+            let replicas =
+                all.iter().filter(|it| is_here(&it.home().directory)).map(|it| Replica {
                     key: key(it),
                     size_bytes: it.log().size(),
-                    write_rate: self
-                        .logs
-                        .get(&key(it))
-                        .map(|it| it.write_rate)
-                        .unwrap_or_default(),
+                    write_rate: self.logs.get(&key(it)).map(|it| it.write_rate).unwrap_or_default(),
                 });
             let replicas: Vec<Replica> = replicas.collect();
             let deleted = directories.iter().map(|it| partitions.deleted_bytes(it));
-            let copies = relocations
-                .iter()
-                .filter(|it| is_here(it.directory()))
-                .map(|it| it.progress().0);
-            let (total_bytes, free_bytes) = directories[0]
-                .known_space()
-                .map_or((0, 0), |it| (it.total, it.usable));
-            let known = replicas
-                .iter()
-                .map(|it| it.size_bytes)
-                .chain(deleted)
-                .chain(copies);
+            let copies =
+                relocations.iter().filter(|it| is_here(it.directory())).map(|it| it.progress().0);
+            let (total_bytes, free_bytes) =
+                directories[0].known_space().map_or((0, 0), |it| (it.total, it.usable));
+            let known = replicas.iter().map(|it| it.size_bytes).chain(deleted).chain(copies);
             let other_bytes =
                 known.fold(total_bytes.saturating_sub(free_bytes), u64::saturating_sub);
             // A log that was just removed still counts in the free space, so growth is believed only when it is measured again.
-            let earlier = self
-                .other_bytes
-                .insert(directories[0].id(), (other_bytes, Instant::now()));
+            let earlier =
+                self.other_bytes.insert(directories[0].id(), (other_bytes, Instant::now()));
             let earlier = earlier.filter(|(_, at)| at.elapsed() < 2 * SAMPLE_INTERVAL);
             Disk {
                 total_bytes,
@@ -250,11 +219,7 @@ impl Samples {
 }
 
 fn takes_replicas(host: &Host, directory: &Directory) -> bool {
-    let is_cordoned = host
-        .config()
-        .cordoned_log_dirs
-        .iter()
-        .any(|it| it == directory.path());
+    let is_cordoned = host.config().cordoned_log_dirs.iter().any(|it| it == directory.path());
     !is_cordoned && !directory.is_hung() && directory.file_system().is_none_or(|it| !it.is_full())
 }
 

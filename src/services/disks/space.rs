@@ -144,8 +144,7 @@ impl Keeper {
             self.beginnings.retain(|it| !it.is_finished());
             let begun = task::spawn_blocking(begin);
             // A panic has been printed.
-            self.beginnings
-                .push(task::spawn(async { drop(begun.await) }));
+            self.beginnings.push(task::spawn(async { drop(begun.await) }));
         }
     }
 
@@ -206,10 +205,7 @@ impl Keeper {
         if (is_full, is_exhausted) == (self.was_full, self.was_exhausted) {
             return;
         }
-        let paths = file_system
-            .roots()
-            .iter()
-            .map(|it| Path::to_string_lossy(it));
+        let paths = file_system.roots().iter().map(|it| Path::to_string_lossy(it));
         let dir = paths.collect::<Vec<_>>().join(",");
         let free_bytes = file_system.space().map_or(0, |it| it.usable);
         if is_full && !self.was_full {

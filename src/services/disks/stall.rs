@@ -26,11 +26,7 @@ pub(super) struct Stall<const N: usize> {
 
 impl<const N: usize> Stall<N> {
     pub(super) fn new(timeout: Duration) -> Self {
-        Self {
-            timeout,
-            kinds: [Default::default(); N],
-            probation: Duration::ZERO,
-        }
+        Self { timeout, kinds: [Default::default(); N], probation: Duration::ZERO }
     }
 
     /// To be called each [`SAMPLE_INTERVAL`].
@@ -65,10 +61,7 @@ mod tests {
         let mut stall = Stall::new(Duration::from_secs(5));
         let sample = |returned| {
             let is_waiting = true;
-            let busy = Progress {
-                is_waiting,
-                returned,
-            };
+            let busy = Progress { is_waiting, returned };
             stall.sample([Progress::default(), busy])
         };
         returned.into_iter().map(sample).collect()

@@ -50,9 +50,6 @@ fn request(call: &Call) -> SchemaRegistryRequest {
 }
 
 fn uncertain(leader: &Leader<'_>, why: &dyn std::fmt::Display) -> Failure {
-    let why = format!(
-        "Broker {} has not responded to the forwarded request: {why}",
-        leader.id
-    );
+    let why = format!("Broker {} has not responded to the forwarded request: {why}", leader.id);
     Failure::Uncertain(rest::Error::new(FORWARDING_FAILED, why))
 }

@@ -51,9 +51,7 @@ impl Registry {
             read.await.unwrap_or(Err(ErrorCode::RequestTimedOut))
         };
         let router = self.host.router();
-        router
-            .retry(CATCH_UP_TIMEOUT, ErrorCode::is_retriable, attempt)
-            .await
+        router.retry(CATCH_UP_TIMEOUT, ErrorCode::is_retriable, attempt).await
     }
 
     /// Keeps the state current, from the start if the registry is on, and otherwise from its first use.
@@ -101,8 +99,7 @@ impl Registry {
             return Ok(self.publish(Snapshot::default()));
         }
         let is_first = self.age().is_none();
-        turn.catch_up(&self.host.leader(topic, 0)?, self, since)
-            .await?;
+        turn.catch_up(&self.host.leader(topic, 0)?, self, since).await?;
         let snapshot = self.snapshot.load_full();
         if is_first {
             let counts = snapshot.counts();
@@ -119,9 +116,7 @@ impl Registry {
 
     /// Without a leader, replays what this broker's own replica knows to be committed.
     async fn read_replica(&self) -> Option<()> {
-        let replica = self
-            .host
-            .partition(&self.host.fixed_config().registry.topic, 0);
+        let replica = self.host.partition(&self.host.fixed_config().registry.topic, 0);
         let (replica, _turn) = (replica.ok()?, self.reader.turn().await);
         let topic_id = replica.name().topic_id;
         if self.state().topic_id.is_nil() {
@@ -131,9 +126,7 @@ impl Registry {
                 ..Snapshot::default()
             });
         }
-        let mut next = Some(self.state())
-            .filter(|it| it.topic_id == topic_id)?
-            .next_offset;
+        let mut next = Some(self.state()).filter(|it| it.topic_id == topic_id)?.next_offset;
         while next < replica.high_watermark() {
             let read = leader::read(&replica, next, Self::FETCH_MAX_BYTES, Source::AnyReplica);
             let batches = read.await.ok().filter(|batches| !batches.is_empty())?;
@@ -167,10 +160,7 @@ impl Registry {
 
     fn start_over(&self, topic_id: Uuid) {
         self.reader.forget();
-        self.publish(Snapshot {
-            topic_id,
-            ..Snapshot::default()
-        });
+        self.publish(Snapshot { topic_id, ..Snapshot::default() });
     }
 
     fn publish(&self, snapshot: Snapshot) -> Arc<Snapshot> {
@@ -190,8 +180,7 @@ impl Replica for Registry {
         let snapshot = self.snapshot.load_full();
         let is_replaced = snapshot.topic_id != leader.topic_id;
         if is_replaced && 0 < snapshot.next_offset {
-            self.reset(leader, snapshot.next_offset, leader.end_offset().await?)
-                .await;
+            self.reset(leader, snapshot.next_offset, leader.end_offset().await?).await;
         } else if is_replaced || self.age().is_some_and(|age| ABSENCE_MAX <= age) {
             self.start_over(leader.topic_id);
         }
@@ -203,10 +192,7 @@ impl Replica for Registry {
     }
 
     fn skip_to(&self, _: &Leader<'_>, next_offset: i64) {
-        self.publish(Snapshot {
-            next_offset,
-            ..Snapshot::clone(&self.state())
-        });
+        self.publish(Snapshot { next_offset, ..Snapshot::clone(&self.state()) });
     }
 
     async fn reset(&self, leader: &Leader<'_>, read: i64, end: i64) {

@@ -38,22 +38,17 @@ impl Turns {
         // Only a closed semaphore fails, and these are never closed.
         let own = self.of(topic).acquire_owned().await;
         let shared = Arc::clone(&self.all).acquire_owned().await;
-        Turn {
-            _permits: [own, shared],
-        }
+        Turn { _permits: [own, shared] }
     }
 
     fn of(&self, topic: &str) -> Arc<Semaphore> {
         let mut topics = lock(&self.topics);
-        topics
-            .get(topic)
-            .and_then(Weak::upgrade)
-            .unwrap_or_else(|| {
-                let permits = Arc::new(Semaphore::new(self.per_topic));
-                topics.retain(|_, permits| 0 < permits.strong_count());
-                topics.insert(topic.to_owned(), Arc::downgrade(&permits));
-                permits
-            })
+        topics.get(topic).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let permits = Arc::new(Semaphore::new(self.per_topic));
+            topics.retain(|_, permits| 0 < permits.strong_count());
+            topics.insert(topic.to_owned(), Arc::downgrade(&permits));
+            permits
+        })
     }
 }
 

@@ -64,10 +64,7 @@ impl Registry {
             let attempt = timeout_at(deadline, self.attempt(call, decided.take()));
             async { attempt.await.unwrap_or_else(|_| Err(self.timed_out())) }
         };
-        let written = self
-            .host
-            .router()
-            .retry(WRITE_TIMEOUT, is_retriable, attempt);
+        let written = self.host.router().retry(WRITE_TIMEOUT, is_retriable, attempt);
         written.await.map_err(|failure| match failure {
             Failure::NotAppended(code) => forwarding::refused(&self.host, code),
             Failure::Uncertain(err) => err,
@@ -99,9 +96,7 @@ impl Registry {
         call: &Arc<Call>,
         decided: Option<Decided>,
     ) -> Result<Response, Failure> {
-        let leader = self
-            .host
-            .leader(&self.host.fixed_config().registry.topic, 0)?;
+        let leader = self.host.leader(&self.host.fixed_config().registry.topic, 0)?;
         if leader.is_local() {
             return self.lead(&leader, call, decided).await;
         }

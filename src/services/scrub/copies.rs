@@ -47,9 +47,7 @@ impl Scrub {
             reasons.map(|(obstacle, reason)| {
                 let state = it.state();
                 let failed = state.failed_copies.values();
-                let count = failed
-                    .filter(|it| it.obstacle == obstacle && !it.is_running)
-                    .count();
+                let count = failed.filter(|it| it.obstacle == obstacle && !it.is_running).count();
                 (it.directory.path().display().to_string(), reason, count)
             })
         })
@@ -97,9 +95,7 @@ impl Scrubber {
     fn may_copy(&self, partition: &Arc<Partition>) -> bool {
         // A move to another directory keeps the segments until it ends.
         let moves = self.host.partitions().relocations();
-        let is_moving = moves
-            .iter()
-            .any(|it| Arc::ptr_eq(it.partition(), partition));
+        let is_moving = moves.iter().any(|it| Arc::ptr_eq(it.partition(), partition));
         let state = self.state();
         let failed = state.failed_copies.get(&id_of(partition, 0));
         !is_moving
@@ -112,10 +108,7 @@ impl Scrubber {
         let leader = self.replica(partition, Some(purge.leader));
         let mut pace = |bytes| {
             if 0 < bytes {
-                self.state()
-                    .failed_copies
-                    .entry(id)
-                    .and_modify(|it| it.is_running = true);
+                self.state().failed_copies.entry(id).and_modify(|it| it.is_running = true);
             }
             match partition.leadership().leader == purge.leader {
                 true => self.flow(),

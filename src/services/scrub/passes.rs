@@ -41,21 +41,12 @@ impl Scrubber {
     fn pass(&self) {
         let (began, resumed) = (Instant::now(), self.state().note.position);
         let (first, mut saved) = (resumed.unwrap_or_default(), began);
-        for partition in self
-            .partitions()
-            .into_iter()
-            .filter(|it| first <= id_of(it, i64::MAX))
-        {
-            let mut offset = if id_of(&partition, first.2) == first {
-                first.2
-            } else {
-                0
-            };
+        for partition in self.partitions().into_iter().filter(|it| first <= id_of(it, i64::MAX)) {
+            let mut offset = if id_of(&partition, first.2) == first { first.2 } else { 0 };
             // A log that grows faster than it is checked must not hold up the others.
             let end = partition.log().end_offset();
-            while let Some(base_offset) = partition
-                .log()
-                .next_segment(offset..end, clock::now() - QUIET_MS)
+            while let Some(base_offset) =
+                partition.log().next_segment(offset..end, clock::now() - QUIET_MS)
             {
                 self.state().note.position = Some(id_of(&partition, base_offset));
                 if MINUTE < saved.elapsed() {
@@ -70,10 +61,8 @@ impl Scrubber {
                 offset = base_offset + 1;
             }
         }
-        let (now, pause_ms) = (
-            clock::now(),
-            clock::millis(began.elapsed()).saturating_mul(PAUSE_FACTOR),
-        );
+        let (now, pause_ms) =
+            (clock::now(), clock::millis(began.elapsed()).saturating_mul(PAUSE_FACTOR));
         let mut state = self.state();
         (state.note.position, state.note.last_pass_ms) = (None, Some(now));
         state.note.next_pass_ms = now + pause_ms.min(PAUSE_MAX_MS);

@@ -38,15 +38,11 @@ impl Scrubber {
         loop {
             self.blocking(Self::repair_all).await;
             let due_at = self.state().repairs.values().map(|it| it.due_at).min();
-            let wait = due_at.map_or(Duration::MAX, |it| {
-                it.saturating_duration_since(Instant::now())
-            });
+            let wait =
+                due_at.map_or(Duration::MAX, |it| it.saturating_duration_since(Instant::now()));
             // Each retry of a client signals its damage again.
             let is_due = async {
-                tokio::join!(
-                    timeout(wait, self.repair_wanted.notified()),
-                    sleep(backoff::MIN)
-                )
+                tokio::join!(timeout(wait, self.repair_wanted.notified()), sleep(backoff::MIN))
             };
             if self.host.until_stop(is_due).await.is_none() {
                 return;
@@ -60,30 +56,17 @@ impl Scrubber {
         findings: &Arc<Findings>,
         path: &Path,
     ) {
-        let offsets = findings
-            .damaged_offsets()
-            .filter(|it| !it.is_empty())
-            .take(NAMED_MAX)
-            .collect();
+        let offsets =
+            findings.damaged_offsets().filter(|it| !it.is_empty()).take(NAMED_MAX).collect();
         let (mut state, findings, now) = (self.state(), Arc::clone(findings), Instant::now());
-        match state
-            .repairs
-            .entry(id_of(partition, findings.base_offset()))
-        {
+        match state.repairs.entry(id_of(partition, findings.base_offset())) {
             Entry::Occupied(mut known) => {
                 (known.get_mut().findings, known.get_mut().damaged.offsets) = (findings, offsets)
             }
             Entry::Vacant(entry) => {
-                let (topic, path) = (
-                    partition.name().topic.to_string(),
-                    path.display().to_string(),
-                );
-                let damaged = Damaged {
-                    topic,
-                    path,
-                    offsets,
-                    reason: None,
-                };
+                let (topic, path) =
+                    (partition.name().topic.to_string(), path.display().to_string());
+                let damaged = Damaged { topic, path, offsets, reason: None };
                 warn!(target: LOG, partition = %partition.name(), "{damaged}; the repair begins");
                 entry.insert(Repair {
                     damaged,
@@ -101,16 +84,10 @@ impl Scrubber {
     }
 
     fn repair_all(&self) {
-        for partition in self
-            .partitions()
-            .into_iter()
-            .take_while(|_| self.flow() == Flow::Continue)
+        for partition in self.partitions().into_iter().take_while(|_| self.flow() == Flow::Continue)
         {
             for base_offset in partition.log().take_suspects() {
-                let is_known = self
-                    .state()
-                    .repairs
-                    .contains_key(&id_of(&partition, base_offset));
+                let is_known = self.state().repairs.contains_key(&id_of(&partition, base_offset));
                 if !is_known
                     && let Ok(Some(findings)) =
                         self.check(&partition, base_offset, &mut |_| Flow::Continue)
@@ -149,15 +126,11 @@ impl Scrubber {
     }
 
     fn repair(&self, partition: &Arc<Partition>, findings: &Findings) {
-        let (id, name, remotes) = (
-            id_of(partition, findings.base_offset()),
-            partition.name(),
-            self.replicas(partition),
-        );
+        let (id, name, remotes) =
+            (id_of(partition, findings.base_offset()), partition.name(), self.replicas(partition));
         let replicas = Vec::from_iter(remotes.iter().map(|it| it as &dyn Replica));
-        let outcome = partition
-            .log()
-            .repair(findings, &replicas, clock::now(), &mut |_| self.flow());
+        let outcome =
+            partition.log().repair(findings, &replicas, clock::now(), &mut |_| self.flow());
         if let Err(Unrepaired::Stale) = outcome {
             match self.check(partition, id.2, &mut |_| Flow::Continue) {
                 _ if self.flow() == Flow::Stop => return,
@@ -183,11 +156,7 @@ impl Scrubber {
     /// Ends the repair of a segment that is intact, if it has one.
     pub(super) fn note_repaired(&self, partition: &Partition, base_offset: i64) {
         let mut state = self.state();
-        if state
-            .repairs
-            .remove(&id_of(partition, base_offset))
-            .is_none()
-        {
+        if state.repairs.remove(&id_of(partition, base_offset)).is_none() {
             return;
         }
         state.repaired += 1;

@@ -38,11 +38,8 @@ impl Scrubber {
     /// The ISR first, and remote storage last.
     pub(super) fn replicas(&self, partition: &Arc<Partition>) -> Vec<Remote> {
         let leadership = partition.leadership();
-        let brokers = leadership
-            .replicas
-            .iter()
-            .filter(|id| **id != self.host.node_id())
-            .map(|id| Some(*id));
+        let brokers =
+            leadership.replicas.iter().filter(|id| **id != self.host.node_id()).map(|id| Some(*id));
         let bucket = partition.log().config().tiering.is_some().then_some(None);
         let mut all = Vec::from_iter(brokers.chain(bucket).map(|it| self.replica(partition, it)));
         all.sort_by_key(|it| !it.is_in_sync());
@@ -70,9 +67,7 @@ impl Remote {
         let batches = match self.broker {
             Some(broker) => {
                 let client = self.client(broker)?;
-                client
-                    .fetch_to_repair(broker, offsets, FETCH_MAX_BYTES)
-                    .await?
+                client.fetch_to_repair(broker, offsets, FETCH_MAX_BYTES).await?
             }
             None => {
                 let tiering = self.tiering.as_ref().ok_or(ErrorCode::CorruptMessage)?;
@@ -104,8 +99,7 @@ impl Remote {
         call: impl Future<Output = Result<T, ErrorCode>> + Send + 'static,
     ) -> Result<T, Unrepaired> {
         let (sender, outcome) = mpsc::channel();
-        self.host
-            .spawn(async move { drop(sender.send(call.await)) });
+        self.host.spawn(async move { drop(sender.send(call.await)) });
         match outcome.recv() {
             Ok(Ok(value)) => Ok(value),
             Ok(Err(ErrorCode::CorruptMessage)) => Err(Unrepaired::NoCopy),
@@ -139,7 +133,6 @@ impl Replica for Remote {
     }
 
     fn is_in_sync(&self) -> bool {
-        self.broker
-            .is_some_and(|id| self.partition.leadership().isr.contains(&id))
+        self.broker.is_some_and(|id| self.partition.leadership().isr.contains(&id))
     }
 }

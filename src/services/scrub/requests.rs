@@ -13,10 +13,7 @@ impl Scrub {
     /// Begins a check in each directory that has none of this topic in progress.
     pub(crate) fn request(&self, topic_id: Uuid) {
         for scrubber in &self.0 {
-            let total_bytes = scrubber
-                .partitions_of(topic_id)
-                .map(|it| it.log().size())
-                .sum();
+            let total_bytes = scrubber.partitions_of(topic_id).map(|it| it.log().size()).sum();
             let (requests, image) = (&mut scrubber.state().requests, scrubber.host.image());
             requests.retain(|id, it| {
                 it.is_running || *id != topic_id && image.topic_by_id(*id).is_some()
@@ -36,20 +33,14 @@ impl Scrub {
             let Some(part) = state.requests.get(&topic_id) else {
                 continue;
             };
-            let repairs = || {
-                state
-                    .repairs
-                    .iter()
-                    .filter(|(id, _)| id.0 == topic_id)
-                    .map(|(_, it)| it)
-            };
+            let repairs =
+                || state.repairs.iter().filter(|(id, _)| id.0 == topic_id).map(|(_, it)| it);
             sum.is_running |= part.is_running || repairs().any(|it| !it.has_failed);
             sum.total_bytes += part.total_bytes;
             sum.checked_bytes += part.checked_bytes;
             sum.checked_logs += part.checked_logs;
             sum.found += part.found;
-            sum.damaged
-                .extend(repairs().take(NAMED_MAX).map(|it| it.damaged.clone()));
+            sum.damaged.extend(repairs().take(NAMED_MAX).map(|it| it.damaged.clone()));
         }
         sum
     }
@@ -63,21 +54,10 @@ impl Scrubber {
     }
 
     fn check_topics(&self) {
-        let next = || {
-            self.state()
-                .requests
-                .iter()
-                .find(|(_, it)| it.is_running)
-                .map(|(id, _)| *id)
-        };
+        let next = || self.state().requests.iter().find(|(_, it)| it.is_running).map(|(id, _)| *id);
         while let Some(topic_id) = next() {
-            let count = self
-                .partitions_of(topic_id)
-                .filter(|it| self.check_log(it))
-                .count();
-            self.update(topic_id, |it| {
-                (it.checked_logs, it.is_running) = (count, false)
-            });
+            let count = self.partitions_of(topic_id).filter(|it| self.check_log(it)).count();
+            self.update(topic_id, |it| (it.checked_logs, it.is_running) = (count, false));
         }
     }
 
@@ -95,9 +75,8 @@ impl Scrubber {
             let Ok(findings) = self.check(partition, base_offset, &mut pace) else {
                 break;
             };
-            let found = findings.map_or(0, |it| {
-                it.rebuilt_files.iter().chain(&it.damaged_file).count()
-            });
+            let found =
+                findings.map_or(0, |it| it.rebuilt_files.iter().chain(&it.damaged_file).count());
             self.update(topic_id, |it| it.found += found as u64);
             offsets.start = base_offset + 1;
         }
@@ -109,8 +88,6 @@ impl Scrubber {
     }
 
     fn partitions_of(&self, topic_id: Uuid) -> impl Iterator<Item = Arc<Partition>> {
-        self.partitions()
-            .into_iter()
-            .filter(move |it| it.name().topic_id == topic_id)
+        self.partitions().into_iter().filter(move |it| it.name().topic_id == topic_id)
     }
 }

@@ -33,21 +33,13 @@ pub(crate) fn read(
         let types = &batch.acknowledge_types;
         match types[..] {
             [] => return Err(Malformed),
-            [one] => push(
-                &mut acknowledgements,
-                Range { first, last },
-                ack_type(one, allowed)?,
-            ),
+            [one] => push(&mut acknowledgements, Range { first, last }, ack_type(one, allowed)?),
             _ => {
                 if i64::try_from(types.len()) != Ok(last - first + 1) {
                     return Err(Malformed);
                 }
                 for (at, one) in (first..).zip(types) {
-                    push(
-                        &mut acknowledgements,
-                        Range::one(at),
-                        ack_type(*one, allowed)?,
-                    );
+                    push(&mut acknowledgements, Range::one(at), ack_type(*one, allowed)?);
                 }
             }
         }
@@ -114,10 +106,7 @@ mod tests {
     #[test]
     fn a_lock_is_renewed_only_by_a_request_that_says_so() {
         let renews = |knows_renewals, has_renewals| {
-            let allowed = Allowed {
-                knows_renewals,
-                has_renewals,
-            };
+            let allowed = Allowed { knows_renewals, has_renewals };
             read(&[batch(0, 1, &[4])], allowed).is_ok()
         };
         assert!(renews(true, true));
@@ -126,21 +115,13 @@ mod tests {
 
     fn all(batches: &[(i64, i64, &[i8])]) -> Result<Vec<(Range, AcknowledgeType)>, Malformed> {
         let batches = batches.iter();
-        let batches: Vec<_> = batches
-            .map(|(first, last, types)| batch(*first, *last, types))
-            .collect();
-        let allowed = Allowed {
-            knows_renewals: true,
-            has_renewals: true,
-        };
+        let batches: Vec<_> =
+            batches.map(|(first, last, types)| batch(*first, *last, types)).collect();
+        let allowed = Allowed { knows_renewals: true, has_renewals: true };
         read(&batches, allowed)
     }
 
     fn batch(first_offset: i64, last_offset: i64, types: &[i8]) -> AcknowledgementBatch {
-        AcknowledgementBatch {
-            first_offset,
-            last_offset,
-            acknowledge_types: types.to_vec(),
-        }
+        AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types.to_vec() }
     }
 }

@@ -160,10 +160,7 @@ async fn target<'a>(
     }
     let count = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     let index = share.partition.name().index % count.max(1);
-    Ok((
-        shares.host.leader(name, index)?,
-        topic_config.max_message_bytes,
-    ))
+    Ok((shares.host.leader(name, index)?, topic_config.max_message_bytes))
 }
 
 /// Creates the topic. Returns why records cannot be written yet.
@@ -190,24 +187,12 @@ async fn create(shares: &Shares, name: &str) -> Problem {
 /// Reads the batch that has the record at this offset, or the next one. `None` if there is none, or if it cannot be read.
 async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Originals> {
     let isolation = Isolation::ReadUncommitted;
-    let read = share
-        .partition
-        .read(offset, 1, true, (isolation, Source::Leader), clock::now());
+    let read = share.partition.read(offset, 1, true, (isolation, Source::Leader), clock::now());
     let content = match read.map_err(Error::from) {
         Err(err) if err.is_not_local() => {
-            let wanted = RemoteRead {
-                offset,
-                max_bytes: 1,
-                isolation,
-            };
+            let wanted = RemoteRead { offset, max_bytes: 1, isolation };
             Content::Copied(
-                shares
-                    .tiering
-                    .as_ref()?
-                    .read(&share.partition, wanted)
-                    .await
-                    .ok()?
-                    .bytes,
+                shares.tiering.as_ref()?.read(&share.partition, wanted).await.ok()?.bytes,
             )
         }
         read => Content::InFile(read.ok()?.slice?),
@@ -218,9 +203,7 @@ async fn read(shares: &Arc<Shares>, share: &Share, offset: i64) -> Option<Origin
             Content::InFile(slice) => slice.read().ok()?,
         };
         let batch = Batch::whole(bytes).ok()?.into_iter().next()?;
-        let records = batch
-            .records(protocol::memory::scaled(DECOMPRESSED_MAX))
-            .ok()?;
+        let records = batch.records(protocol::memory::scaled(DECOMPRESSED_MAX)).ok()?;
         Some(Originals {
             records: records.collect::<Result<_, _>>().ok()?,
             last: batch.header().last_offset(),

@@ -101,9 +101,8 @@ async fn list_offsets(
         let topic = ListOffsetsTopic::default().with_name(TopicName(name.to_string().into()));
         Some(topic.with_partitions(partitions.collect()))
     });
-    let request = ListOffsetsRequest::default()
-        .with_replica_id(BrokerId(-1))
-        .with_topics(topics.collect());
+    let request =
+        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(topics.collect());
     let response = host.router().call(Route::Broker(leader), &request).await;
     let mut offsets = HashMap::new();
     for topic in response.ok()?.topics {

@@ -56,11 +56,7 @@ const TOPIC: Uuid = Uuid::from_u128(7);
 
 #[test]
 fn every_record_is_accepted_or_given_up_by_one_member_at_a_time() {
-    let number = |name| {
-        env::var(name)
-            .ok()
-            .and_then(|text| text.parse::<u64>().ok())
-    };
+    let number = |name| env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match number("SEED") {
         Some(seed) => seed..seed + 1,
         None => 0..SEEDS.max(10 * number("PROPTEST_CASES").unwrap_or(0)),
@@ -233,28 +229,18 @@ struct World<'a> {
 }
 
 fn config() -> Config {
-    let often = (
-        "share.coordinator.snapshot.update.records.per.snapshot",
-        "5",
-    );
+    let often = ("share.coordinator.snapshot.update.records.per.snapshot", "5");
     Config::single_node(&[often]).expect("a configuration")
 }
 
 fn key() -> Key {
-    Key {
-        group_id: Arc::from("g"),
-        topic_id: TOPIC,
-        partition: 0,
-    }
+    Key { group_id: Arc::from("g"), topic_id: TOPIC, partition: 0 }
 }
 
 /// Returns how many records were accepted, or the violation.
 fn run(seed: u64, injected: Option<Fault>, config: &Config) -> Result<usize, String> {
     let mut image = ClusterImage::empty("tests");
-    let topic = MetadataRecord::Topic(TopicRecord {
-        name: "t".to_owned(),
-        topic_id: TOPIC,
-    });
+    let topic = MetadataRecord::Topic(TopicRecord { name: "t".to_owned(), topic_id: TOPIC });
     let partition = MetadataRecord::Partition(PartitionRecord {
         topic_id: TOPIC,
         partition_id: 0,
@@ -295,10 +281,7 @@ fn run(seed: u64, injected: Option<Fault>, config: &Config) -> Result<usize, Str
         letters: BTreeSet::new(),
         is_draining: false,
     };
-    let initial = Initial {
-        state_epoch: 1,
-        start_offset: -1,
-    };
+    let initial = Initial { state_epoch: 1, start_offset: -1 };
     let begun = world.call(Request::Initialize(key(), initial));
     assert_eq!(begun, Ok(Response::Done));
     for _ in 0..MEMBERS {
@@ -365,11 +348,7 @@ impl World<'_> {
 
     /// Releases expired locks on all brokers.
     fn expire(&mut self) {
-        let ahead = if self.is(Fault::LocksEndTooSoon) {
-            LOCK_MS / 2
-        } else {
-            0
-        };
+        let ahead = if self.is(Fault::LocksEndTooSoon) { LOCK_MS / 2 } else { 0 };
         let (rules, now) = (self.rules, self.now + ahead);
         self.change(|records| records.expire(&rules, now));
     }
@@ -491,12 +470,7 @@ impl World<'_> {
         let batches = self.batches.clone();
         self.members[at].has_session = true;
         let id = Arc::clone(&self.members[at].id);
-        let Some(Share {
-            phase: Phase::Ready(_, records),
-            leader_epoch,
-            ..
-        }) = self.open()
-        else {
+        let Some(Share { phase: Phase::Ready(_, records), leader_epoch, .. }) = self.open() else {
             return Ok(());
         };
         let from = records.fetch_offset(&rules);
@@ -505,11 +479,7 @@ impl World<'_> {
         };
         let read = batches.into_iter().filter(|batch| from <= batch.last);
         let read: Vec<Range> = read.take(count).collect();
-        let read = Read {
-            from,
-            batches: &read,
-            aborted: &[],
-        };
+        let read = Read { from, batches: &read, aborted: &[] };
         let acquired = records.acquire(&id, &read, limits, &rules, now);
         let leader_epoch = *leader_epoch;
         if let Some(first) = acquired.first() {
@@ -559,14 +529,11 @@ impl World<'_> {
             return Ok(());
         }
         member.held.retain(|offset, _| {
-            acks.iter()
-                .all(|it| it.0 != *offset || it.2 == AcknowledgeType::Renew)
+            acks.iter().all(|it| it.0 != *offset || it.2 == AcknowledgeType::Renew)
         });
         let id = Arc::clone(&member.id);
-        let responses: Vec<(Range, AcknowledgeType)> = acks
-            .iter()
-            .map(|(offset, _, response)| (Range::one(*offset), *response))
-            .collect();
+        let responses: Vec<(Range, AcknowledgeType)> =
+            acks.iter().map(|(offset, _, response)| (Range::one(*offset), *response)).collect();
         let responds_too_soon = self.is(Fault::RespondsTooSoon);
         let Some(share) = self.leading() else {
             return Ok(());
@@ -597,12 +564,7 @@ impl World<'_> {
         if responds_too_soon {
             confirm(&mut self.known, &mem::take(&mut acks), true);
         }
-        message.sent = Sent::Outcomes {
-            state_epoch,
-            write,
-            acks,
-            dead_lettered: Vec::new(),
-        };
+        message.sent = Sent::Outcomes { state_epoch, write, acks, dead_lettered: Vec::new() };
         self.messages.push(message);
         Ok(())
     }
@@ -633,11 +595,7 @@ impl World<'_> {
     }
 
     fn handle_response(&mut self, message: Message, response: Result<Response, ErrorCode>) {
-        let Message {
-            share: number,
-            sent,
-            ..
-        } = message;
+        let Message { share: number, sent, .. } = message;
         let stores_start = !self.is(Fault::TheStartIsNotStored);
         let begins_late = self.begins_late;
         let share = self.shares.iter_mut().find(|it| it.number == number);
@@ -661,15 +619,7 @@ impl World<'_> {
                     share.phase = Phase::Failed;
                 }
             }
-            (
-                Sent::Outcomes {
-                    write,
-                    acks,
-                    dead_lettered,
-                    ..
-                },
-                response,
-            ) => {
+            (Sent::Outcomes { write, acks, dead_lettered, .. }, response) => {
                 let is_stored = response.is_ok();
                 // The broker that sent the write may have crashed, and then the member receives no response.
                 confirm(&mut self.known, &acks, is_stored && share.is_some());
@@ -710,11 +660,7 @@ impl World<'_> {
         let letters = records.dead_letters(&self.rules);
         share.phase = Phase::Ready(state.state_epoch, records);
         if !letters.is_empty() {
-            self.dead_letter_writes.push(DeadLetterWrite {
-                share: number,
-                letters,
-                written: 0,
-            });
+            self.dead_letter_writes.push(DeadLetterWrite { share: number, letters, written: 0 });
         }
     }
 
@@ -761,11 +707,7 @@ impl World<'_> {
             new_id: &mut || Uuid::from_u128(1),
         };
         let effects = self.machine.handle(Ticket::new(0), request, &mut env);
-        let Effects {
-            append,
-            mut responses,
-            ..
-        } = effects;
+        let Effects { append, mut responses, .. } = effects;
         for record in append {
             let mut row = Encoded::default();
             ShareCoordinator::encode(&record, &mut row).expect("a record encodes");
@@ -823,12 +765,7 @@ impl World<'_> {
 
 impl Message {
     fn of(share: &Share, sent: Sent) -> Self {
-        Self {
-            share: share.number,
-            leader_epoch: share.leader_epoch,
-            attempts: 0,
-            sent,
-        }
+        Self { share: share.number, leader_epoch: share.leader_epoch, attempts: 0, sent }
     }
 
     fn request(&self, is_anonymous: bool) -> Request {
@@ -839,9 +776,9 @@ impl Message {
                 let write = persister::start(*start, state.state_epoch, epoch);
                 Request::Write(key(), write)
             }
-            Sent::Outcomes {
-                state_epoch, write, ..
-            } => Request::Write(key(), persister::write(write, *state_epoch, epoch)),
+            Sent::Outcomes { state_epoch, write, .. } => {
+                Request::Write(key(), persister::write(write, *state_epoch, epoch))
+            }
         }
     }
 }
@@ -907,8 +844,5 @@ fn index(offset: i64) -> usize {
 }
 
 fn at(offset: i64) -> Origin {
-    Origin {
-        offset,
-        producer: None,
-    }
+    Origin { offset, producer: None }
 }

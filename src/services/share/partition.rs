@@ -34,12 +34,7 @@ pub(crate) enum Outcome {
 impl Outcome {
     /// `None` for a number that is not stored.
     pub(crate) fn of_number(number: i8) -> Option<Self> {
-        let all = [
-            Self::Available,
-            Self::Acknowledged,
-            Self::Archiving,
-            Self::Archived,
-        ];
+        let all = [Self::Available, Self::Acknowledged, Self::Archiving, Self::Archived];
         all.into_iter().find(|outcome| *outcome as i8 == number)
     }
 
@@ -197,11 +192,7 @@ impl SharePartition {
     /// Restores the state that the share coordinator has stored. Offsets between the stored batches were locked at the previous leader, and
     /// become available.
     pub(crate) fn restore(start: i64, batches: &[Stored]) -> Self {
-        let mut partition = Self {
-            start,
-            end: start,
-            spans: BTreeMap::new(),
-        };
+        let mut partition = Self { start, end: start, spans: BTreeMap::new() };
         for stored in batches {
             let first = stored.range.first.max(partition.end);
             if stored.range.last < first {
@@ -334,10 +325,7 @@ impl SharePartition {
             if end == to || limits.batch_size <= end - self.end + 1 {
                 let range = Range::new(self.end, end);
                 self.append(end, 1, lock.clone());
-                acquired.push(Acquired {
-                    range,
-                    delivery_count: 1,
-                });
+                acquired.push(Acquired { range, delivery_count: 1 });
             }
         }
         acquired
@@ -359,10 +347,8 @@ impl SharePartition {
                 for (_, span) in self.spans.range_mut(first..=last) {
                     span.state = State::Final(Outcome::Archived);
                 }
-                let parts = [
-                    Range::new(one.range.first, first - 1),
-                    Range::new(last + 1, one.range.last),
-                ];
+                let parts =
+                    [Range::new(one.range.first, first - 1), Range::new(last + 1, one.range.last)];
                 let parts = parts.into_iter().filter(|part| part.first <= part.last);
                 rest.extend(parts.map(|range| Acquired { range, ..one }));
             }
@@ -419,11 +405,9 @@ impl SharePartition {
                 return Err(Refusal::NotHeld);
             };
             match &span.state {
-                State::Locked {
-                    member: holder,
-                    outcome: None,
-                    ..
-                } if **holder == *member => at = span.last + 1,
+                State::Locked { member: holder, outcome: None, .. } if **holder == *member => {
+                    at = span.last + 1
+                }
                 _ => return Err(Refusal::NotHeld),
             }
         }
@@ -447,11 +431,7 @@ impl SharePartition {
     ) -> Option<Write> {
         let mut all = Outcomes::default();
         for (first, span) in &mut self.spans {
-            if let State::Locked {
-                member,
-                until,
-                outcome: outcome @ None,
-            } = &mut span.state
+            if let State::Locked { member, until, outcome: outcome @ None } = &mut span.state
                 && should_release(member, *until)
             {
                 let decided = released(span.delivery_count, rules);
@@ -464,10 +444,7 @@ impl SharePartition {
     }
 
     fn write(&self, decided: Outcomes) -> Option<Write> {
-        let Outcomes {
-            batches,
-            undeliverable,
-        } = decided;
+        let Outcomes { batches, undeliverable } = decided;
         let complete = self.spans.iter().filter(|(_, span)| match &span.state {
             State::Final(_) => true,
             State::Locked { outcome, .. } => outcome.is_some_and(Outcome::is_final),
@@ -517,11 +494,7 @@ impl SharePartition {
     /// When the next lock expires.
     pub(crate) fn next_deadline(&self) -> Option<i64> {
         let locks = self.spans.values().filter_map(|span| match &span.state {
-            State::Locked {
-                until,
-                outcome: None,
-                ..
-            } => Some(*until),
+            State::Locked { until, outcome: None, .. } => Some(*until),
             _ => None,
         });
         locks.min()
@@ -557,12 +530,7 @@ impl SharePartition {
 
     /// Adds a span from the end offset to `last`.
     fn append(&mut self, last: i64, delivery_count: i16, state: State) {
-        let span = Span {
-            last,
-            delivery_count,
-            first_delivery_size: last - self.end + 1,
-            state,
-        };
+        let span = Span { last, delivery_count, first_delivery_size: last - self.end + 1, state };
         self.spans.insert(self.end, span);
         self.end = last + 1;
     }
@@ -648,10 +616,7 @@ fn push(acquired: &mut Vec<Acquired>, range: Range, delivery_count: i16) {
         {
             before.range.last = range.last;
         }
-        _ => acquired.push(Acquired {
-            range,
-            delivery_count,
-        }),
+        _ => acquired.push(Acquired { range, delivery_count }),
     }
 }
 

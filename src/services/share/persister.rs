@@ -76,9 +76,7 @@ async fn call(shares: &Shares, request: &Request) -> Result<Response, ErrorCode>
     let (host, coordinator) = (&shares.host, shares.coordinator());
     match coordinator.leader_of(&request.key().text()) {
         Some(leader) if leader.is_local() => {
-            coordinator
-                .call_partition(leader.index, request.clone())
-                .await
+            coordinator.call_partition(leader.index, request.clone()).await
         }
         Some(leader) => call_remote(&leader, request).await,
         None => {
@@ -204,10 +202,8 @@ pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) 
     for (topic_id, indexes, start_offset) in &states.topics {
         for index in indexes {
             let key = Key::new(&states.group_id, *topic_id, *index);
-            let initial = request::Initial {
-                state_epoch: states.epoch,
-                start_offset: *start_offset,
-            };
+            let initial =
+                request::Initial { state_epoch: states.epoch, start_offset: *start_offset };
             match call_with_retries(&shares, Request::Initialize(key, initial)).await {
                 Ok(_) => {
                     begun.entry(*topic_id).or_default().insert(*index);
@@ -223,10 +219,7 @@ pub(crate) async fn initialize(shares: Arc<Shares>, job: Job<GroupCoordinator>) 
             }
         }
     }
-    let initialized = Initialized {
-        group_id: Arc::clone(&states.group_id),
-        partitions: begun,
-    };
+    let initialized = Initialized { group_id: Arc::clone(&states.group_id), partitions: begun };
     if !initialized.partitions.is_empty() {
         let index = job.partition.name().index;
         let _ = job.runtime.call_groups(index, initialized).await;

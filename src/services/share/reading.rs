@@ -35,10 +35,7 @@ const READ_MIN: usize = 64 << 10;
 fn read_size(records_max: i64, record_size: usize, max_bytes: usize) -> usize {
     let records_max = usize::try_from(records_max).unwrap_or(0);
     let wanted = records_max.saturating_mul(record_size);
-    wanted
-        .saturating_add(wanted / 4)
-        .max(READ_MIN)
-        .min(max_bytes)
+    wanted.saturating_add(wanted / 4).max(READ_MIN).min(max_bytes)
 }
 
 /// The records that a member gets of one partition.
@@ -78,22 +75,14 @@ impl Share {
         let record_size = self.record_size.load(Relaxed);
         let size = read_size(limits.wanted.records_max, record_size, limits.max_bytes);
         let size = size.min(limits.room_bytes);
-        let wanted = RemoteRead {
-            offset: from,
-            max_bytes: size,
-            isolation,
-        };
+        let wanted = RemoteRead { offset: from, max_bytes: size, isolation };
         let Some((batches, aborted)) = self.read(shares, wanted, limits).await? else {
             return Ok(None);
         };
         if let Some(record_size) = batches.record_size() {
             self.record_size.store(record_size, Relaxed);
         }
-        let found = Read {
-            from,
-            batches: &batches.ranges(),
-            aborted: &batches.aborted(&aborted),
-        };
+        let found = Read { from, batches: &batches.ranges(), aborted: &batches.aborted(&aborted) };
         let steady_now = clock::steady_now();
         let acquired = self.with_state(|ready| {
             let (records, wanted) = (&mut ready.records, limits.wanted);
@@ -127,9 +116,7 @@ impl Share {
         limits: Limits,
     ) -> Result<Option<(Batches, Vec<Aborted>)>, Error> {
         let reader = (wanted.isolation, Source::Leader);
-        let read = self
-            .partition
-            .read(wanted.offset, wanted.max_bytes, true, reader, clock::now());
+        let read = self.partition.read(wanted.offset, wanted.max_bytes, true, reader, clock::now());
         let read = match read {
             Ok(read) => read,
             // Either retention has passed the group, which continues at the log start offset. Or an administrator has reset the group

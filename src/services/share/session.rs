@@ -76,13 +76,7 @@ pub(crate) struct Plan {
 impl Sessions {
     /// `partitions_max` is for all sessions together.
     pub(crate) fn new(max: usize, partitions_max: usize) -> Self {
-        Self {
-            max,
-            partitions_max,
-            groups: HashMap::new(),
-            count: 0,
-            partition_count: 0,
-        }
+        Self { max, partitions_max, groups: HashMap::new(), count: 0, partition_count: 0 }
     }
 
     /// Whether a member of the group has a session on this broker.
@@ -94,10 +88,7 @@ impl Sessions {
     pub(crate) fn opened_from(&self, peer: SocketAddr) -> Vec<Member> {
         let members = self.groups.iter().flat_map(|(group_id, sessions)| {
             let opened = sessions.iter().filter(|(_, session)| session.from == peer);
-            opened.map(|(id, _)| Member {
-                group_id: Arc::clone(group_id),
-                id: Arc::clone(id),
-            })
+            opened.map(|(id, _)| Member { group_id: Arc::clone(group_id), id: Arc::clone(id) })
         });
         members.collect()
     }
@@ -262,26 +253,14 @@ mod tests {
         let plan = sessions.fetch(&a, HERE, 0, places(&[0, 1, 2]), none(), false);
         assert_eq!(indexes(plan), [0, 1, 2]);
         sessions.served_first(&a, places(&[0]).next().expect("one"));
-        assert_eq!(
-            indexes(sessions.fetch(&a, HERE, 1, none(), none(), true)),
-            [1, 2, 0]
-        );
+        assert_eq!(indexes(sessions.fetch(&a, HERE, 1, none(), none(), true)), [1, 2, 0]);
         let plan = sessions.fetch(&a, HERE, 2, places(&[3]), places(&[3, 0]), true);
-        assert_eq!(
-            indexes(plan),
-            [1, 2],
-            "what is acknowledged and forgotten is not fetched"
-        );
+        assert_eq!(indexes(plan), [1, 2], "what is acknowledged and forgotten is not fetched");
         assert_eq!(sessions.acknowledge(&a, 3), Ok(false));
-        let last = sessions
-            .fetch(&a, HERE, -1, none(), none(), true)
-            .expect("it is known");
+        let last = sessions.fetch(&a, HERE, -1, none(), none(), true).expect("it is known");
         assert!(last.is_last);
         let there = SocketAddr::from(([127, 0, 0, 1], 2));
-        assert!(
-            !sessions.end(&a, Some(there)),
-            "it is another connection that has ended"
-        );
+        assert!(!sessions.end(&a, Some(there)), "it is another connection that has ended");
         assert!(sessions.has_group("g") && sessions.end(&a, Some(HERE)));
         assert!(!sessions.has_group("g") && !sessions.end(&a, None));
     }
@@ -337,26 +316,19 @@ mod tests {
         let mut sessions = Sessions::new(1, 100);
         let a = member("a");
         let none = || std::iter::empty();
-        sessions
-            .fetch(&a, HERE, 0, places(&[0]), none(), false)
-            .expect("a session");
+        sessions.fetch(&a, HERE, 0, places(&[0]), none(), false).expect("a session");
         let place = places(&[0]).next().expect("one");
         let included = [false, true, true, false, false].map(|it| sessions.note(&a, place, it));
         assert_eq!(included, [false, true, true, true, false]);
     }
 
     fn member(id: &str) -> Member {
-        Member {
-            group_id: Arc::from("g"),
-            id: Arc::from(id),
-        }
+        Member { group_id: Arc::from("g"), id: Arc::from(id) }
     }
 
     fn places(indexes: &[i32]) -> impl Iterator<Item = TopicIdPartition> {
         let topic_id = Uuid::from_u128(1);
-        indexes
-            .iter()
-            .map(move |&index| TopicIdPartition { topic_id, index })
+        indexes.iter().map(move |&index| TopicIdPartition { topic_id, index })
     }
 
     fn indexes(plan: Result<Plan, Refusal>) -> Vec<i32> {

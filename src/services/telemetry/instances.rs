@@ -62,10 +62,8 @@ impl Instances {
         now: i64,
     ) -> Result<(), ErrorCode> {
         let owner = self.owners.get(principal);
-        let Some(Instance {
-            push,
-            has_subscribed_again,
-        }) = owner.and_then(|it| it.instances.get(&id))
+        let Some(Instance { push, has_subscribed_again }) =
+            owner.and_then(|it| it.instances.get(&id))
         else {
             return Ok(());
         };
@@ -106,10 +104,7 @@ impl Instances {
         let owner = self.owners.entry(Arc::clone(&push.principal)).or_default();
         owner.size += size;
         self.size += size;
-        let instance = Instance {
-            push: Arc::new(push),
-            has_subscribed_again: false,
-        };
+        let instance = Instance { push: Arc::new(push), has_subscribed_again: false };
         owner.instances.insert(instance.push.instance_id, instance);
         dropped
     }
@@ -188,10 +183,7 @@ mod tests {
         let mut instances = Instances::default();
         instances.insert(push("alice", 7));
         let alice = ("alice", ID);
-        assert_eq!(
-            instances.check(alice, false, 29_999),
-            Err(ErrorCode::ThrottlingQuotaExceeded)
-        );
+        assert_eq!(instances.check(alice, false, 29_999), Err(ErrorCode::ThrottlingQuotaExceeded));
         for (is_terminating, now) in [(false, 30_000), (true, 1), (false, -1)] {
             assert_eq!(instances.check(alice, is_terminating, now), Ok(()));
         }
@@ -203,15 +195,9 @@ mod tests {
     fn a_principal_cannot_terminate_or_replace_the_instance_of_another() {
         let mut instances = Instances::default();
         instances.insert(push("alice", 7));
-        instances.insert(Push {
-            is_terminating: true,
-            ..push("mallory", 7)
-        });
+        instances.insert(Push { is_terminating: true, ..push("mallory", 7) });
         assert_eq!(instances.check(("alice", ID), false, 30_000), Ok(()));
-        assert_eq!(
-            instances.check(("mallory", ID), false, 30_000),
-            Err(ErrorCode::InvalidRequest)
-        );
+        assert_eq!(instances.check(("mallory", ID), false, 30_000), Err(ErrorCode::InvalidRequest));
         for (now, count) in [(60_000, 2), (60_001, 1), (90_001, 0)] {
             instances.expire(now);
             assert_eq!(instances.pushes().len(), count);
@@ -223,31 +209,16 @@ mod tests {
     fn made_up_ids_displace_nobody() {
         let mut instances = Instances::default();
         instances.insert(push("alice", 0));
-        let dropped: usize = (0..20_000)
-            .map(|id| instances.insert(push("mallory", id)))
-            .sum();
-        assert_eq!(
-            (instances.pushes().len(), dropped),
-            (16_384, 20_001 - 16_384)
-        );
+        let dropped: usize = (0..20_000).map(|id| instances.insert(push("mallory", id))).sum();
+        assert_eq!((instances.pushes().len(), dropped), (16_384, 20_001 - 16_384));
         assert_eq!(instances.insert(push("mallory", 5)), 0);
         assert_eq!(instances.insert(push("bob", 0)), 1);
         let pushes = instances.pushes();
-        assert_eq!(
-            [&*pushes[0].principal, &*pushes[1].principal],
-            ["alice", "bob"]
-        );
+        assert_eq!([&*pushes[0].principal, &*pushes[1].principal], ["alice", "bob"]);
 
-        let grown = Push {
-            client_id: "x".repeat(INSTANCE_SIZE_MIN),
-            ..push("mallory", 5)
-        };
+        let grown = Push { client_id: "x".repeat(INSTANCE_SIZE_MIN), ..push("mallory", 5) };
         assert_eq!(instances.insert(grown), 1);
-        assert!(
-            instances.owners["mallory"]
-                .instances
-                .contains_key(&Uuid::from_u128(5))
-        );
+        assert!(instances.owners["mallory"].instances.contains_key(&Uuid::from_u128(5)));
         instances.insert(push("zoe", 0));
         assert_eq!(&*instances.pushes_in_turns()[3].principal, "zoe");
     }

@@ -57,11 +57,7 @@ pub(super) fn walk<'a>(
                 [None, Some(int)] => int.bits.cast_signed() as f64,
                 [None, None] => f64::NAN,
             };
-            visit(Point {
-                name,
-                value,
-                encoded,
-            })
+            visit(Point { name, value, encoded })
         })
     })
 }

@@ -20,15 +20,8 @@ const LABELS_MAX: usize = 8;
 const NAME_MAX: usize = 256;
 
 /// The labels that the broker adds, and those that have a meaning to Prometheus.
-const RESERVED: [&[u8]; 7] = [
-    b"client_id",
-    b"client_instance_id",
-    b"user",
-    b"job",
-    b"instance",
-    b"le",
-    b"quantile",
-];
+const RESERVED: [&[u8]; 7] =
+    [b"client_id", b"client_instance_id", b"user", b"job", b"instance", b"le", b"quantile"];
 
 /// Between a point's name, and the names and values of its labels.
 const SEPARATOR: u8 = 0;
@@ -110,10 +103,9 @@ impl Points {
     pub(crate) fn of_partitions(&self, has_label: bool) -> impl Iterator<Item = Point<'_>> {
         let (others, of_partitions) = self.values.split_at(self.partitions_from);
         let values = if has_label { of_partitions } else { others };
-        values.iter().map(|(series, value)| Point {
-            series: &self.text[series.clone()],
-            value: *value,
-        })
+        values
+            .iter()
+            .map(|(series, value)| Point { series: &self.text[series.clone()], value: *value })
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = Point<'_>> {
@@ -277,44 +269,28 @@ mod tests {
     #[test]
     fn gauges_and_cumulative_sums_have_one_spelling() {
         let sum = |name, temporality| {
-            metric(
-                name,
-                7,
-                &[point(3.0, &[]), vec![2 << 3, temporality]].concat(),
-            )
+            metric(name, 7, &[point(3.0, &[]), vec![2 << 3, temporality]].concat())
         };
         // As librdkafka has them: an integer, with an integer as its attribute.
         let attribute = field(7, &[field(1, b"node.id"), field(2, &[3 << 3, 2])].concat());
         let int = [&[6 << 3 | 1][..], &(-4_i64).to_le_bytes(), &attribute].concat();
         let (lines, dropped) = decoded(&[
-            gauge(
-                "org.apache.kafka.producer.a.avg",
-                0.5,
-                &[("node_id", "node-1")],
-            ),
+            gauge("org.apache.kafka.producer.a.avg", 0.5, &[("node_id", "node-1")]),
             metric("org.apache.kafka.producer.a.avg", 5, &field(1, &int)),
             gauge("no.samples", f64::NAN, &[]),
             sum("cumulative", 2),
             sum("delta", 1),
             metric("histogram", 9, &point(1.0, &[])),
         ]);
-        let expected = [
-            "cumulative 3",
-            "producer_a_avg node_id=1 0.5",
-            "producer_a_avg node_id=2 -4",
-        ];
+        let expected =
+            ["cumulative 3", "producer_a_avg node_id=1 0.5", "producer_a_avg node_id=2 -4"];
         assert_eq!((lines, dropped), (expected.map(String::from).into(), 0));
     }
 
     #[test]
     fn no_name_makes_a_series_twice_or_takes_a_label_of_the_broker() {
-        let taken = [
-            ("user", "root"),
-            ("client.id", "x"),
-            ("__name__", "up"),
-            ("1", "x"),
-            ("empty", ""),
-        ];
+        let taken =
+            [("user", "root"), ("client.id", "x"), ("__name__", "up"), ("1", "x"), ("empty", "")];
         let (lines, _) = decoded(&[
             gauge("a.b", 1.0, &[]),
             gauge("a{b", 2.0, &taken),
@@ -328,15 +304,9 @@ mod tests {
     fn the_limits_drop_the_points_of_partitions_first() {
         let of_partition = |index: usize| gauge("lag", 1.0, &[("partition", &index.to_string())]);
         let mut metrics: Vec<_> = (0..POINTS_MAX + 5).map(of_partition).collect();
-        metrics.extend([
-            gauge("errors", 1.0, &[]),
-            gauge(&"x".repeat(NAME_MAX + 1), 1.0, &[]),
-        ]);
+        metrics.extend([gauge("errors", 1.0, &[]), gauge(&"x".repeat(NAME_MAX + 1), 1.0, &[])]);
         let (lines, dropped) = decoded(&metrics);
-        assert_eq!(
-            (&*lines[0], lines.len(), dropped),
-            ("errors 1", POINTS_MAX, 7)
-        );
+        assert_eq!((&*lines[0], lines.len(), dropped), ("errors 1", POINTS_MAX, 7));
 
         let labelled = |count| gauge("a", 1.0, &vec![("x", "y"); count]);
         let (lines, dropped) = decoded(&[labelled(LABELS_MAX), labelled(LABELS_MAX + 1)]);

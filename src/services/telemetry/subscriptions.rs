@@ -31,23 +31,11 @@ impl Subscribed {
             prefixes = vec![ALL.to_owned()];
         }
         if prefixes.is_empty() {
-            return Self {
-                prefixes,
-                interval_ms: UNSUBSCRIBED_INTERVAL_MS,
-                id: 0,
-            };
+            return Self { prefixes, interval_ms: UNSUBSCRIBED_INTERVAL_MS, id: 0 };
         }
-        let text = format!(
-            "{} {interval_ms} {}",
-            client.instance_id,
-            prefixes.join(",")
-        );
+        let text = format!("{} {interval_ms} {}", client.instance_id, prefixes.join(","));
         let [a, b, c, d, ..] = XxHash3_64::oneshot(text.as_bytes()).to_be_bytes();
-        Self {
-            prefixes,
-            interval_ms,
-            id: i32::from_be_bytes([a, b, c, d]),
-        }
+        Self { prefixes, interval_ms, id: i32::from_be_bytes([a, b, c, d]) }
     }
 }
 
@@ -109,22 +97,10 @@ mod tests {
             ("librdkafka", "2.5.3", true),
             ("another", "2.5.0", true),
         ] {
-            let client = Client {
-                software_name,
-                software_version,
-                ..Client::default()
-            };
-            let Subscribed {
-                prefixes,
-                interval_ms,
-                ..
-            } = subscribed(&[["*", "100", ""]], &client);
+            let client = Client { software_name, software_version, ..Client::default() };
+            let Subscribed { prefixes, interval_ms, .. } = subscribed(&[["*", "100", ""]], &client);
             let expected = if is_asked { (1, 100) } else { (0, 30_000) };
-            assert_eq!(
-                (prefixes.len(), interval_ms),
-                expected,
-                "{software_version}"
-            );
+            assert_eq!((prefixes.len(), interval_ms), expected, "{software_version}");
         }
     }
 }

@@ -31,18 +31,13 @@ impl Tiering {
         local: &LocalSegment,
     ) -> Result<(), Error> {
         let limits = &self.remote.limits;
-        let _copier = limits
-            .copiers
-            .enter(|| self.setting(|it| it.copier_threads))
-            .await;
+        let _copier = limits.copiers.enter(|| self.setting(|it| it.copier_threads)).await;
         let rate = || self.setting(|it| it.copy_quota.bytes_per_second);
         limits.copy_quota.charge(local.size_bytes, rate).await;
 
         let copied = self.upload(partition, leader_epoch, lineage, *local).await;
         let size = copied.as_ref().map(|()| local.size_bytes);
-        self.remote
-            .stats
-            .count(&partition.name().topic, Operation::Copy, size);
+        self.remote.stats.count(&partition.name().topic, Operation::Copy, size);
         copied
     }
 
@@ -56,16 +51,11 @@ impl Tiering {
         let check_wanted = || {
             partition.check_epoch(leader_epoch)?;
             let tiering = partition.log().config().tiering;
-            tiering
-                .filter(|it| !it.copy_disable)
-                .map(drop)
-                .ok_or(Error::Superseded)
+            tiering.filter(|it| !it.copy_disable).map(drop).ok_or(Error::Superseded)
         };
         check_wanted()?;
         let log = partition.log();
-        let files = self
-            .blocking(move || Ok(log.segment_files(&local, clock::now())?))
-            .await?;
+        let files = self.blocking(move || Ok(log.segment_files(&local, clock::now())?)).await?;
         let segment = Segment {
             partition: id_of(partition),
             topic: partition.name().topic.to_string(),
@@ -89,29 +79,18 @@ impl Tiering {
             return Err(Error::Unavailable(why));
         }
         self.record_start(&segment).await?;
-        let uploaded = match self
-            .remote
-            .bucket
-            .upload_checked(&segment, upload_of(&files))
-            .await
-        {
+        let uploaded = match self.remote.bucket.upload_checked(&segment, upload_of(&files)).await {
             Err(bucket::Error::Damaged(damage)) => {
-                self.upload_from_follower(partition, &segment, upload_of(&files), &damage)
-                    .await
+                self.upload_from_follower(partition, &segment, upload_of(&files), &damage).await
             }
             uploaded => uploaded.map_err(Error::from),
         };
         // If this broker has become a follower, it may have truncated the file during the upload.
         if let Err(err) = check_wanted().and(uploaded) {
-            self.check(
-                "delete a failed copy",
-                partition,
-                self.abandon(&segment).await,
-            );
+            self.check("delete a failed copy", partition, self.abandon(&segment).await);
             return Err(err);
         }
-        self.record(slice::from_ref(&segment), State::CopyFinished)
-            .await?;
+        self.record(slice::from_ref(&segment), State::CopyFinished).await?;
         // Replicas may have relied on the copy by now, so only the broker that has recorded its deletion deletes it.
         if self.state_of(&segment).await? != Some(State::CopyFinished) {
             return Err(Error::Superseded);
@@ -131,8 +110,7 @@ impl Tiering {
     async fn abandon(&self, segment: &Segment) -> Result<(), Error> {
         match self.state_of(segment).await? {
             Some(State::CopyStarted) => {
-                self.record(slice::from_ref(segment), State::DeleteStarted)
-                    .await
+                self.record(slice::from_ref(segment), State::DeleteStarted).await
             }
             // Another broker deletes the segment, and misses the objects that have arrived later.
             None | Some(State::DeleteStarted) => Ok(self.remote.bucket.delete(segment).await?),

@@ -17,14 +17,9 @@ impl Tiering {
             return Ok(());
         }
         let expirers = &self.remote.limits.expirers;
-        let _expirer = expirers
-            .enter(|| self.setting(|it| it.expiration_threads))
-            .await;
-        let new = segments
-            .iter()
-            .filter(|it| it.state != State::DeleteStarted);
-        self.record(&new.cloned().collect::<Vec<_>>(), State::DeleteStarted)
-            .await?;
+        let _expirer = expirers.enter(|| self.setting(|it| it.expiration_threads)).await;
+        let new = segments.iter().filter(|it| it.state != State::DeleteStarted);
+        self.record(&new.cloned().collect::<Vec<_>>(), State::DeleteStarted).await?;
 
         let mut count = 0;
         let deleting = async {
@@ -35,23 +30,13 @@ impl Tiering {
             Ok(())
         };
         let deleted = deleting.await;
-        self.record(&segments[..count], State::DeleteFinished)
-            .await?;
+        self.record(&segments[..count], State::DeleteFinished).await?;
         deleted
     }
 
     async fn delete_objects(&self, segment: &Segment) -> Result<(), Error> {
-        let deleted = self
-            .remote
-            .bucket
-            .delete(segment)
-            .await
-            .map_err(Error::from);
-        self.remote.stats.count(
-            &segment.topic,
-            Operation::Delete,
-            deleted.as_ref().map(|()| 0),
-        );
+        let deleted = self.remote.bucket.delete(segment).await.map_err(Error::from);
+        self.remote.stats.count(&segment.topic, Operation::Delete, deleted.as_ref().map(|()| 0));
         deleted?;
         info!(
             target: LOG,

@@ -31,17 +31,10 @@ impl Tiering {
                     Operation::BuildState,
                     begun.as_ref().map(|()| 0),
                 );
-                tiering.check(
-                    "begin the replica after the remote segments",
-                    &partition,
-                    begun,
-                );
+                tiering.check("begin the replica after the remote segments", &partition, begun);
             });
         };
-        self.host
-            .partitions()
-            .fetchers()
-            .on_moved_to_tier(Box::new(moved));
+        self.host.partitions().fetchers().on_moved_to_tier(Box::new(moved));
     }
 
     async fn begin_at_tier(
@@ -50,14 +43,9 @@ impl Tiering {
         fetched: Wanted,
     ) -> Result<(), Error> {
         let followers = &self.remote.limits.followers;
-        let _follower = followers
-            .enter(|| self.setting(|it| it.follower_threads))
-            .await;
+        let _follower = followers.enter(|| self.setting(|it| it.follower_threads)).await;
         let (name, log) = (partition.name(), partition.log());
-        let leader = self
-            .host
-            .leader(&name.topic, name.index)
-            .map_err(leader_error)?;
+        let leader = self.host.leader(&name.topic, name.index).map_err(leader_error)?;
         // The leader may know before this broker that the topic is tiered.
         if (leader.topic_id, leader.leader_epoch) != (name.topic_id, fetched.leader_epoch)
             || log.config().tiering.is_none()

@@ -29,11 +29,7 @@ pub(super) struct Home {
 
 impl Home {
     pub(super) fn new(log_dir: &Path) -> Self {
-        Self {
-            log_dir: log_dir.to_owned(),
-            damaged_at: None,
-            given_up_at: None,
-        }
+        Self { log_dir: log_dir.to_owned(), damaged_at: None, given_up_at: None }
     }
 
     /// An empty index in the place of `old`, unless that place keeps failing. Blocks.
@@ -114,12 +110,7 @@ impl Tiering {
             Ok(())
         });
         if let Err(err) = moved.await {
-            self.report(
-                "move the index of remote segments to a disk",
-                TOPIC,
-                0,
-                &err,
-            );
+            self.report("move the index of remote segments to a disk", TOPIC, 0, &err);
         }
     }
 }

@@ -62,20 +62,13 @@ impl Tiering {
         }
         plan.to_delete.truncate(deleting::BATCH_MAX);
         let deleted = self.delete(&plan.to_delete).await;
-        let is_deleted = self
-            .check("delete remote segments", partition, deleted)
-            .is_some();
+        let is_deleted = self.check("delete remote segments", partition, deleted).is_some();
         if !is_deleted && FAILED_COPIES_MAX <= plan.failed_copies {
             return false;
         }
         for local in plan.to_copy.iter().take(COPIES_MAX) {
-            let copied = self
-                .copy(partition, plan.leader_epoch, &plan.lineage, local)
-                .await;
-            if self
-                .check("copy a segment to remote storage", partition, copied)
-                .is_none()
-            {
+            let copied = self.copy(partition, plan.leader_epoch, &plan.lineage, local).await;
+            if self.check("copy a segment to remote storage", partition, copied).is_none() {
                 return false;
             }
         }
@@ -97,12 +90,9 @@ impl Tiering {
                 return Err(err);
             }
         };
-        self.repair_start_offset(&index, partition, leader_epoch)
-            .await?;
+        self.repair_start_offset(&index, partition, leader_epoch).await?;
         let partition = Arc::clone(partition);
-        let plan = self
-            .blocking(move || plan(&index, &partition, leader_epoch))
-            .await?;
+        let plan = self.blocking(move || plan(&index, &partition, leader_epoch)).await?;
         self.remote.stats.set(id, plan.gauges);
         Ok(plan)
     }
@@ -115,9 +105,7 @@ impl Tiering {
         outcome: Result<T, Error>,
     ) -> Option<T> {
         let name = partition.name();
-        outcome
-            .inspect_err(|err| self.report(action, &name.topic, name.index, err))
-            .ok()
+        outcome.inspect_err(|err| self.report(action, &name.topic, name.index, err)).ok()
     }
 }
 
@@ -156,13 +144,7 @@ impl Backlog {
             metadata_count: summary.map_or(0, |it| it.count),
             ..Gauges::default()
         };
-        Ok(Self {
-            lineage,
-            copied_end,
-            uncopied_bytes: size(&uncopied),
-            due,
-            gauges,
-        })
+        Ok(Self { lineage, copied_end, uncopied_bytes: size(&uncopied), due, gauges })
     }
 }
 
@@ -180,10 +162,7 @@ fn plan(index: &Index, partition: &Arc<Partition>, leader_epoch: i32) -> Result<
             Verdict::DeleteUnlessItHasManifest => replaced.push(segment),
         }
     }
-    let failed_copies = to_delete
-        .iter()
-        .filter(|it| backlog.copied_end <= it.end_offset)
-        .count();
+    let failed_copies = to_delete.iter().filter(|it| backlog.copied_end <= it.end_offset).count();
 
     let estimate = backlog.gauges.remote_bytes;
     let remote_bytes = match u64::try_from(config.retention_bytes) {
@@ -245,12 +224,7 @@ fn verdict(
             stop_if(unfinished.end_offset < copied_end)
         })?;
     }
-    Ok(deletion::of_unfinished(
-        unfinished,
-        lineage,
-        start_offset,
-        copied_end,
-    ))
+    Ok(deletion::of_unfinished(unfinished, lineage, start_offset, copied_end))
 }
 
 fn size_of(

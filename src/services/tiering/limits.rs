@@ -39,10 +39,7 @@ pub(super) struct Pool {
 
 impl Pool {
     fn new() -> Self {
-        Self {
-            permits: Semaphore::new(0),
-            size: Mutex::new(0),
-        }
+        Self { permits: Semaphore::new(0), size: Mutex::new(0) }
     }
 
     /// Waits until fewer than `wanted_size` tasks have a permit.
@@ -104,9 +101,7 @@ mod tests {
     async fn a_pool_grows_and_shrinks_while_it_is_in_use() {
         let pool = Pool::new();
         let has_room = |size| {
-            pin!(pool.enter(|| size))
-                .poll(&mut Context::from_waker(Waker::noop()))
-                .is_ready()
+            pin!(pool.enter(|| size)).poll(&mut Context::from_waker(Waker::noop())).is_ready()
         };
         let first = pool.enter(|| 1).await;
         assert!(!has_room(1));

@@ -93,11 +93,7 @@ impl Tiering {
         let id = id_of(partition);
         let mut index = self.current_index(id).await?;
         let found = self.find_copies(Arc::clone(&index), partition).await;
-        self.check(
-            "find the copy of a local segment, which stays on the disk",
-            partition,
-            found,
-        );
+        self.check("find the copy of a local segment, which stays on the disk", partition, found);
         if self.host.image().tiering_end(id.topic_id).is_some() {
             // The deletion of a copy may have been written while the topic was not tiered, and not be committed yet.
             index = self.settled_index(id).await?;
@@ -112,9 +108,6 @@ impl Tiering {
     }
 
     fn found_end(&self, partition: &Partition) -> i64 {
-        lock(&self.remote.found_ends)
-            .get(&id_of(partition))
-            .copied()
-            .unwrap_or(0)
+        lock(&self.remote.found_ends).get(&id_of(partition)).copied().unwrap_or(0)
     }
 }

@@ -42,10 +42,7 @@ pub(super) struct ReplayedIndex {
 
 impl From<Index> for ReplayedIndex {
     fn from(index: Index) -> Self {
-        Self {
-            index: Arc::new(index),
-            readers: Mutex::default(),
-        }
+        Self { index: Arc::new(index), readers: Mutex::default() }
     }
 }
 
@@ -71,8 +68,7 @@ impl Tiering {
     /// The index, with all of the partition's metadata that was committed before the call.
     pub(super) async fn current_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
         let since = Some(Instant::now());
-        self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, since).await })
-            .await
+        self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, since).await }).await
     }
 
     /// As [`Self::current_index`], and waits for the records that were written but not committed before the call.
@@ -91,14 +87,12 @@ impl Tiering {
     pub(super) async fn state_of(&self, segment: &Segment) -> Result<Option<State>, Error> {
         let (partition, id) = (segment.partition, segment.id);
         let index = self.current_index(partition).await?;
-        self.blocking(move || Ok(index.segment(partition, id)?.map(|it| it.state)))
-            .await
+        self.blocking(move || Ok(index.segment(partition, id)?.map(|it| it.state))).await
     }
 
     /// The index, after at least one complete read of the partition's metadata. It may be stale.
     pub(super) async fn loaded_index(&self, id: PartitionId) -> Result<Arc<Index>, Error> {
-        self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, None).await })
-            .await
+        self.retry(|| async { self.read_to_end(self.metadata_partition(id)?, None).await }).await
     }
 
     /// Reads all metadata partitions that have a leader, and saves the index. Returns it with the partitions that were read to their end.
@@ -122,10 +116,7 @@ impl Tiering {
     pub(crate) async fn has_segments(&self) -> Option<bool> {
         let (index, read) = self.read_all().await.ok()?;
         let summaries = self.blocking(move || Ok(index.summaries()?)).await.ok()?;
-        let is_current = |id| {
-            self.metadata_partition(id)
-                .is_ok_and(|at| read.contains(&at))
-        };
+        let is_current = |id| self.metadata_partition(id).is_ok_and(|at| read.contains(&at));
         if summaries.iter().any(|it| is_current(it.partition)) {
             return Some(true);
         }
@@ -135,8 +126,7 @@ impl Tiering {
     /// Commits a new segment, and reads it back.
     pub(super) async fn record_start(&self, segment: &Segment) -> Result<(), Error> {
         let values = [metadata::started(segment)];
-        self.retry(|| self.write(segment.partition, &values))
-            .await?;
+        self.retry(|| self.write(segment.partition, &values)).await?;
         self.current_index(segment.partition).await.map(drop)
     }
 
@@ -154,8 +144,7 @@ impl Tiering {
     pub(super) async fn record_found(&self, segments: &[&Segment]) -> Result<(), Error> {
         for batch in segments.chunks(BATCH_MAX) {
             let values = Vec::from_iter(batch.iter().flat_map(|it| metadata::found(it)));
-            self.retry(|| self.write(batch[0].partition, &values))
-                .await?;
+            self.retry(|| self.write(batch[0].partition, &values)).await?;
             self.current_index(batch[0].partition).await?;
         }
         Ok(())
@@ -176,11 +165,7 @@ impl Tiering {
     }
 
     fn partition_count(&self) -> Result<i32, ErrorCode> {
-        let count = self
-            .host
-            .image()
-            .topic(TOPIC)
-            .map(|topic| topic.partitions.len());
+        let count = self.host.image().topic(TOPIC).map(|topic| topic.partitions.len());
         let count = count.and_then(|count| i32::try_from(count).ok());
         count.ok_or(ErrorCode::UnknownTopicOrPartition)
     }
@@ -224,10 +209,7 @@ impl Tiering {
     ) -> Result<Arc<Index>, Failure> {
         let replayed = self.remote.index.load_full();
         let reader = Arc::clone(lock(&replayed.readers).entry(partition).or_default());
-        let replica = IndexReplica {
-            tiering: self,
-            index: Arc::clone(&replayed.index),
-        };
+        let replica = IndexReplica { tiering: self, index: Arc::clone(&replayed.index) };
         let is_enough = || since.is_none() && reader.is_loaded();
         let mut read = Ok(());
         if !is_enough() {
@@ -256,11 +238,7 @@ impl Tiering {
             Failure::Index(_) => true,
         };
         let timeout = self.remote.fixed_config.metadata_timeout;
-        Ok(self
-            .host
-            .router()
-            .retry(timeout, is_retriable, attempt)
-            .await?)
+        Ok(self.host.router().retry(timeout, is_retriable, attempt).await?)
     }
 }
 

@@ -34,12 +34,7 @@ pub(crate) async fn offset_for_timestamp(
     let remote = tiering.search(partition, timestamp, local_start).await;
     let name = partition.name();
     let remote = remote.inspect_err(|err| {
-        tiering.report(
-            "look up a time in remote storage",
-            &name.topic,
-            name.index,
-            err,
-        )
+        tiering.report("look up a time in remote storage", &name.topic, name.index, err)
     });
     Ok(remote?.or(local))
 }
@@ -51,9 +46,7 @@ impl Tiering {
         let index = self.current_index(id).await?;
         let find = move || {
             let end = copied_end(&index, id, &lineage_of(&log), log.local_start_offset())?;
-            let has_expired = index
-                .summary(id)?
-                .is_some_and(|it| 0 < end && it.deleted_end == end);
+            let has_expired = index.summary(id)?.is_some_and(|it| 0 < end && it.deleted_end == end);
             Ok((log.start_offset() < end || has_expired).then_some(end))
         };
         self.blocking(find).await
@@ -82,10 +75,7 @@ impl Tiering {
                 let _reader = readers.enter(|| self.setting(|it| it.reader_threads)).await;
                 let bucket = &self.remote.bucket;
                 // The segment may have no match, because its newest record may lie below the start offset.
-                if let Some(found) = bucket
-                    .find_timestamp(&segment, timestamp, next..end)
-                    .await?
-                {
+                if let Some(found) = bucket.find_timestamp(&segment, timestamp, next..end).await? {
                     return Ok(Some(found));
                 }
                 next = end;

@@ -114,10 +114,7 @@ impl Tiering {
     /// The number of reads that run or wait for a reader thread.
     pub(crate) fn running_reads(&self) -> usize {
         let reads = lock(&self.remote.pending.0);
-        reads
-            .values()
-            .filter(|it| matches!(it, Read::Running))
-            .count()
+        reads.values().filter(|it| matches!(it, Read::Running)).count()
     }
 
     fn begin_read(&self, partition: &Arc<Partition>, wanted: RemoteRead, pending_max: usize) {

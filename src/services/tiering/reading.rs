@@ -57,19 +57,14 @@ impl Tiering {
         wanted: RemoteRead,
     ) -> Result<RemoteRecords, Error> {
         let limits = &self.remote.limits;
-        let _reader = limits
-            .readers
-            .enter(|| self.setting(|it| it.reader_threads))
-            .await;
+        let _reader = limits.readers.enter(|| self.setting(|it| it.reader_threads)).await;
         let read = self.read_remote(partition, wanted).await;
         if wanted.offset < partition.log().start_offset() {
             // Retention has deleted the offset meanwhile, so a missing object does not mean damage.
             return Err(Error::NoSegment(wanted.offset));
         }
         let size = read.as_ref().map(|it| it.bytes.len() as u64);
-        self.remote
-            .stats
-            .count(&partition.name().topic, Operation::Fetch, size);
+        self.remote.stats.count(&partition.name().topic, Operation::Fetch, size);
         match size {
             Ok(size) => {
                 limits
@@ -97,24 +92,16 @@ impl Tiering {
         let mut offset = wanted.offset;
         while offset < end.min(partition.log().local_start_offset()) {
             let (segment, shared_end) = self.segment_at(partition, offset).await?;
-            let bytes = self
-                .remote
-                .bucket
-                .read(&segment, offset, end.min(shared_end), max_bytes)
-                .await?;
-            let mut records = RemoteRecords {
-                bytes,
-                aborted: Vec::new(),
-            };
+            let bytes =
+                self.remote.bucket.read(&segment, offset, end.min(shared_end), max_bytes).await?;
+            let mut records = RemoteRecords { bytes, aborted: Vec::new() };
             let Some(next_offset) = records.truncate(usize::MAX, true) else {
                 // Compaction has left no record from here to the segment's end.
                 offset = shared_end;
                 continue;
             };
             if wanted.isolation == Isolation::ReadCommitted {
-                records.aborted = self
-                    .aborted(partition, segment, offset, next_offset)
-                    .await?;
+                records.aborted = self.aborted(partition, segment, offset, next_offset).await?;
             }
             return Ok(records);
         }
@@ -139,11 +126,7 @@ impl Tiering {
     ) -> Result<Vec<Batch>, ErrorCode> {
         let read = async {
             let (segment, end) = self.segment_at(partition, offset).await?;
-            Ok(self
-                .remote
-                .bucket
-                .read(&segment, offset, end, READ_MAX_BYTES)
-                .await?)
+            Ok(self.remote.bucket.read(&segment, offset, end, READ_MAX_BYTES).await?)
         };
         match read.await {
             Ok(bytes) => Batch::whole(bytes).or(Err(ErrorCode::CorruptMessage)),
@@ -158,10 +141,7 @@ impl Tiering {
         partition: &Partition,
         offset: i64,
     ) -> Result<(Segment, i64), Error> {
-        let (id, lineage) = (
-            id_of(partition),
-            self.lineage_from(partition, offset).await?,
-        );
+        let (id, lineage) = (id_of(partition), self.lineage_from(partition, offset).await?);
         let find = |index: Arc<Index>| {
             let lineage = Arc::clone(&lineage);
             self.blocking(move || {
@@ -176,9 +156,7 @@ impl Tiering {
         };
         match find(self.loaded_index(id).await?).await? {
             Some(found) => Ok(found),
-            None => find(self.current_index(id).await?)
-                .await?
-                .ok_or(Error::NoSegment(offset)),
+            None => find(self.current_index(id).await?).await?.ok_or(Error::NoSegment(offset)),
         }
     }
 
@@ -195,11 +173,7 @@ impl Tiering {
         // Search the local log first. A segment that is deleted locally meanwhile is in the remote index by then.
         let log = partition.log();
         let local = self.blocking(move || {
-            Ok((
-                log.aborted(from, to, clock::now())?,
-                log.local_start_offset(),
-                lineage_of(&log),
-            ))
+            Ok((log.aborted(from, to, clock::now())?, log.local_start_offset(), lineage_of(&log)))
         });
         let (mut found, local_start, lineage) = local.await?;
         let (id, lineage) = (first.partition, Arc::new(lineage));

@@ -29,9 +29,7 @@ impl Tiering {
         let mut lineage = lineage_of(&log);
         if offset < lineage.start_offset() {
             let index = self.loaded_index(id).await?;
-            lineage = self
-                .blocking(move || restore_epochs(&index, id, &log))
-                .await?;
+            lineage = self.blocking(move || restore_epochs(&index, id, &log)).await?;
         }
         match lineage.start_offset() <= offset {
             true => Ok(Arc::new(lineage)),
@@ -64,10 +62,7 @@ impl Tiering {
         }
         if summary.is_none_or(|it| it.deleted_end < first) {
             let topic = &partition.name().topic;
-            let earlier = self
-                .remote
-                .bucket
-                .list(topic, id, |offset, _| offset < first);
+            let earlier = self.remote.bucket.list(topic, id, |offset, _| offset < first);
             // The store may be the wrong one, so the log's own epochs must agree. Otherwise the round continues, and only reads of the
             // missing offsets fail.
             if epochs_start < first || !earlier.await.is_ok_and(|objects| objects.is_empty()) {

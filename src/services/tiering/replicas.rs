@@ -77,9 +77,8 @@ impl Tiering {
             let mut batches = leader.fetch_from(follower, offset, FETCH_MAX_BYTES).await?;
             batches.retain(|it| it.header().base_offset <= segment.end_offset);
             let next_offset = batches.last().map(|it| it.header().next_offset());
-            let next_offset = next_offset
-                .filter(|next| offset < *next)
-                .ok_or(ErrorCode::OffsetNotAvailable)?;
+            let next_offset =
+                next_offset.filter(|next| offset < *next).ok_or(ErrorCode::OffsetNotAvailable)?;
             let pieces = batches.into_iter().map(|it| Ok(it.bytes().clone()));
             Ok::<_, ErrorCode>(Some((stream::iter(pieces), next_offset)))
         });

@@ -63,19 +63,14 @@ struct Comparison<'a> {
 pub(super) fn is_due(partition: &Partition) -> bool {
     let is_empty =
         |end: LeaderEnd| end.end_offset == 0 && partition.log().config().tiering.is_some();
-    partition
-        .leader_end()
-        .is_some_and(|end| partition.is_end_unconfirmed() || is_empty(end))
+    partition.leader_end().is_some_and(|end| partition.is_end_unconfirmed() || is_empty(end))
 }
 
 impl Tiering {
     /// Returns when the log's end is confirmed, or another broker leads.
     pub(super) async fn resume(self, partition: Arc<Partition>) {
-        let comparison = Comparison {
-            tiering: &self,
-            partition: &partition,
-            is_behind: AtomicBool::new(false),
-        };
+        let comparison =
+            Comparison { tiering: &self, partition: &partition, is_behind: AtomicBool::new(false) };
         let mut attempts = pin!(comparison.repeat());
         let hold_timeout = match partition.is_replacement() {
             true => self.remote.fixed_config.metadata_timeout,
@@ -106,9 +101,7 @@ impl Comparison<'_> {
             // The tool writes metadata for its segments, so a log that only waits for those needs no listing.
             let is_unconfirmed = partition.is_end_unconfirmed();
             let compared = self.attempt(end, is_unconfirmed).await;
-            if tiering
-                .check("compare the log with remote storage", partition, compared)
-                .is_some()
+            if tiering.check("compare the log with remote storage", partition, compared).is_some()
                 && is_unconfirmed
             {
                 tiering.remote.comparison_count.fetch_add(1, Relaxed);
@@ -116,27 +109,16 @@ impl Comparison<'_> {
             if !partition.is_end_unconfirmed() {
                 return;
             }
-            if partition
-                .leader_end()
-                .is_some_and(|it| it.leader_epoch == end.leader_epoch)
-            {
+            if partition.leader_end().is_some_and(|it| it.leader_epoch == end.leader_epoch) {
                 let interval = tiering.remote.fixed_config.task_interval;
-                sleep(if partition.is_held() {
-                    interval.min(BACKOFF_MAX)
-                } else {
-                    interval
-                })
-                .await;
+                sleep(if partition.is_held() { interval.min(BACKOFF_MAX) } else { interval }).await;
             }
         }
     }
 
     async fn attempt(&self, end: LeaderEnd, lists: bool) -> Result<(), Error> {
         let (tiering, partition) = (self.tiering, self.partition);
-        let lineage = Lineage {
-            end_offset: end.end_offset,
-            ..lineage_of(&partition.log())
-        };
+        let lineage = Lineage { end_offset: end.end_offset, ..lineage_of(&partition.log()) };
         let (unrecorded, is_recorded_beyond) = self.survey(&lineage, lists).await?;
         if !is_recorded_beyond && !unrecorded.iter().any(|it| may_continue(it, &lineage)) {
             self.confirm(end);
@@ -178,9 +160,7 @@ impl Comparison<'_> {
             if !lists || self.partition.max_message_bytes() == 0 {
                 return Ok(Vec::new());
             }
-            let mut listed = bucket
-                .inventory_of(&name.topic, id_of(self.partition))
-                .await?;
+            let mut listed = bucket.inventory_of(&name.topic, id_of(self.partition)).await?;
             listed.retain(Listed::is_complete);
             let starts = listed.iter().map(Listed::start_offset);
             note(starts.clone().any(|it| lineage.end_offset <= it));
@@ -205,15 +185,9 @@ impl Comparison<'_> {
                 described => Ok::<_, Error>(Some(described?)),
             }
         };
-        let described: Vec<_> = stream::iter(listed)
-            .map(describe)
-            .buffered(CONCURRENCY)
-            .try_collect()
-            .await?;
-        Ok((
-            described.into_iter().flatten().collect(),
-            is_recorded_beyond,
-        ))
+        let described: Vec<_> =
+            stream::iter(listed).map(describe).buffered(CONCURRENCY).try_collect().await?;
+        Ok((described.into_iter().flatten().collect(), is_recorded_beyond))
     }
 
     /// The finished segments that end at or after `offset`.
@@ -238,11 +212,7 @@ impl Comparison<'_> {
     async fn is_in_metadata(&self, listed: &Listed) -> Result<bool, Error> {
         let (index, partition, id) = (self.tiering.remote.index(), listed.partition(), listed.id());
         let find = move || Ok(index.segment(partition, id)?);
-        Ok(self
-            .tiering
-            .blocking(find)
-            .await?
-            .is_some_and(|it| it.state != State::CopyStarted))
+        Ok(self.tiering.blocking(find).await?.is_some_and(|it| it.state != State::CopyStarted))
     }
 
     /// Whether the history has the log's last batch, and all of its local records that it has not deleted.
@@ -263,9 +233,7 @@ impl Comparison<'_> {
             );
         }
         let local = log.local_start_offset().max(theirs.start_offset())..lineage.end_offset;
-        if lineage
-            .epoch_at(offset)
-            .is_some_and(|it| Some(it) != theirs.epoch_at(offset))
+        if lineage.epoch_at(offset).is_some_and(|it| Some(it) != theirs.epoch_at(offset))
             || !history::gaps(history.whole(), &local).is_empty()
         {
             return Ok(false);
@@ -276,21 +244,13 @@ impl Comparison<'_> {
         };
         let bucket = &self.tiering.remote.bucket;
         let own = match local.is_empty() {
-            false => {
-                self.tiering
-                    .blocking(move || Ok(batch_at(&log, offset)))
-                    .await?
+            false => self.tiering.blocking(move || Ok(batch_at(&log, offset))).await?,
+            true => {
+                match self.recorded(offset).await?.iter().filter(holds).find(|it| lineage.has(it)) {
+                    Some(copy) => bucket.batch_at(copy, offset).await?,
+                    None => None,
+                }
             }
-            true => match self
-                .recorded(offset)
-                .await?
-                .iter()
-                .filter(holds)
-                .find(|it| lineage.has(it))
-            {
-                Some(copy) => bucket.batch_at(copy, offset).await?,
-                None => None,
-            },
         };
         Ok(history::is_same_batch(own, bucket.batch_at(segment, offset).await?) != Some(false))
     }
@@ -307,11 +267,7 @@ impl Comparison<'_> {
         if end.leader_epoch < used || (has_lost && end.leader_epoch == used) {
             self.raise_leader_epoch(used).await?;
         }
-        let leader_epoch = self
-            .partition
-            .leader_end()
-            .ok_or(Error::Superseded)?
-            .leader_epoch;
+        let leader_epoch = self.partition.leader_end().ok_or(Error::Superseded)?.leader_epoch;
         let state = match self.state_after(last).await {
             Err(Error::Damaged(why)) => {
                 error!(target: LOG, partition = %self.partition.name(), "the log cannot go on after its remote segments, and begins another history: {why}");
@@ -321,26 +277,13 @@ impl Comparison<'_> {
             state => state?,
         };
         // The epochs begin at the former start offset, unless some were lost. So they must not decide that a segment is deleted.
-        let first_end = history
-            .whole()
-            .map(|it| it.end_offset)
-            .min()
-            .filter(|_| end.end_offset == 0);
-        let start = state
-            .start_offset()
-            .filter(|start| Some(*start) <= first_end)
-            .unwrap_or(0);
+        let first_end =
+            history.whole().map(|it| it.end_offset).min().filter(|_| end.end_offset == 0);
+        let start = state.start_offset().filter(|start| Some(*start) <= first_end).unwrap_or(0);
         let partition = Arc::clone(self.partition);
         let resume = move || {
-            let aborted = partition.resume(
-                LeaderEnd {
-                    leader_epoch,
-                    ..end
-                },
-                start,
-                &state,
-                clock::now(),
-            )?;
+            let aborted =
+                partition.resume(LeaderEnd { leader_epoch, ..end }, start, &state, clock::now())?;
             warn!(
                 target: LOG,
                 partition = %partition.name(),
@@ -387,13 +330,9 @@ impl Comparison<'_> {
             ))
         };
         let raised = host.link().raise_leader_epoch(raise).await;
-        raised
-            .map_err(|err| failed(&err))?
-            .map_err(|refusal| failed(&refusal))?;
+        raised.map_err(|err| failed(&err))?.map_err(|refusal| failed(&refusal))?;
         let is_raised = |image: &ClusterImage| {
-            image
-                .partition(&name.topic, name.index)
-                .is_none_or(|it| above < it.leader_epoch)
+            image.partition(&name.topic, name.index).is_none_or(|it| above < it.leader_epoch)
         };
         host.partitions().applied_so(is_raised).await;
         Ok(())
@@ -401,11 +340,7 @@ impl Comparison<'_> {
 
     /// Another leader may have written since the comparison began.
     fn confirm(&self, end: LeaderEnd) {
-        if self
-            .partition
-            .leader_end()
-            .is_some_and(|it| it.leader_epoch == end.leader_epoch)
-        {
+        if self.partition.leader_end().is_some_and(|it| it.leader_epoch == end.leader_epoch) {
             self.partition.confirm_end();
         }
     }

@@ -68,11 +68,8 @@ impl Tiering {
             let id = id_of(&partition);
             let known = self.segment_ids(id).await?;
             let is_unknown = |_, segment_id| !known.contains(&segment_id);
-            let mut objects = self
-                .remote
-                .bucket
-                .list(&partition.name().topic, id, is_unknown)
-                .await?;
+            let mut objects =
+                self.remote.bucket.list(&partition.name().topic, id, is_unknown).await?;
             // A copy is recorded before its objects exist, so metadata that is read after the listing covers all objects in use.
             let known = self.segment_ids(id).await?;
             objects.retain(|it| !known.contains(&it.segment_id));
@@ -98,9 +95,7 @@ impl Tiering {
         summaries.retain(|it| {
             !has_tiered(&image, it.partition)
                 && self.is_kept_for_undelete(it.partition) != Some(true)
-                && self
-                    .metadata_partition(it.partition)
-                    .is_ok_and(|at| read.contains(&at))
+                && self.metadata_partition(it.partition).is_ok_and(|at| read.contains(&at))
                 && self.leads_metadata_of(&image, it.partition)
         });
         Ok(summaries)
@@ -112,16 +107,13 @@ impl Tiering {
         while let Some(end) = self.recorded_end(&self.host.image(), id) {
             let index = self.current_index(id).await?;
             let is_due = move |it: &Segment| it.state != State::DeleteStarted && ends(end, it);
-            let segments = self
-                .blocking(move || next_batch(&index, id, from, is_due))
-                .await?;
+            let segments = self.blocking(move || next_batch(&index, id, from, is_due)).await?;
             let Some(last) = segments.last() else {
                 break;
             };
             from = last.end_offset;
             self.confirm(id, end).await?;
-            self.record_at_once(id, &segments, State::DeleteStarted)
-                .await?;
+            self.record_at_once(id, &segments, State::DeleteStarted).await?;
         }
         let index = self.remote.index();
         let summary = self.blocking(move || Ok(index.summary(id)?)).await?;
@@ -160,25 +152,15 @@ impl Tiering {
 
     async fn sweep_restores(&self) {
         let (image, none) = (self.host.image(), ClusterImage::empty(""));
-        let is_restore = |it: &&Arc<Removal>| {
-            it.configs
-                .get(NO_WRITES.0)
-                .is_some_and(|it| it == NO_WRITES.1)
-        };
+        let is_restore =
+            |it: &&Arc<Removal>| it.configs.get(NO_WRITES.0).is_some_and(|it| it == NO_WRITES.1);
         lock(&self.remote.swept_restores).retain(|it| image.removal(it.topic_id).is_some());
-        for Removal {
-            topic, timestamp, ..
-        } in image
-            .removals_since(&none)
-            .filter(is_restore)
-            .map(|it| &**it)
+        for Removal { topic, timestamp, .. } in
+            image.removals_since(&none).filter(is_restore).map(|it| &**it)
         {
             let is_final = timestamp.saturating_add(RESTORE_LINGER_MS) < clock::now();
             for &index in topic.partitions.keys() {
-                let id = PartitionId {
-                    topic_id: topic.id,
-                    index,
-                };
+                let id = PartitionId { topic_id: topic.id, index };
                 if !self.leads_metadata_of(&image, id)
                     || lock(&self.remote.swept_restores).contains(&id)
                 {
@@ -199,10 +181,7 @@ impl Tiering {
     }
 
     fn leads_metadata_of(&self, image: &ClusterImage, id: PartitionId) -> bool {
-        let partition = self
-            .metadata_partition(id)
-            .ok()
-            .and_then(|at| image.partition(TOPIC, at));
+        let partition = self.metadata_partition(id).ok().and_then(|at| image.partition(TOPIC, at));
         partition.is_some_and(|it| it.leader == self.host.node_id())
     }
 
@@ -212,20 +191,12 @@ impl Tiering {
         let is_kept =
             keeps_remote_segments(image) || self.host.config().keeps_abandoned_remote_segments();
         // The note of a deletion is there once the image is applied, so this is read first.
-        let applied = self
-            .host
-            .partitions()
-            .applied_image()?
-            .tiering_end(id.topic_id);
-        let end = match (
-            self.is_kept_for_undelete(id),
-            image.tiering_end(id.topic_id),
-        ) {
+        let applied = self.host.partitions().applied_image()?.tiering_end(id.topic_id);
+        let end = match (self.is_kept_for_undelete(id), image.tiering_end(id.topic_id)) {
             (Some(true), _) => None,
-            (Some(false), _) => image
-                .topic_by_id(id.topic_id)
-                .is_none()
-                .then_some(TieringEnd::Deleted),
+            (Some(false), _) => {
+                image.topic_by_id(id.topic_id).is_none().then_some(TieringEnd::Deleted)
+            }
             (None, Some(TieringEnd::Deleted)) => applied.filter(|it| *it == TieringEnd::Deleted),
             (None, end) => end,
         };
@@ -272,13 +243,7 @@ impl Tiering {
     fn report_unowned(&self, unowned: &[Summary]) {
         let mut topics = BTreeMap::<Uuid, u64>::new();
         let mut reported = lock(&self.remote.unowned_bytes);
-        for Summary {
-            partition,
-            topic,
-            finished_bytes,
-            ..
-        } in unowned
-        {
+        for Summary { partition, topic, finished_bytes, .. } in unowned {
             let id = partition.topic_id;
             if !reported.contains_key(&id) && !topics.contains_key(&id) {
                 warn!(
@@ -320,9 +285,7 @@ impl Tiering {
 }
 
 fn has_tiered(image: &ClusterImage, id: PartitionId) -> bool {
-    image
-        .topic_by_id(id.topic_id)
-        .is_some_and(|topic| is_tiered(image, topic))
+    image.topic_by_id(id.topic_id).is_some_and(|topic| is_tiered(image, topic))
 }
 
 /// Whether the record is about this segment. In restored metadata, tiering may be off although later segments exist.

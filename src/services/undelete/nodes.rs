@@ -70,29 +70,16 @@ pub(super) struct Survey {
 
 impl Survey {
     pub(super) fn reports_of(&self, topic_id: Uuid) -> &[Report] {
-        let start = self
-            .reports
-            .partition_point(|it| it.deletion.topic_id < topic_id);
-        let end = self
-            .reports
-            .partition_point(|it| it.deletion.topic_id <= topic_id);
+        let start = self.reports.partition_point(|it| it.deletion.topic_id < topic_id);
+        let end = self.reports.partition_point(|it| it.deletion.topic_id <= topic_id);
         &self.reports[start..end]
     }
 }
 
 /// Asks all brokers that may lead.
 pub(super) async fn survey(host: &Arc<Host>, image: &ClusterImage, topic: Option<&str>) -> Survey {
-    let query = Query {
-        offset: image.offset,
-        topic: topic.map(str::to_owned),
-        hold: None,
-    };
-    let ids: Vec<i32> = image
-        .brokers
-        .keys()
-        .copied()
-        .filter(|id| image.is_active(*id))
-        .collect();
+    let query = Query { offset: image.offset, topic: topic.map(str::to_owned), hold: None };
+    let ids: Vec<i32> = image.brokers.keys().copied().filter(|id| image.is_active(*id)).collect();
     gather(host, &ids, &query, REPORT_TIMEOUT).await.0
 }
 
@@ -131,13 +118,8 @@ pub(super) async fn decide(host: &Host, plan: Plan) -> Result<(), Refusal> {
             let decided = match location {
                 Location::Here => Some(decide_here(host, plan.clone()).await),
                 location => {
-                    let response = host
-                        .router()
-                        .call(Route::Controller(&location), &call)
-                        .await;
-                    response
-                        .ok()
-                        .map(|it| outcome(&it, "The active controller"))
+                    let response = host.router().call(Route::Controller(&location), &call).await;
+                    response.ok().map(|it| outcome(&it, "The active controller"))
                 }
             };
             match decided {
@@ -186,10 +168,7 @@ async fn gather(
     let (mut survey, mut failure) = (Survey::default(), None);
     for (&id, outcome) in ids.iter().zip(outcomes) {
         match outcome.unwrap_or_else(|_| {
-            Err(Refusal::new(
-                ErrorCode::RequestTimedOut,
-                "it has not finished in time",
-            ))
+            Err(Refusal::new(ErrorCode::RequestTimedOut, "it has not finished in time"))
         }) {
             Ok(reports) => {
                 survey.reports.extend(reports);
@@ -203,9 +182,7 @@ async fn gather(
             }
         }
     }
-    survey
-        .reports
-        .sort_by_key(|it| (it.deletion.topic_id, it.deletion.offset));
+    survey.reports.sort_by_key(|it| (it.deletion.topic_id, it.deletion.offset));
     (survey, failure)
 }
 
@@ -218,21 +195,12 @@ async fn report(host: &Arc<Host>, query: Query) -> Result<Vec<Report>, Refusal> 
             let held = host.partitions().hold_deleted(topic_id, clock::now());
             held.map_err(|err| Refusal::new(ErrorCode::KafkaStorageError, err.to_string()))?;
         }
-        Ok(host
-            .partitions()
-            .deleted_topics(query.topic.as_deref(), host.epoch()))
+        Ok(host.partitions().deleted_topics(query.topic.as_deref(), host.epoch()))
     });
-    reports
-        .await
-        .map_err(|err| Refusal::new(ErrorCode::UnknownServerError, err.to_string()))?
+    reports.await.map_err(|err| Refusal::new(ErrorCode::UnknownServerError, err.to_string()))?
 }
 
 async fn decide_here(host: &Host, plan: Plan) -> Result<(), Refusal> {
-    let decided = host
-        .link()
-        .decisions()
-        .map_err(refusal)?
-        .undelete_topic(plan)
-        .await;
+    let decided = host.link().decisions().map_err(refusal)?.undelete_topic(plan).await;
     decided.map_err(refusal)?.map_err(refusal)
 }

@@ -32,25 +32,15 @@ pub(super) async fn endings(
     }
     let open: Vec<(&Choice, OpenTransaction)> = choices
         .iter()
-        .flat_map(|choice| {
-            choice
-                .copy
-                .open_transactions
-                .iter()
-                .map(move |it| (choice, *it))
-        })
+        .flat_map(|choice| choice.copy.open_transactions.iter().map(move |it| (choice, *it)))
         .collect();
     if open.is_empty() {
         return Ok(Vec::new());
     }
     // A copy that lacks records may lack some of the transaction, and the markers of later ones.
     let whole = open.iter().filter(|(choice, _)| choice.loss.is_none());
-    let wanted = whole.map(|(choice, it)| {
-        (
-            choice.index,
-            Producer::new(it.producer_id, it.producer_epoch),
-        )
-    });
+    let wanted =
+        whole.map(|(choice, it)| (choice.index, Producer::new(it.producer_id, it.producer_epoch)));
     let mut search = Search::new(&deletion.topic, deletion.timestamp, wanted);
     let unreadable = outcomes::read(host, &mut search).await.err();
 
@@ -72,11 +62,7 @@ pub(super) async fn endings(
                 continue;
             }
         };
-        endings.push(Ending {
-            index: *index,
-            transaction,
-            is_committed,
-        });
+        endings.push(Ending { index: *index, transaction, is_committed });
     }
     if !unknown.is_empty() {
         let ids = Vec::from_iter(unknown.iter().map(i64::to_string)).join(",");

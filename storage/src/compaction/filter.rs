@@ -127,10 +127,7 @@ pub(crate) fn filter(
     if new_horizon {
         builder = builder.delete_horizon(time.now.saturating_add(time.delete_retention_ms));
     }
-    let is_kept = |at: usize| {
-        kept.get(at / 64)
-            .is_some_and(|word| word >> (at % 64) & 1 == 1)
-    };
+    let is_kept = |at: usize| kept.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 == 1);
     // The producer may have compressed better, and a horizon lengthens each record's timestamp.
     let size_max = memory::decompression_max() + 2 * header.size;
     Ok(match scanner.retain(builder, &is_kept, size_max)? {
@@ -147,15 +144,10 @@ fn emptied(header: &Header, verdict: Verdict) -> Left {
     if header.record_count == 0 {
         return Left::All;
     }
-    let bare = Header {
-        base_timestamp: -1,
-        attributes: header.attributes & !DELETE_HORIZON,
-        ..*header
-    };
+    let bare =
+        Header { base_timestamp: -1, attributes: header.attributes & !DELETE_HORIZON, ..*header };
     let builder = Builder::like(&bare).max_timestamp(header.max_timestamp);
-    builder
-        .build()
-        .map_or(Left::All, |batch| Left::Part(batch.bytes().clone()))
+    builder.build().map_or(Left::All, |batch| Left::Part(batch.bytes().clone()))
 }
 
 const DELETE_HORIZON: i16 = 0x40;

@@ -63,11 +63,7 @@ impl OffsetMap {
     pub(crate) fn new(bytes: u64, load_factor: f64, base_offset: i64, records: u64) -> OffsetMap {
         const SLOTS_MIN: u64 = 16;
         const SLOTS_FIRST: usize = 1 << 14;
-        let load_factor = if load_factor > 0.0 && load_factor < 1.0 {
-            load_factor
-        } else {
-            0.9
-        };
+        let load_factor = if load_factor > 0.0 && load_factor < 1.0 { load_factor } else { 0.9 };
         let most = (bytes / ENTRY_SIZE).max(SLOTS_MIN);
         // Twice what is needed at most: probing is short then.
         let slots = records.saturating_mul(2).clamp(SLOTS_MIN, most);
@@ -146,10 +142,7 @@ impl OffsetMap {
                 *word |= 1 << (at % 64);
             }
         }
-        Some(Newest {
-            base_offset: self.base_offset,
-            bits,
-        })
+        Some(Newest { base_offset: self.base_offset, bits })
     }
 
     /// The slot of what has these upper bits, or the one it would get.
@@ -162,11 +155,7 @@ impl OffsetMap {
             if entry == 0 || entry >> OFFSET_BITS == tag >> OFFSET_BITS {
                 return slot;
             }
-            slot = if slot + 1 == self.slots.len() {
-                0
-            } else {
-                slot + 1
-            };
+            slot = if slot + 1 == self.slots.len() { 0 } else { slot + 1 };
         }
     }
 

@@ -74,9 +74,7 @@ pub(crate) fn dirty(cleaned: Option<i64>, segments: &[Facts], bounds: Bounds) ->
     };
     let dirty_segments = || {
         let sealed = sealed.iter().enumerate();
-        sealed
-            .filter(|(at, _)| ends_after_dirty(*at))
-            .map(|(_, segment)| segment)
+        sealed.filter(|(at, _)| ends_after_dirty(*at)).map(|(_, segment)| segment)
     };
     let too_new = dirty_segments().find(|segment| {
         bounds.min_lag_ms > 0
@@ -94,13 +92,7 @@ pub(crate) fn dirty(cleaned: Option<i64>, segments: &[Facts], bounds: Bounds) ->
         .unwrap_or(0)
         .max(segments.first().map_or(0, |first| first.base_offset));
 
-    let mut dirty = Dirty {
-        first_dirty,
-        end,
-        clean_bytes: 0,
-        dirty_bytes: 0,
-        overdue_ms: 0,
-    };
+    let mut dirty = Dirty { first_dirty, end, clean_bytes: 0, dirty_bytes: 0, overdue_ms: 0 };
     for (at, segment) in sealed.iter().enumerate() {
         if segment.base_offset >= end {
             break;
@@ -142,21 +134,17 @@ pub(crate) fn groups(segments: &[Portion], room: Room, end: i64) -> Vec<usize> {
     let mut rest = segments;
     while let Some((first, more)) = rest.split_first() {
         let mut sum = *first;
-        let fits = more
-            .iter()
-            .take(GROUP_MAX - 1)
-            .enumerate()
-            .take_while(|(at, next)| {
-                sum.size += next.size;
-                sum.index_bytes += next.index_bytes;
-                sum.time_index_bytes += next.time_index_bytes;
-                // Offsets in indexes are relative to the segment's.
-                let last = more.get(at + 1).map_or(end, |after| after.base_offset) - 1;
-                sum.size <= room.size
-                    && sum.index_bytes <= room.index_bytes
-                    && sum.time_index_bytes <= room.index_bytes
-                    && i32::try_from(last - first.base_offset).is_ok()
-            });
+        let fits = more.iter().take(GROUP_MAX - 1).enumerate().take_while(|(at, next)| {
+            sum.size += next.size;
+            sum.index_bytes += next.index_bytes;
+            sum.time_index_bytes += next.time_index_bytes;
+            // Offsets in indexes are relative to the segment's.
+            let last = more.get(at + 1).map_or(end, |after| after.base_offset) - 1;
+            sum.size <= room.size
+                && sum.index_bytes <= room.index_bytes
+                && sum.time_index_bytes <= room.index_bytes
+                && i32::try_from(last - first.base_offset).is_ok()
+        });
         let count = 1 + fits.count();
         groups.push(count);
         rest = &rest[count..];
@@ -196,9 +184,7 @@ mod tests {
     /// First dirty offset, end, bytes clean and dirty.
     fn check(cleaned: Option<i64>, bounds: Bounds) -> (i64, i64, u64, u64) {
         let dirty = dirty(cleaned, &segments(5), bounds);
-        let Dirty {
-            first_dirty, end, ..
-        } = dirty;
+        let Dirty { first_dirty, end, .. } = dirty;
         (first_dirty, end, dirty.clean_bytes, dirty.dirty_bytes)
     }
 
@@ -206,20 +192,13 @@ mod tests {
     fn all_but_the_active_segment_is_dirty_at_first_and_what_came_since_later() {
         assert_eq!(check(None, bounds()), (0, 40, 0, 400));
         assert_eq!(check(Some(20), bounds()), (20, 40, 200, 200));
-        assert_eq!(
-            check(Some(25), bounds()),
-            (25, 40, 200, 200),
-            "begins inside"
-        );
+        assert_eq!(check(Some(25), bounds()), (25, 40, 200, 200), "begins inside");
         assert_eq!(check(Some(40), bounds()), (40, 40, 400, 0));
     }
 
     #[test]
     fn a_position_outside_of_the_log_begins_anew() {
-        let bounds = Bounds {
-            start_offset: 10,
-            ..bounds()
-        };
+        let bounds = Bounds { start_offset: 10, ..bounds() };
         assert_eq!(check(Some(5), bounds).0, 10);
         assert_eq!(check(Some(46), bounds).0, 10);
     }
@@ -227,10 +206,7 @@ mod tests {
     #[test]
     fn nothing_undecided_or_too_new_is_touched() {
         let at = |stable_offset| {
-            let bounds = Bounds {
-                stable_offset,
-                ..bounds()
-            };
+            let bounds = Bounds { stable_offset, ..bounds() };
             check(None, bounds).1
         };
         assert_eq!(at(45), 40);
@@ -238,10 +214,7 @@ mod tests {
         assert_eq!(at(29), 20, "its segment is not decided as a whole");
         assert_eq!(at(0), 0);
         let lag = |min_lag_ms| {
-            let bounds = Bounds {
-                min_lag_ms,
-                ..bounds()
-            };
+            let bounds = Bounds { min_lag_ms, ..bounds() };
             check(None, bounds).1
         };
         assert_eq!(lag(1000), 40);
@@ -252,10 +225,7 @@ mod tests {
     #[test]
     fn it_is_due_by_ratio_or_by_age() {
         let of = |cleaned, max_lag_ms| {
-            let bounds = Bounds {
-                max_lag_ms,
-                ..bounds()
-            };
+            let bounds = Bounds { max_lag_ms, ..bounds() };
             dirty(Some(cleaned), &segments(5), bounds)
         };
         assert!(of(0, i64::MAX).is_due(0.5));
@@ -278,10 +248,7 @@ mod tests {
                 time_index_bytes: size / 20,
             })
             .collect();
-        let room = Room {
-            size: 100,
-            index_bytes: 9,
-        };
+        let room = Room { size: 100, index_bytes: 9 };
         groups(&segments, room, end)
     }
 

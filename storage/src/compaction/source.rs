@@ -102,8 +102,7 @@ impl<'a> Source<'a> {
 
     /// For one whose batch cannot be used.
     pub(crate) fn corrupt(&self, reason: &'static str) -> Error {
-        self.segment
-            .suspect(self.segment.corrupt(self.position, reason))
+        self.segment.suspect(self.segment.corrupt(self.position, reason))
     }
 
     fn fill(&mut self, want: usize) -> Result<(), Error> {

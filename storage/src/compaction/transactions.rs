@@ -88,9 +88,7 @@ impl Transactions {
             && entry.key().0 <= offset
         {
             let entry = entry.remove();
-            self.aborted
-                .entry(entry.producer_id)
-                .or_insert((entry, false));
+            self.aborted.entry(entry.producer_id).or_insert((entry, false));
         }
     }
 }

@@ -51,10 +51,7 @@ impl Counter {
 
     fn progress(&self) -> Progress {
         let returned = self.returned.load(Relaxed);
-        Progress {
-            is_waiting: returned < self.begun.load(Relaxed),
-            returned,
-        }
+        Progress { is_waiting: returned < self.begun.load(Relaxed), returned }
     }
 }
 

@@ -92,8 +92,7 @@ impl Directory {
         self.forget(&logs.iter().map(|log| log.name.clone()).collect::<Vec<_>>())?;
         // The checkpoints come first. After a crash, a log without them would serve the records that were deleted from it.
         for log in &logs {
-            self.volume
-                .set_returning(&log.name, log.start_offset, log.end_offset);
+            self.volume.set_returning(&log.name, log.start_offset, log.end_offset);
         }
         self.volume.write_positions()?;
         for log in &logs {

@@ -114,10 +114,7 @@ impl Volume {
             return;
         }
         let wakes = [
-            (
-                !committing.is_empty() && !queue.is_committing,
-                &self.flusher.commit_queued,
-            ),
+            (!committing.is_empty() && !queue.is_committing, &self.flusher.commit_queued),
             (!waiting.is_empty(), &self.flusher.asked),
         ];
         queue.committing.extend(committing);
@@ -172,10 +169,7 @@ impl Volume {
             requests.sort_by_key(|it| it.log.serial);
             let mut by_log: Vec<Vec<Request>> = Vec::new();
             for request in requests {
-                match by_log
-                    .last_mut()
-                    .filter(|it| Arc::ptr_eq(&it[0].log, &request.log))
-                {
+                match by_log.last_mut().filter(|it| Arc::ptr_eq(&it[0].log, &request.log)) {
                     Some(same) => same.push(request),
                     None => by_log.push(vec![request]),
                 }
@@ -255,9 +249,7 @@ impl Volume {
     }
 
     fn offline(&self) -> Error {
-        Error::Offline {
-            dir: self.root.clone(),
-        }
+        Error::Offline { dir: self.root.clone() }
     }
 
     /// Flushes the logs with the most to flush until half the bound is left.
@@ -313,18 +305,14 @@ pub(super) fn side_by_side<T: Send>(items: Vec<T>, work: impl Fn(T) + Sync) {
     std::thread::scope(|scope| {
         for _ in 0..helpers {
             // If a thread cannot start, the others do its share.
-            let _ = std::thread::Builder::new()
-                .name("flusher".to_owned())
-                .spawn_scoped(scope, run);
+            let _ = std::thread::Builder::new().name("flusher".to_owned()).spawn_scoped(scope, run);
         }
         run();
     });
 }
 
 fn wait<'a, T>(condition: &Condvar, guard: MutexGuard<'a, T>) -> MutexGuard<'a, T> {
-    condition
-        .wait(guard)
-        .unwrap_or_else(PoisonError::into_inner)
+    condition.wait(guard).unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -356,16 +344,9 @@ mod tests {
     #[test]
     fn what_is_deleted_is_not_waiting_to_be_flushed() {
         let root = tempfile::tempdir().unwrap();
-        let identity = Identity {
-            cluster_id: "cluster".to_owned(),
-            node_id: 1,
-        };
+        let identity = Identity { cluster_id: "cluster".to_owned(), node_id: 1 };
         let directory = Directory::open(disk::real(), root.path(), &identity, 16, 0).unwrap();
-        let open = || {
-            directory
-                .open_log("orders-0", Config::default(), 0)
-                .unwrap()
-        };
+        let open = || directory.open_log("orders-0", Config::default(), 0).unwrap();
 
         let log = open();
         append(&log, 10);

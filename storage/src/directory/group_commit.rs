@@ -125,16 +125,9 @@ impl Volume {
 
     pub(super) fn checkpoint(
         &self,
-        Checkpoint {
-            generation,
-            file,
-            logs,
-        }: Checkpoint,
+        Checkpoint { generation, file, logs }: Checkpoint,
     ) -> Result<(), Error> {
-        match self
-            .held_lock()
-            .filter(|it| FLUSHED_MAX < logs.len() && it.reports_failed_writes())
-        {
+        match self.held_lock().filter(|it| FLUSHED_MAX < logs.len() && it.reports_failed_writes()) {
             Some(lock) => self.done("sync", &self.root, lock.sync_filesystem())?,
             // A failure takes the directory offline. A log that is gone has left the journal.
             None => side_by_side(logs, |log| drop(log.is_in_journal().then(|| log.flush()))),
@@ -145,11 +138,7 @@ impl Volume {
             "generation {generation} is retired before the previous one"
         );
         let path = self.root.join(FILES[index(generation)]);
-        self.done(
-            "write",
-            &path,
-            write_all(&*file, &mut [IoSlice::new(&[0; BLOCK])], 0),
-        )?;
+        self.done("write", &path, write_all(&*file, &mut [IoSlice::new(&[0; BLOCK])], 0))?;
         self.done("fsync", &path, file.sync())?;
         self.journal.retired.store(generation, Ordering::Release);
         Ok(())
@@ -176,9 +165,7 @@ impl Volume {
     fn make_room(&self, files: &mut Files) -> Result<u64, Error> {
         self.check()?;
         if files.generation == 0 {
-            let total = self
-                .done("stat", &self.root, self.disk.space(&self.root))?
-                .total;
+            let total = self.done("stat", &self.root, self.disk.space(&self.root))?.total;
             let largest = protocol::memory::scaled(FILE_SIZES.1) as u64;
             files.size_max = (total / FILE_SYSTEM_PARTS).clamp(FILE_SIZES.0, largest);
             files.begin_generation();
@@ -189,11 +176,7 @@ impl Volume {
             && !self.is_replayed(files.generation - 1)
         {
             let (generation, logs) = (files.generation, std::mem::take(&mut files.logs));
-            self.queue_checkpoint(Checkpoint {
-                generation,
-                file,
-                logs,
-            });
+            self.queue_checkpoint(Checkpoint { generation, file, logs });
             files.begin_generation();
         }
         Ok(self.room(files))
@@ -201,18 +184,12 @@ impl Volume {
 
     /// A file does not grow on a disk that is nearly full.
     fn room(&self, files: &Files) -> u64 {
-        let size = files.open[index(files.generation)]
-            .as_ref()
-            .map_or(0, |(_, size)| *size);
+        let size = files.open[index(files.generation)].as_ref().map_or(0, |(_, size)| *size);
         let may_grow = self
             .file_system
             .as_ref()
             .is_none_or(|it| it.fits(Purpose::Move, files.size_max.saturating_sub(size)));
-        let limit = if may_grow {
-            files.size_max
-        } else {
-            size.min(files.size_max)
-        };
+        let limit = if may_grow { files.size_max } else { size.min(files.size_max) };
         limit.saturating_sub(files.end)
     }
 
@@ -243,12 +220,8 @@ impl Volume {
             false => end,
         };
         let zeros = vec![0; usize::try_from(grown - end).unwrap_or(0)];
-        write_all(
-            &**file,
-            &mut [IoSlice::new(frame), IoSlice::new(&zeros)],
-            files.end,
-        )
-        .map_err(|err| fail("write", err))?;
+        write_all(&**file, &mut [IoSlice::new(frame), IoSlice::new(&zeros)], files.end)
+            .map_err(|err| fail("write", err))?;
         file.sync().map_err(|err| fail("fsync", err))?;
         (*size, files.end) = (grown.max(*size), end);
         Ok(())

@@ -70,10 +70,7 @@ impl Default for Positions {
 impl Positions {
     /// Of a log that is not in a [`super::Directory`].
     pub(super) fn lone() -> Positions {
-        Positions {
-            lone: true,
-            ..Positions::default()
-        }
+        Positions { lone: true, ..Positions::default() }
     }
 
     /// Forgets all that is known of a log.
@@ -107,11 +104,7 @@ struct Checkpoint {
 
 impl Checkpoint {
     fn new(file: &'static str) -> Checkpoint {
-        Checkpoint {
-            file,
-            now: Offsets::new(),
-            written: Offsets::new(),
-        }
+        Checkpoint { file, now: Offsets::new(), written: Offsets::new() }
     }
 
     fn get(&self, name: &str) -> Option<i64> {
@@ -204,10 +197,7 @@ impl Volume {
     pub(crate) fn set_cleaned(&self, log: &Log, offset: i64) -> Result<(), Error> {
         let mut positions = self.positions();
         match found(log.name()) {
-            Some(Found {
-                name,
-                state: State::Live,
-            }) => positions.cleaned.set(&name, offset),
+            Some(Found { name, state: State::Live }) => positions.cleaned.set(&name, offset),
             _ => return Ok(()),
         }
         drop(positions);
@@ -260,10 +250,7 @@ impl Volume {
     pub(super) fn logs_with_unflushed_starts(&self) -> Vec<Arc<Log>> {
         let names = Vec::from_iter(self.positions().unflushed_starts.keys().cloned());
         let logs = self.logs();
-        names
-            .iter()
-            .filter_map(|name| logs.get(name)?.log.upgrade())
-            .collect()
+        names.iter().filter_map(|name| logs.get(name)?.log.upgrade()).collect()
     }
 
     /// A log that is on the disk from `start` to `end` is about to get this name.

@@ -45,9 +45,7 @@ impl Directory {
     pub fn registration(&self) -> Option<Registration> {
         let bytes = read_small(&*self.volume.disk, &self.path().join(NAME)).ok()??;
         let mut lines = str::from_utf8(&bytes).ok()?.lines();
-        lines
-            .next()
-            .filter(|version| ["0", "1"].contains(version))?;
+        lines.next().filter(|version| ["0", "1"].contains(version))?;
         let broker_epoch = lines.next()?.parse().ok()?;
         let ids: Vec<Uuid> = lines.skip(1).map(decode_uuid).collect::<Option<_>>()?;
         let mut ids = ids.into_iter();
@@ -79,8 +77,7 @@ impl Directory {
             .chain([Uuid::nil()])
             .chain(note.incarnation_ids.iter().copied());
         text.extend(ids.map(|id| encode_uuid(id) + "\n"));
-        self.volume
-            .replace(&self.path().join(NAME), text.as_bytes())
+        self.volume.replace(&self.path().join(NAME), text.as_bytes())
     }
 }
 

@@ -372,10 +372,7 @@ impl FileSystem {
                 let counts = self.roots.iter().map(|it| self.disk.preallocated_bytes(it));
                 let count = *count.insert(counts.sum());
                 let after = self.reported_space()?.usable;
-                (
-                    after.max(usable.min(after) + count),
-                    usable.max(after).saturating_add(count),
-                )
+                (after.max(usable.min(after) + count), usable.max(after).saturating_add(count))
             }
         };
         let usable = expected.clamp(least, most);
@@ -433,10 +430,7 @@ impl fmt::Debug for Wake {
 }
 
 pub(crate) fn is_out_of_space(err: &io::Error) -> bool {
-    matches!(
-        err.kind(),
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
-    )
+    matches!(err.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// The path, or the nearest directory above it if it has not been created yet.

@@ -18,21 +18,13 @@ impl Directory {
         let known = lock(&self.strays).clone();
         let measure = |(folder, size_bytes): (String, Option<u64>)| {
             let path = self.path().join(&folder);
-            if disk
-                .size(&path)
-                .is_err_and(|it| it.kind() == io::ErrorKind::NotFound)
-            {
+            if disk.size(&path).is_err_and(|it| it.kind() == io::ErrorKind::NotFound) {
                 lock(&self.strays).remove(&folder);
                 return None;
             }
             let size_bytes = size_bytes.or_else(|| {
                 let files = disk.list(&path).ok()?;
-                Some(
-                    files
-                        .iter()
-                        .filter_map(|it| disk.size(&path.join(&it.name)).ok())
-                        .sum(),
-                )
+                Some(files.iter().filter_map(|it| disk.size(&path.join(&it.name)).ok()).sum())
             });
             lock(&self.strays).insert(folder, size_bytes);
             Some((path, size_bytes.unwrap_or(0)))
@@ -45,15 +37,10 @@ impl Directory {
         self.volume.check()?;
         self.volume.release(folder)?;
         self.abandon(folder);
-        let (from, deleted) = (
-            self.path().join(folder),
-            State::Deleted.name_of(live_name(folder)),
-        );
+        let (from, deleted) = (self.path().join(folder), State::Deleted.name_of(live_name(folder)));
         match self.volume.disk.rename(&from, &self.path().join(&deleted)) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-            renamed => self
-                .volume
-                .done("rename", &from, renamed.map(|()| Some(deleted))),
+            renamed => self.volume.done("rename", &from, renamed.map(|()| Some(deleted))),
         }
     }
 

@@ -25,18 +25,12 @@ pub fn create(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
         create(disk, parent)?;
     }
     // Without the sync, a power cut can take the directory with all that was synced in it.
-    let created = disk
-        .create_dir(path)
-        .and_then(|()| match disk.sync_dir(parent) {
-            // Only a readable directory can be opened for a sync.
-            Err(err) if err.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-            synced => synced,
-        });
-    created.map_err(|source| Error::Io {
-        op: "create",
-        path: path.to_owned(),
-        source,
-    })
+    let created = disk.create_dir(path).and_then(|()| match disk.sync_dir(parent) {
+        // Only a readable directory can be opened for a sync.
+        Err(err) if err.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        synced => synced,
+    });
+    created.map_err(|source| Error::Io { op: "create", path: path.to_owned(), source })
 }
 
 /// Has another process locked the log directory at `path`?
@@ -44,9 +38,7 @@ pub fn is_in_use(disk: &dyn Disk, path: &Path) -> bool {
     let path = path.join(LOCK);
     // To lock one that is not there would make it.
     disk.size(&path).is_ok()
-        && disk
-            .lock(&path)
-            .is_err_and(|err| err.kind() == io::ErrorKind::WouldBlock)
+        && disk.lock(&path).is_err_and(|err| err.kind() == io::ErrorKind::WouldBlock)
 }
 
 /// May the log directory at `path` have records that only [`Directory::open`](super::Directory::open) puts into its segments?
@@ -96,9 +88,5 @@ pub fn node_id(disk: &dyn Disk, path: &Path) -> Option<i32> {
 
 fn read_meta(disk: &dyn Disk, path: &Path) -> Result<Option<Vec<u8>>, Error> {
     let path = path.join(META);
-    read_small(disk, &path).map_err(|source| Error::Io {
-        op: "read",
-        path,
-        source,
-    })
+    read_small(disk, &path).map_err(|source| Error::Io { op: "read", path, source })
 }

@@ -129,10 +129,7 @@ impl Volume {
     /// For one log by itself.
     pub(crate) fn lone(disk: Arc<dyn Disk>, root: PathBuf) -> Volume {
         const FILES_MAX: usize = 16;
-        Volume {
-            positions: Mutex::new(Positions::lone()),
-            ..Volume::new(disk, root, FILES_MAX)
-        }
+        Volume { positions: Mutex::new(Positions::lone()), ..Volume::new(disk, root, FILES_MAX) }
     }
 
     /// In `lock` a note is left when the directory fails.
@@ -147,13 +144,8 @@ impl Volume {
 
     /// Takes the log of this name out of the journal, before another log gets its files or its name.
     pub(super) fn release(&self, name: &str) -> Result<(), Error> {
-        let log = self
-            .logs()
-            .by_name
-            .get(name)
-            .and_then(|it| it.log.upgrade());
-        log.filter(|it| it.is_in_journal())
-            .map_or(Ok(()), |it| it.leave_journal_now())
+        let log = self.logs().by_name.get(name).and_then(|it| it.log.upgrade());
+        log.filter(|it| it.is_in_journal()).map_or(Ok(()), |it| it.leave_journal_now())
     }
 
     /// Has `wake` called when a failure takes the directory offline; at once if one has already.
@@ -233,11 +225,7 @@ impl Volume {
                 wake();
             }
         }
-        Error::Io {
-            op,
-            path: path.to_owned(),
-            source,
-        }
+        Error::Io { op, path: path.to_owned(), source }
     }
 
     /// `preallocate` is a wish: a file system that cannot grant it is no failure. Said once, not for each segment.

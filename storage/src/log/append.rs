@@ -63,11 +63,7 @@ impl Log {
                 "an append in leader epoch {leader_epoch} follows the start of epoch {led_epoch}"
             )));
         }
-        let header = Header {
-            base_offset,
-            leader_epoch,
-            ..*batch.header()
-        };
+        let header = Header { base_offset, leader_epoch, ..*batch.header() };
         let admit = || self.admit([&header].into_iter(), Purpose::Produce);
         if header.has_producer() {
             let producers = self.producers_of(&mut writer, now)?;
@@ -87,25 +83,16 @@ impl Log {
             }
         }
         if header.size > config.segment_bytes as usize {
-            return Err(Error::BatchTooLarge {
-                size: header.size,
-                max: config.segment_bytes,
-            });
+            return Err(Error::BatchTooLarge { size: header.size, max: config.segment_bytes });
         }
         let stamped = batch.stamped(base_offset, leader_epoch);
-        let mut parts = [
-            IoSlice::new(&stamped),
-            IoSlice::new(&batch.bytes()[HEADER_SIZE..]),
-        ];
+        let mut parts = [IoSlice::new(&stamped), IoSlice::new(&batch.bytes()[HEADER_SIZE..])];
         let written = admit().and_then(|()| {
             self.make_room(&mut writer, &header, &config, now)?;
             let write = || self.write(&mut writer, &mut parts, &[(header, marker)], &config, now);
             self.place.volume.watched(write)
         });
-        if written
-            .as_ref()
-            .is_err_and(|err| err.kind() == Kind::NoRoom)
-        {
+        if written.as_ref().is_err_and(|err| err.kind() == Kind::NoRoom) {
             // An unknown producer may begin with any sequence, so its next batch could overtake this one when space returns.
             if header.has_producer() && marker.is_none() {
                 self.producers_of(&mut writer, now)?.announce(&header, now);
@@ -135,10 +122,7 @@ impl Log {
         for batch in batches {
             let header = *batch.header();
             if header.base_offset < expected {
-                return Err(Error::UnexpectedOffset {
-                    expected,
-                    found: header.base_offset,
-                });
+                return Err(Error::UnexpectedOffset { expected, found: header.base_offset });
             }
             expected = header.next_offset();
             if expected <= header.base_offset {
@@ -147,9 +131,7 @@ impl Log {
             }
             marked.push((header, marker(batch)?));
         }
-        let base_offset = batches
-            .first()
-            .map_or(expected, |batch| batch.header().base_offset);
+        let base_offset = batches.first().map_or(expected, |batch| batch.header().base_offset);
         self.admit(batches.iter().map(Batch::header), Purpose::Follow)?;
         let mut rest = &marked[..];
         let mut bytes = batches;
@@ -167,10 +149,8 @@ impl Log {
                 }
                 count += 1;
             }
-            let mut parts: Vec<_> = bytes[..count]
-                .iter()
-                .map(|batch| IoSlice::new(batch.bytes()))
-                .collect();
+            let mut parts: Vec<_> =
+                bytes[..count].iter().map(|batch| IoSlice::new(batch.bytes())).collect();
             let write = || self.write(&mut writer, &mut parts, &rest[..count], &config, now);
             self.place.volume.watched(write)?;
             rest = &rest[count..];
@@ -216,10 +196,7 @@ impl Log {
         now: i64,
     ) -> Result<(), Error> {
         let (last, newest) = (header.last_offset(), header.max_timestamp);
-        if writer
-            .active
-            .is_full(header.size, last, newest, config, now)?
-        {
+        if writer.active.is_full(header.size, last, newest, config, now)? {
             let roll = || self.roll(writer, header.base_offset, config, now);
             self.place.volume.watched(roll)?;
         }
@@ -316,10 +293,7 @@ impl Log {
             self.write_epochs(writer)?;
         }
         let end = writer.active.size;
-        writer
-            .active
-            .segment
-            .has_written(end - appended..end, config);
+        writer.active.segment.has_written(end - appended..end, config);
         self.unflushed.fetch_add(appended, Ordering::Relaxed);
         self.place.volume.add_unflushed(appended);
         writer.since_snapshot.add(appended, batches.len());
@@ -334,17 +308,11 @@ impl Log {
     /// Keeps a write at `position` of the active segment in memory, if the journal will copy it or the log has had a reader at its end lately.
     fn cache(&self, position: u64, parts: &[IoSlice<'_>], config: &Config) -> Option<Cached> {
         if !config.flushes() {
-            let left = self
-                .writes_to_cache
-                .load(Ordering::Relaxed)
-                .checked_sub(1)?;
+            let left = self.writes_to_cache.load(Ordering::Relaxed).checked_sub(1)?;
             self.writes_to_cache.store(left, Ordering::Relaxed);
         }
         let previous = self.view().tail.cached;
-        self.place
-            .volume
-            .tail_cache
-            .insert(previous, position, parts)
+        self.place.volume.tail_cache.insert(previous, position, parts)
     }
 
     /// Begins a new segment.
@@ -375,8 +343,7 @@ impl Log {
         self.write_snapshot_at(writer, base_offset)?;
         let active = Active::create(&self.place, base_offset, config, now)?;
         let mut view = self.view_mut();
-        view.segments
-            .insert(base_offset, Arc::clone(&active.segment));
+        view.segments.insert(base_offset, Arc::clone(&active.segment));
         view.tail = Tail::default();
         view.assert_invariants();
         drop(view);
@@ -391,9 +358,5 @@ impl Log {
 /// The transaction marker in a batch, if it is one.
 fn marker(batch: &Batch) -> Result<Option<Marker>, Error> {
     let header = batch.header();
-    if header.is_control() && header.has_producer() {
-        Marker::of(batch)
-    } else {
-        Ok(None)
-    }
+    if header.is_control() && header.has_producer() { Marker::of(batch) } else { Ok(None) }
 }

@@ -31,21 +31,14 @@ impl Log {
     /// Whether [`Self::begin_backlog`] should precede these batches, because one below `end_offset` may add an expired producer.
     pub fn is_new_backlog(&self, batches: &[Batch], end_offset: i64, now: i64) -> bool {
         let headers = batches.iter().map(Batch::header);
-        let mut below = headers
-            .take_while(|it| it.base_offset < end_offset)
-            .peekable();
+        let mut below = headers.take_while(|it| it.base_offset < end_offset).peekable();
         // A follower in the ISR has all that is committed, so it takes no lock here.
         if below.peek().is_none() {
             return false;
         }
         let expired_until = now.saturating_sub(self.config().producer_id_expiration_ms);
         let writer = lock(&self.writer);
-        let is_new = |id| {
-            writer
-                .producers
-                .as_ref()
-                .is_none_or(|it| it.get(id).is_none())
-        };
+        let is_new = |id| writer.producers.as_ref().is_none_or(|it| it.get(id).is_none());
         writer.backlog.is_none()
             && below.any(|it| {
                 it.has_producer() && it.max_timestamp <= expired_until && is_new(it.producer_id)
@@ -60,10 +53,7 @@ impl Log {
         end_offset: i64,
     ) -> Result<(), Error> {
         let last_seen = original.map(|all| all.iter().map(|(id, it)| (id, it.last_seen)).collect());
-        self.writer()?.backlog = Some(Box::new(Backlog {
-            end_offset,
-            last_seen,
-        }));
+        self.writer()?.backlog = Some(Box::new(Backlog { end_offset, last_seen }));
         Ok(())
     }
 

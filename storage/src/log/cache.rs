@@ -14,11 +14,7 @@ impl Log {
     pub fn release_cache(&self, kept: u64) {
         let released: Vec<_> = {
             let view = self.view();
-            let sizes = view
-                .segments
-                .values()
-                .rev()
-                .map(|it| (Arc::clone(it), it.size()));
+            let sizes = view.segments.values().rev().map(|it| (Arc::clone(it), it.size()));
             before_newest(sizes, kept).take(SEGMENTS_MAX).collect()
         };
         for (segment, size) in released.into_iter().rev() {

@@ -68,11 +68,8 @@ impl Log {
         let active = segments.len().saturating_sub(1);
         let mut facts = Vec::with_capacity(segments.len());
         for (at, (segment, size)) in segments.iter().enumerate() {
-            let mut fact = Facts {
-                base_offset: segment.base_offset,
-                size: *size,
-                ..Facts::default()
-            };
+            let mut fact =
+                Facts { base_offset: segment.base_offset, size: *size, ..Facts::default() };
             let next = segments.get(at + 1).map(|(next, _)| next.base_offset);
             let is_dirty = next.is_some_and(|next| cleaned.is_none_or(|cleaned| cleaned < next));
             if at < active && is_dirty && config.min_compaction_lag_ms > 0 {
@@ -104,10 +101,7 @@ impl Log {
         }
         let mut writer = self.writer()?;
         let end = writer.next_offset;
-        match writer
-            .active
-            .is_overdue(config.max_compaction_lag_ms, now)?
-        {
+        match writer.active.is_overdue(config.max_compaction_lag_ms, now)? {
             true => self.roll(&mut writer, end, &config, now),
             false => Ok(()),
         }
@@ -243,10 +237,8 @@ impl Run<'_> {
             return Ok(Err(stopped));
         }
         self.newest = self.keys.newest(self.keys_end);
-        let segments: Vec<_> = segments
-            .into_iter()
-            .filter(|segment| segment.base_offset < self.keys_end)
-            .collect();
+        let segments: Vec<_> =
+            segments.into_iter().filter(|segment| segment.base_offset < self.keys_end).collect();
         let mut portions = Vec::with_capacity(segments.len());
         for segment in &segments {
             let place = &segment.place;
@@ -288,9 +280,7 @@ impl Run<'_> {
         let mut transactions = Transactions::default();
         let mut tags = Vec::new();
         for (at, segment) in segments.iter().enumerate() {
-            let end = segments
-                .get(at + 1)
-                .map_or(self.dirty.end, |next| next.base_offset);
+            let end = segments.get(at + 1).map_or(self.dirty.end, |next| next.base_offset);
             if end <= first_dirty {
                 continue;
             }
@@ -300,12 +290,8 @@ impl Run<'_> {
                 self.keys_end = end;
                 continue;
             };
-            let mut source = Source::new(
-                segment,
-                first.position,
-                first.floor..end,
-                self.settings.buffer_bytes,
-            );
+            let mut source =
+                Source::new(segment, first.position, first.floor..end, self.settings.buffer_bytes);
             while let Some(batch) = source.next()? {
                 let read = source.take_read();
                 if read > 0 {
@@ -389,11 +375,7 @@ impl Run<'_> {
         copy.seal()?;
         segment.sync(true)?;
         self.log.note_compacted(self.dirty.end, self.purged_end)?;
-        let swap = Swap {
-            sources,
-            copies: &[segment],
-            truncations: self.truncations,
-        };
+        let swap = Swap { sources, copies: &[segment], truncations: self.truncations };
         Ok(self.log.swap(&swap, now)?.then_some(()).ok_or(Stopped))
     }
 
@@ -501,18 +483,11 @@ impl Keys for Run<'_> {
             return Recency::Undecided;
         }
         let is_outdated = match (&record.key, &self.newest) {
-            (Some(key), _) => self
-                .keys
-                .get(key.tag())
-                .is_some_and(|newest| record.offset < newest),
+            (Some(key), _) => self.keys.get(key.tag()).is_some_and(|newest| record.offset < newest),
             (None, Some(newest)) => record.has_key && !newest.contains(record.offset),
             (None, None) => false,
         };
-        if is_outdated {
-            Recency::Outdated
-        } else {
-            Recency::Newest
-        }
+        if is_outdated { Recency::Outdated } else { Recency::Newest }
     }
 }
 

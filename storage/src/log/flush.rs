@@ -113,9 +113,7 @@ impl Log {
             return true;
         }
         let writer = lock(&self.writer);
-        writer
-            .unflushed_since
-            .is_some_and(|since| now.saturating_sub(since) >= config.flush_ms)
+        writer.unflushed_since.is_some_and(|since| now.saturating_sub(since) >= config.flush_ms)
     }
 
     /// Completes the files and makes them durable, so that the next opening has nothing to read
@@ -177,8 +175,6 @@ impl Log {
         // Two at a time would take the temporary file from each other, and the later content could be the older.
         let _one = lock(&self.epochs_file);
         let content = checkpoint::render_epochs(&self.epochs());
-        self.place.at("write", EPOCHS, |path| {
-            replace(self.place.disk(), path, &content)
-        })
+        self.place.at("write", EPOCHS, |path| replace(self.place.disk(), path, &content))
     }
 }

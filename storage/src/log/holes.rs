@@ -79,9 +79,7 @@ impl Log {
                  fetches them again. Otherwise they are lost, and new records get their offsets"
             );
         }
-        self.place
-            .volume
-            .lower_positions(&self.name(), end_offset)?;
+        self.place.volume.lower_positions(&self.name(), end_offset)?;
         self.note_truncated(end_offset)
     }
 
@@ -115,10 +113,7 @@ impl Log {
         while let Some((_, header)) = walk.next_whole()? {
             max_timestamp = max_timestamp.max(header.max_timestamp);
         }
-        let end = End {
-            offset: walk.next_offset(),
-            max_timestamp,
-        };
+        let end = End { offset: walk.next_offset(), max_timestamp };
         self.hole_after(segment, end, next_base)
     }
 

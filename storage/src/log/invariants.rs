@@ -14,22 +14,13 @@ impl View {
         }
         let (start, end) = (self.start_offset, self.end_offset);
         let (synced, flushed) = (self.recovery_point, self.flushed_offset);
-        debug_assert!(
-            start <= end,
-            "the log starts at {start}, after its end {end}"
-        );
-        debug_assert!(
-            flushed <= end,
-            "the flushed offset {flushed} is beyond the log end {end}"
-        );
+        debug_assert!(start <= end, "the log starts at {start}, after its end {end}");
+        debug_assert!(flushed <= end, "the flushed offset {flushed} is beyond the log end {end}");
         debug_assert!(
             synced <= flushed,
             "the recovery point {synced} is beyond the flushed offset {flushed}"
         );
-        debug_assert!(
-            !self.segments.is_empty(),
-            "the log {start}..{end} has no segment"
-        );
+        debug_assert!(!self.segments.is_empty(), "the log {start}..{end} has no segment");
         let last = self.tail.batches.back();
         debug_assert!(
             last.is_none_or(|it| it.next_offset == end),
@@ -55,10 +46,7 @@ impl View {
             last == Some(&active),
             "the active segment is {active}, but the last one is {last:?}"
         );
-        debug_assert!(
-            active <= end,
-            "the active segment {active} begins after the log end {end}"
-        );
+        debug_assert!(active <= end, "the active segment {active} begins after the log end {end}");
     }
 }
 

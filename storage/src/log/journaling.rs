@@ -63,19 +63,12 @@ impl Log {
         let segment = &writer.active.segment;
         let (cache, cached) = (&self.place.volume.tail_cache, self.view().tail.cached);
         let read = |buffer: &mut [u8], from| {
-            cached
-                .and_then(|it| cache.fill(it, from, buffer))
-                .or_else(|| {
-                    let file = segment.log.get(&self.place).ok()?;
-                    (file.read_at(buffer, from).ok()? == buffer.len()).then_some(())
-                })
+            cached.and_then(|it| cache.fill(it, from, buffer)).or_else(|| {
+                let file = segment.log.get(&self.place).ok()?;
+                (file.read_at(buffer, from).ok()? == buffer.len()).then_some(())
+            })
         };
-        frame.add(
-            (&self.name(), segment.base_offset),
-            (position, end),
-            room,
-            read,
-        )?;
+        frame.add((&self.name(), segment.base_offset), (position, end), room, read)?;
         self.journaling.allow(&writer, end);
         writer.unflushed_since = None;
         Some(Copied {
@@ -92,9 +85,7 @@ impl Log {
     }
 
     pub(crate) fn is_in_journal(&self) -> bool {
-        self.place
-            .volume
-            .is_replayed(self.journaling.generation.load(Relaxed))
+        self.place.volume.is_replayed(self.journaling.generation.load(Relaxed))
     }
 
     /// [`Self::leave_journal`], for a change that needs no other protection from flushes.

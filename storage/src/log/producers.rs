@@ -23,10 +23,7 @@ impl Log {
     pub fn producers(&self, now: i64) -> Result<Vec<(i64, Producer)>, Error> {
         let mut writer = self.writer()?;
         let producers = self.producers_of(&mut writer, now)?;
-        Ok(producers
-            .iter()
-            .map(|(id, known)| (id, known.clone()))
-            .collect())
+        Ok(producers.iter().map(|(id, known)| (id, known.clone())).collect())
     }
 
     /// The latest epoch in which the producer has written here.
@@ -74,11 +71,9 @@ impl Log {
         let mut writer = self.writer()?;
         let producers = self.producers_of(&mut writer, now)?;
         match producers.get(producer_id) {
-            Some(known) if bumps && epoch < known.epoch => Err(Error::InvalidProducerEpoch {
-                producer_id,
-                found: epoch,
-                current: known.epoch,
-            }),
+            Some(known) if bumps && epoch < known.epoch => {
+                Err(Error::InvalidProducerEpoch { producer_id, found: epoch, current: known.epoch })
+            }
             _ => Ok(producers.verification_guard(producer_id, epoch)),
         }
     }
@@ -113,9 +108,7 @@ impl Log {
         let ended = transactions.ended.iter().map(|(first, _)| *first);
         let oldest = transactions.oldest.map(|oldest| oldest.first_offset);
         let first = ended.chain(oldest).min();
-        Ok(first.map_or(high_watermark, |first| {
-            first.max(self.start_offset()).min(high_watermark)
-        }))
+        Ok(first.map_or(high_watermark, |first| first.max(self.start_offset()).min(high_watermark)))
     }
 
     /// Forgets the transactions whose markers are below the high watermark. [`Self::last_stable_offset`] does so too, but it may never be
@@ -141,10 +134,7 @@ impl Log {
             let view = self.view();
             let floor = view.segments.range(..=from).next_back();
             let floor = floor.map_or(from, |(base_offset, _)| *base_offset);
-            view.segments
-                .range(floor..)
-                .map(|(_, s)| s.clone())
-                .collect()
+            view.segments.range(floor..).map(|(_, s)| s.clone()).collect()
         };
         aborted_in(&segments, from, to)
     }
@@ -193,14 +183,7 @@ impl Log {
         now: i64,
     ) -> Result<Producers, Error> {
         let segments = self.view().segments.clone();
-        recovery::load_producers(
-            &self.place,
-            &segments,
-            snapshots,
-            offset,
-            &self.config(),
-            now,
-        )
+        recovery::load_producers(&self.place, &segments, snapshots, offset, &self.config(), now)
     }
 
     /// Removes the state of producers that were idle for `producer_id_expiration_ms` and have no open transaction. `now` is in ms since

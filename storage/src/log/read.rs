@@ -122,9 +122,7 @@ impl Log {
         let segments: Vec<_> = segments.map(|(_, segment)| Arc::clone(segment)).collect();
         match segments.first() {
             Some(first) if Arc::ptr_eq(first, segment) => Ok(segments),
-            _ => Err(Error::Gone {
-                path: segment.log.path(&segment.place),
-            }),
+            _ => Err(Error::Gone { path: segment.log.path(&segment.place) }),
         }
     }
 
@@ -152,24 +150,16 @@ impl Log {
         }
         let Some((_, segment)) = view.segments.range(..=from).next_back() else {
             let (offset, local_start) = (requested, view.first_base_offset());
-            return Err(Error::NotLocal {
-                offset,
-                local_start,
-            });
+            return Err(Error::NotLocal { offset, local_start });
         };
-        let next_base = view
-            .segments
-            .range(from + 1..)
-            .next()
-            .map(|(base_offset, _)| *base_offset);
+        let next_base = view.segments.range(from + 1..).next().map(|(base_offset, _)| *base_offset);
         let size = segment.size();
         let end = end.min(end_offset);
         // The tail has positions in the active segment only.
         let tail = next_base.is_none().then_some(&view.tail);
         let first = tail.and_then(|tail| tail.locate(from, size));
         if first.is_some() {
-            self.writes_to_cache
-                .store(WRITES_TO_CACHE, Ordering::Relaxed);
+            self.writes_to_cache.store(WRITES_TO_CACHE, Ordering::Relaxed);
         }
         Ok(Plan {
             segment: Arc::clone(segment),
@@ -194,11 +184,7 @@ impl Log {
 
 impl View {
     fn out_of_range(&self, offset: i64) -> Error {
-        Error::OffsetOutOfRange {
-            offset,
-            start: self.start_offset,
-            end: self.end_offset,
-        }
+        Error::OffsetOutOfRange { offset, start: self.start_offset, end: self.end_offset }
     }
 }
 
@@ -268,14 +254,10 @@ impl Plan {
         } else if first.size <= max_bytes {
             // A client discards a partial batch and fetches it again. With batches of nearly a megabyte and fetches of one megabyte, that
             // wastes an eighth of all bytes. The slice therefore ends at a batch boundary if the index knows one.
-            let start = slice
-                .segment
-                .known_start(first.position + max_bytes as u64)?;
+            let start = slice.segment.known_start(first.position + max_bytes as u64)?;
             let whole = start.and_then(|start| start.checked_sub(first.position));
             let whole = whole.and_then(|size| usize::try_from(size).ok());
-            whole
-                .filter(|size| first.size <= *size)
-                .unwrap_or(max_bytes)
+            whole.filter(|size| first.size <= *size).unwrap_or(max_bytes)
         } else if min_one {
             first.size
         } else {
@@ -330,10 +312,7 @@ impl Slice {
             Ok(None) | Err(Error::Corrupt { .. }) => self.size,
             Err(err) => return Err(err),
         };
-        Ok(Slice {
-            size: size.min(self.size),
-            ..self
-        })
+        Ok(Slice { size: size.min(self.size), ..self })
     }
 
     /// The slice up to its first corrupt batch, for a caller that sends the bytes without reading them.
@@ -344,16 +323,8 @@ impl Slice {
     /// # Errors
     /// [`Error::Corrupt`] if the first batch is damaged.
     pub fn sound(self) -> Result<Slice, Error> {
-        let size = if self.is_sound {
-            self.size
-        } else {
-            self.valid_size(&[])?
-        };
-        Ok(Slice {
-            size,
-            is_sound: true,
-            ..self
-        })
+        let size = if self.is_sound { self.size } else { self.valid_size(&[])? };
+        Ok(Slice { size, is_sound: true, ..self })
     }
 
     /// Reads the bytes up to the first corrupt batch. Blocks if they are not in the page cache.
@@ -413,8 +384,7 @@ impl Slice {
                 }
                 Ok(Some((at, header))) => {
                     segment.note_batch(&header);
-                    walk.check(at, &header, &self.expected)
-                        .map(|()| end = walk.position())
+                    walk.check(at, &header, &self.expected).map(|()| end = walk.position())
                 }
                 Ok(None) => break,
                 Err(err) => Err(err),
@@ -495,11 +465,7 @@ impl Slice {
     /// Sends the range from its byte `from` on with `sendfile`, as far as the socket takes it now. Fails with `WouldBlock` if the socket
     /// takes nothing.
     pub fn send(&self, socket: BorrowedFd<'_>, from: usize) -> std::io::Result<usize> {
-        let file = self
-            .segment
-            .log
-            .get(&self.segment.place)
-            .map_err(std::io::Error::other)?;
+        let file = self.segment.log.get(&self.segment.place).map_err(std::io::Error::other)?;
         let part = self.part_from(from);
         file.send(socket, part.start, size_of_range(&part))
     }

@@ -118,18 +118,14 @@ impl Log {
         if !self.still_has(sources, findings.truncations) {
             return Err(Unrepaired::Stale);
         }
-        let patches = findings.damages.iter().map(|it| {
-            Ok((
-                it.positions.clone(),
-                self.find_patch(findings, it, replicas)?,
-            ))
-        });
+        let patches = findings
+            .damages
+            .iter()
+            .map(|it| Ok((it.positions.clone(), self.find_patch(findings, it, replicas)?)));
         let mut patches = patches.collect::<Result<Vec<_>, Unrepaired>>()?.into_iter();
         let _no_compaction = self.keep_from_compaction();
         self.close_segment(segment.base_offset, now)?;
-        let (_, size, expected) = self
-            .segment_at(segment.base_offset)
-            .ok_or(Unrepaired::Stale)?;
+        let (_, size, expected) = self.segment_at(segment.base_offset).ok_or(Unrepaired::Stale)?;
         let start = self.start_offset().min(expected.end_offset);
         let deleted_state = match findings.damages.iter().any(|it| it.offsets.start < start) {
             true => producer_state_of_any(replicas)?.map(|it| it.before(start)),
@@ -139,14 +135,8 @@ impl Log {
             Some(producers) => (start, Aborts::after(producers.clone())),
             None => (segment.base_offset, self.aborts_from(segment, now)?),
         };
-        let mut copy = Copy::begin(
-            self,
-            sources,
-            first_offset..expected.end_offset,
-            aborts,
-            now,
-            pace,
-        )?;
+        let mut copy =
+            Copy::begin(self, sources, first_offset..expected.end_offset, aborts, now, pace)?;
         let mut walk = Walk::past_cache(segment, size);
         while let Some(part) = walk.next_part(&expected)? {
             let (at, header) = match part {
@@ -169,10 +159,9 @@ impl Log {
             let batch = Batch::parse(walk.batch(at, header.size)?.to_vec().into());
             copy.push(&header, &batch.or(Err(Unrepaired::Stale))?)?;
         }
-        if let (Some((_, Patch::From(replica))), Some(lost_end)) = (
-            patches.find(|(it, _)| it.is_empty()),
-            findings.damages.last(),
-        ) {
+        if let (Some((_, Patch::From(replica))), Some(lost_end)) =
+            (patches.find(|(it, _)| it.is_empty()), findings.damages.last())
+        {
             self.fetch_patch(findings, lost_end, replica, |it| copy.push(it.header(), it))?;
         }
         if let Some(producers) = &deleted_state {
@@ -210,11 +199,7 @@ impl Log {
         if !self.still_has(slice::from_ref(&findings.segment), findings.truncations) {
             return Err(Unrepaired::Stale);
         }
-        Ok(self.replace_snapshot(
-            &mut *self.writer()?,
-            findings.segment.base_offset,
-            producers,
-        )?)
+        Ok(self.replace_snapshot(&mut *self.writer()?, findings.segment.base_offset, producers)?)
     }
 
     /// Replays the log from the segment at `base_offset` on.
@@ -237,8 +222,7 @@ impl Log {
         producers: &Producers,
     ) -> Result<(), Error> {
         let replace = |path: &_| checkpoint::replace(self.place.disk(), path, &producers.encode());
-        self.place
-            .at("write", &file_name(offset, SNAPSHOT), replace)?;
+        self.place.at("write", &file_name(offset, SNAPSHOT), replace)?;
         writer.snapshots.insert(offset);
         Ok(())
     }
@@ -264,10 +248,7 @@ impl Log {
         }
         if let Some(header) = damage.header {
             let leader_epoch = self.true_epoch(findings, &header, replicas)?;
-            return Ok(Patch::Header(Header {
-                leader_epoch,
-                ..header
-            }));
+            return Ok(Patch::Header(Header { leader_epoch, ..header }));
         }
         let mut reason = Unrepaired::NoCopy;
         for replica in replicas {
@@ -360,9 +341,7 @@ impl Log {
         while offset < end {
             let mut batches = replica.fetch_range(offset..end)?;
             let next = batches.last().map(|it| it.header().next_offset());
-            let next = next
-                .filter(|it| offset < *it)
-                .ok_or(Unrepaired::Unavailable)?;
+            let next = next.filter(|it| offset < *it).ok_or(Unrepaired::Unavailable)?;
             batches.retain(|it| it.header().base_offset < end);
             is_compacted |= first_gap(offset, &batches).is_some();
             for batch in &batches {
@@ -404,7 +383,5 @@ fn producer_state_of_any(replicas: &[&dyn Replica]) -> Result<Option<Producers>,
 fn skips(replica: &dyn Replica, offsets: &Range<i64>) -> bool {
     let is_beyond = |it: &Batch| offsets.end <= it.header().base_offset;
     replica.is_in_sync()
-        && replica
-            .fetch(offsets.start)
-            .is_ok_and(|batches| batches.first().is_some_and(is_beyond))
+        && replica.fetch(offsets.start).is_ok_and(|batches| batches.first().is_some_and(is_beyond))
 }

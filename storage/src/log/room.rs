@@ -16,10 +16,9 @@ impl Log {
 
     /// Is there room for these batches, if records of clients count as `purpose`? Markers and internal topics may go further.
     pub fn has_room_for(&self, batches: &[Batch], purpose: Purpose) -> bool {
-        let (Some(file_system), Some((purpose, size))) = (
-            &self.place.volume.file_system,
-            self.need(batches.iter().map(Batch::header), purpose),
-        ) else {
+        let (Some(file_system), Some((purpose, size))) =
+            (&self.place.volume.file_system, self.need(batches.iter().map(Batch::header), purpose))
+        else {
             return true;
         };
         file_system.fits(purpose, size)
@@ -47,10 +46,7 @@ impl Log {
         purpose: Purpose,
     ) -> Option<(Purpose, u64)> {
         let (size, has_records) = headers.fold((0, false), |(size, has_records), header| {
-            (
-                size + header.size as u64,
-                has_records || !header.is_control(),
-            )
+            (size + header.size as u64, has_records || !header.is_control())
         });
         match self.class {
             _ if size == 0 => None,

@@ -130,10 +130,7 @@ impl Log {
                     indexes.add(at, &header);
                     aborts.add(&header, || walk.batch(at, header.size))?;
                     has_wrong_epochs |= expected.epochs.contradict(&header);
-                    if epochs
-                        .last()
-                        .is_none_or(|(it, _)| *it != header.leader_epoch)
-                    {
+                    if epochs.last().is_none_or(|(it, _)| *it != header.leader_epoch) {
                         epochs.push((header.leader_epoch, header.base_offset));
                     }
                 }
@@ -166,19 +163,12 @@ impl Log {
             // Another program has compacted this log, or the one that it has copied.
             self.note_compacted(expected.end_offset, 0)?;
         }
-        let end = End {
-            offset: indexes.next_offset,
-            max_timestamp: indexes.max_timestamp,
-        };
+        let end = End { offset: indexes.next_offset, max_timestamp: indexes.max_timestamp };
         if is_closed
             && damages.last().is_none_or(|it| it.positions.end < size)
             && let Some(offsets) = self.hole_after(&segment, end, expected.end_offset)?
         {
-            damages.push(Damage {
-                positions: size..size,
-                offsets,
-                header: None,
-            });
+            damages.push(Damage { positions: size..size, offsets, header: None });
         }
         let damaged = match indexes.damaged(&segment) {
             _ if !damages.is_empty() => Some(&segment.log),
@@ -210,11 +200,7 @@ impl Log {
     fn reopen_if_damaged(&self, base_offset: i64) {
         let _no_change = self.removing();
         let segments = Vec::from_iter(
-            self.view()
-                .segments
-                .range(base_offset..)
-                .take(2)
-                .map(|(_, it)| Arc::clone(it)),
+            self.view().segments.range(base_offset..).take(2).map(|(_, it)| Arc::clone(it)),
         );
         let is_meant = |it: &&Arc<Segment>| {
             it.base_offset == base_offset && it.is_damaged.load(Ordering::Relaxed)
@@ -272,11 +258,7 @@ impl Log {
             self.ensure_snapshot(segment.base_offset, now)?;
         }
         let snapshot = self.read_snapshot(segment.base_offset)?;
-        Ok(Aborts::after(
-            snapshot
-                .and_then(|it| Producers::decode(&it).ok())
-                .unwrap_or_default(),
-        ))
+        Ok(Aborts::after(snapshot.and_then(|it| Producers::decode(&it).ok()).unwrap_or_default()))
     }
 
     /// Gives these offsets the leader epochs that their batches have. Returns whether the checkpoint has changed.

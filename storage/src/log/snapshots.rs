@@ -63,11 +63,8 @@ impl Log {
         self.store_snapshot(writer, offset, &bytes)?;
         // Of the snapshots inside the active segment, only the newest is needed.
         let active_base = writer.active.segment.base_offset;
-        let stale: Vec<i64> = writer
-            .snapshots
-            .range(active_base + 1..offset.max(active_base + 1))
-            .copied()
-            .collect();
+        let stale: Vec<i64> =
+            writer.snapshots.range(active_base + 1..offset.max(active_base + 1)).copied().collect();
         for offset in stale {
             let name = file_name(offset, SNAPSHOT);
             let deleted = format!("{name}{DELETED}");
@@ -122,11 +119,10 @@ impl Log {
     }
 
     fn store_snapshot(&self, writer: &mut Writer, offset: i64, bytes: &[u8]) -> Result<(), Error> {
-        self.place
-            .at("write", &file_name(offset, SNAPSHOT), |path| {
-                let file = self.place.volume.open(path, Mode::Replace)?;
-                write_all(&*file, &mut [IoSlice::new(bytes)], 0)
-            })?;
+        self.place.at("write", &file_name(offset, SNAPSHOT), |path| {
+            let file = self.place.volume.open(path, Mode::Replace)?;
+            write_all(&*file, &mut [IoSlice::new(bytes)], 0)
+        })?;
         writer.snapshots.insert(offset);
         Ok(())
     }

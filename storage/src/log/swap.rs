@@ -35,23 +35,16 @@ impl Log {
     /// Whether the segments are in the log, which has had so many truncations.
     pub(super) fn still_has(&self, segments: &[Arc<Segment>], truncations: u64) -> bool {
         let has = |it: &Arc<Segment>| {
-            self.view()
-                .segments
-                .get(&it.base_offset)
-                .is_some_and(|own| Arc::ptr_eq(own, it))
+            self.view().segments.get(&it.base_offset).is_some_and(|own| Arc::ptr_eq(own, it))
         };
         self.truncations() == truncations && !self.place.is_abandoned() && segments.iter().all(has)
     }
 
     /// Removes the copies and returns `false` if the sources have changed. After an error the copies must stay, for the next start.
     pub(super) fn swap(&self, swap: &Swap<'_>, now: i64) -> Result<bool, Error> {
-        let Swap {
-            sources, copies, ..
-        } = *swap;
+        let Swap { sources, copies, .. } = *swap;
         let has_base = |segments: &[Arc<Segment>], offset| {
-            segments
-                .binary_search_by_key(&offset, |it| it.base_offset)
-                .is_ok()
+            segments.binary_search_by_key(&offset, |it| it.base_offset).is_ok()
         };
         // Keeps retention and truncation out. Appends go on while the files are renamed.
         let _alone = self.hold_segments();
@@ -61,19 +54,14 @@ impl Log {
         {
             return copies.iter().try_for_each(|it| it.remove()).map(|()| false);
         }
-        copies
-            .iter()
-            .rev()
-            .try_for_each(|it| it.rename_to(Stage::Swap))?;
+        copies.iter().rev().try_for_each(|it| it.rename_to(Stage::Swap))?;
         self.place.sync_dir()?;
 
         // The sources need the names of those that an earlier swap has deleted.
         let (mut writer, namesakes);
         writer = self.writer()?;
-        (namesakes, writer.deleted) = writer
-            .deleted
-            .drain(..)
-            .partition(|(_, it)| has_base(sources, it.base_offset));
+        (namesakes, writer.deleted) =
+            writer.deleted.drain(..).partition(|(_, it)| has_base(sources, it.base_offset));
         drop(writer);
         namesakes.iter().try_for_each(|(_, it)| it.remove())?;
         sources.iter().try_for_each(|it| it.mark_deleted())?;
@@ -90,17 +78,12 @@ impl Log {
             );
             view.segments.remove(&source.base_offset);
         }
-        view.segments
-            .extend(copies.iter().map(|it| (it.base_offset, Arc::clone(it))));
+        view.segments.extend(copies.iter().map(|it| (it.base_offset, Arc::clone(it))));
         view.assert_invariants();
         drop(view);
         let at = self.removal_time(now);
-        writer
-            .unsynced
-            .retain(|it| !has_base(sources, it.base_offset));
-        writer
-            .deleted
-            .extend(sources.iter().map(|it| (at, Arc::clone(it))));
+        writer.unsynced.retain(|it| !has_base(sources, it.base_offset));
+        writer.deleted.extend(sources.iter().map(|it| (at, Arc::clone(it))));
         let offsets = sources.iter().map(|it| it.base_offset);
         let snapshots = Vec::from_iter(
             offsets.filter(|it| !has_base(copies, *it) && writer.snapshots.remove(it)),

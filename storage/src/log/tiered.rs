@@ -62,12 +62,7 @@ impl LogState {
     /// The offset at which its leader epochs begin. `None` if there are none, or they are damaged.
     #[doc(hidden)]
     pub fn start_offset(&self) -> Option<i64> {
-        Some(
-            checkpoint::parse_epochs(&self.leader_epochs)
-                .ok()?
-                .first()?
-                .1,
-        )
+        Some(checkpoint::parse_epochs(&self.leader_epochs).ok()?.first()?.1)
     }
 }
 
@@ -118,9 +113,7 @@ impl Log {
             bytes.map(Bytes::from)
         };
         let aborted = segment.aborted()?;
-        let log = segment
-            .log
-            .ask("open", place, |path| volume.open(path, Mode::Open));
+        let log = segment.log.ask("open", place, |path| volume.open(path, Mode::Open));
         Ok(SegmentFiles {
             log: log?.into(),
             offset_index: read(&segment.offsets.handle)?,
@@ -178,23 +171,16 @@ impl Log {
 
         let _alone = self.hold_segments_to_rewrite()?;
         let mut writer = self.writer()?;
-        self.start_over(
-            &mut writer,
-            start_offset,
-            &Producers::default(),
-            &mut |_| (),
-            now,
-        )?;
+        self.start_over(&mut writer, start_offset, &Producers::default(), &mut |_| (), now)?;
         // Beside the new segment, the empty one would make the remote records look like a gap.
         let empty = Arc::clone(&writer.active.segment);
         empty.mark_deleted()?;
         empty.remove()?;
         // The new segment comes last, because recovery discards these files without it.
         let rendered = checkpoint::render_epochs(epochs.entries());
-        for (name, content) in [
-            (EPOCHS, &rendered[..]),
-            (&file_name(offset, SNAPSHOT), &state.producer_snapshot),
-        ] {
+        for (name, content) in
+            [(EPOCHS, &rendered[..]), (&file_name(offset, SNAPSHOT), &state.producer_snapshot)]
+        {
             let replace = |path: &_| checkpoint::replace(self.place.disk(), path, content);
             self.place.at("write", name, replace)?;
         }

@@ -48,11 +48,7 @@ impl Log {
         self.note_start_offset();
         writer.epochs_changed |= epochs_changed;
         writer.changed = true;
-        Some(Moved {
-            from,
-            to: start,
-            epochs_changed,
-        })
+        Some(Moved { from, to: start, epochs_changed })
     }
 
     /// Gives the directory the start offset for its checkpoint. The caller holds the writer's lock.
@@ -224,9 +220,7 @@ impl Log {
         };
         let mut snapshots = self.take_out(&mut writer, &deleted, now);
         drop(writer);
-        let by = local
-            .as_ref()
-            .map_or("", |_| " from the disk only, by the local retention");
+        let by = local.as_ref().map_or("", |_| " from the disk only, by the local retention");
         for ((segment, candidate), reason) in deleted.iter().zip(&candidates).zip(&reasons) {
             tracing::info!(
                 log = self.name(),
@@ -293,10 +287,8 @@ impl Log {
         }
         let base_offset = segment.base_offset;
         let told = self.told_postponed.swap(base_offset, Ordering::Relaxed);
-        Ok((told != base_offset).then_some(Postponed {
-            base_offset,
-            largest_timestamp: candidate.largest_timestamp,
-        }))
+        Ok((told != base_offset)
+            .then_some(Postponed { base_offset, largest_timestamp: candidate.largest_timestamp }))
     }
 
     /// When a file that is deleted now may be removed.
@@ -344,9 +336,7 @@ impl Log {
     /// Renames the segments' files to `.deleted`, and removes the snapshots at these offsets.
     fn set_aside(&self, segments: &[Arc<Segment>], snapshots: &[i64]) -> Result<(), Error> {
         segments.iter().try_for_each(|one| one.mark_deleted())?;
-        snapshots
-            .iter()
-            .try_for_each(|offset| self.place.remove(&file_name(*offset, SNAPSHOT)))
+        snapshots.iter().try_for_each(|offset| self.place.remove(&file_name(*offset, SNAPSHOT)))
     }
 
     /// What is deleted need not be flushed: no more counts than is left that a flush would write.

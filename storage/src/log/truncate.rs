@@ -32,18 +32,11 @@ impl Log {
     /// until retention removes it. This can take seconds, and holds up nothing else.
     pub fn copy_before_cut(&self, to: i64, now: i64) -> Result<Option<PathBuf>, Error> {
         self.retry_if_gone(|| {
-            let floor = self
-                .view()
-                .segments
-                .range(..=to)
-                .next_back()
-                .map(|(_, it)| Arc::clone(it));
+            let floor = self.view().segments.range(..=to).next_back().map(|(_, it)| Arc::clone(it));
             let Some(floor) = floor else { return Ok(None) };
             let (size, end) = self.cut_point(&floor, to)?;
             let goes_on = self.start_offset() < end;
-            Ok(goes_on
-                .then(|| self.keep(&floor, Part::From(size), now))
-                .flatten())
+            Ok(goes_on.then(|| self.keep(&floor, Part::From(size), now)).flatten())
         })
     }
 
@@ -134,12 +127,8 @@ impl Log {
         floor.sync(false)?;
         self.place.sync_dir()?;
         let keeps = |relative: i32| floor.base_offset + i64::from(relative) < end;
-        floor
-            .offsets
-            .truncate(&self.place, |entry| keeps(entry.relative_offset))?;
-        floor
-            .times
-            .truncate(&self.place, |entry| keeps(entry.relative_offset))?;
+        floor.offsets.truncate(&self.place, |entry| keeps(entry.relative_offset))?;
+        floor.times.truncate(&self.place, |entry| keeps(entry.relative_offset))?;
         floor.truncate_aborted(end)?;
         floor.reread_newest(size)?;
         let ends_in_gap = floor.damage_start(end)?.1 < end;
@@ -174,13 +163,7 @@ impl Log {
     pub fn begin_copy(&self, new_start: i64, original: Producers, now: i64) -> Result<(), Error> {
         let _alone = self.hold_segments_to_rewrite()?;
         let mut writer = self.writer()?;
-        self.start_over(
-            &mut writer,
-            new_start,
-            &original.before(new_start),
-            &mut |_| (),
-            now,
-        )
+        self.start_over(&mut writer, new_start, &original.before(new_start), &mut |_| (), now)
     }
 
     /// Replaces all segments by an empty one at `new_start`, where the log has these `producers`.
@@ -203,8 +186,7 @@ impl Log {
             // First, so that no crash leaves the new log without it. Recovery removes a snapshot beyond the end of the old log.
             let replace =
                 |path: &_| checkpoint::replace(self.place.disk(), path, &producers.encode());
-            self.place
-                .at("write", &file_name(new_start, SNAPSHOT), replace)?;
+            self.place.at("write", &file_name(new_start, SNAPSHOT), replace)?;
             stale.remove(&new_start);
             writer.snapshots.insert(new_start);
         }
@@ -269,12 +251,7 @@ impl Log {
             }
             // What is damaged or missing goes too: the leader has it.
             Ok(None) => {
-                let next = self
-                    .view()
-                    .segments
-                    .range(to + 1..)
-                    .next()
-                    .map(|(it, _)| *it);
+                let next = self.view().segments.range(to + 1..).next().map(|(it, _)| *it);
                 let hole = self.hole(floor, next.unwrap_or(to))?;
                 (floor.size(), hole.map_or(to, |it| it.start))
             }

@@ -139,10 +139,7 @@ impl<'a> Reader<'a> {
             last_timestamp: last.timestamp,
             last_seen: -1,
             current_txn_first_offset: (first >= 0).then_some(first),
-            batches: (last.last_offset >= 0)
-                .then_some(last)
-                .into_iter()
-                .collect(),
+            batches: (last.last_offset >= 0).then_some(last).into_iter().collect(),
         };
         Ok((id, producer))
     }
@@ -157,10 +154,7 @@ impl<'a> Reader<'a> {
     }
 
     fn take<const N: usize>(&mut self) -> Result<[u8; N], &'static str> {
-        let (taken, rest) = self
-            .0
-            .split_first_chunk()
-            .ok_or("the snapshot is cut off")?;
+        let (taken, rest) = self.0.split_first_chunk().ok_or("the snapshot is cut off")?;
         self.0 = rest;
         Ok(*taken)
     }

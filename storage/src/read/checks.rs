@@ -71,29 +71,12 @@ impl Walk<'_> {
             let header = self.last.map(|(_, it)| it);
             match (checked, header) {
                 (Ok(()), Some(header)) if at == start => return Ok(Some(Part::Intact(at, header))),
-                (
-                    Err(Error::Corrupt {
-                        reason: WRONG_EPOCH,
-                        ..
-                    }),
-                    Some(it),
-                ) if at == start => {
+                (Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(it)) if at == start => {
                     let (positions, offsets) =
                         (at..self.position, it.base_offset..it.next_offset());
-                    return Ok(Some(Part::Damaged(Damage {
-                        positions,
-                        offsets,
-                        header,
-                    })));
+                    return Ok(Some(Part::Damaged(Damage { positions, offsets, header })));
                 }
-                (
-                    Ok(())
-                    | Err(Error::Corrupt {
-                        reason: WRONG_EPOCH,
-                        ..
-                    }),
-                    Some(header),
-                ) => {
+                (Ok(()) | Err(Error::Corrupt { reason: WRONG_EPOCH, .. }), Some(header)) => {
                     (self.position, self.last, end_offset) = (at, before, header.base_offset);
                     break;
                 }
@@ -135,9 +118,7 @@ impl Walk<'_> {
         epochs: &Epochs,
     ) -> Result<bool, Error> {
         if !epochs.contradict(last)
-            || self
-                .header_at(self.position)?
-                .is_some_and(|it| epochs.contradict(&it))
+            || self.header_at(self.position)?.is_some_and(|it| epochs.contradict(&it))
         {
             return Ok(false);
         }

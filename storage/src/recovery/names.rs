@@ -78,11 +78,7 @@ impl Names {
 fn list(place: &Place) -> Result<Vec<String>, Error> {
     let dir = place.dir();
     let entries = place.volume.done("list", &dir, place.disk().list(&dir))?;
-    Ok(entries
-        .into_iter()
-        .filter(|entry| !entry.is_dir)
-        .map(|entry| entry.name)
-        .collect())
+    Ok(entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect())
 }
 
 /// `00000000000000000042.index` is (42, "index").
@@ -151,17 +147,13 @@ fn finish_swap(place: &Place, names: &[String]) -> Result<(), Error> {
 fn end_of_file(place: &Place, name: &str, base_offset: i64) -> Result<i64, Error> {
     use protocol::batch::{HEADER_SIZE, Header};
     let path = place.path(name);
-    let file = place
-        .volume
-        .done("open", &path, place.volume.open(&path, Mode::Open))?;
+    let file = place.volume.done("open", &path, place.volume.open(&path, Mode::Open))?;
     let size = place.volume.done("stat", &path, file.size())?;
     let mut position = 0;
     let mut end = base_offset;
     let mut bytes = [0; HEADER_SIZE];
     while position < size {
-        let count = place
-            .volume
-            .done("read", &path, file.read_at(&mut bytes, position))?;
+        let count = place.volume.done("read", &path, file.read_at(&mut bytes, position))?;
         let Ok(header) = Header::parse(&bytes[..count]) else {
             break;
         };

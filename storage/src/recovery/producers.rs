@@ -51,10 +51,7 @@ pub(crate) fn load_producers(
     }
     // The batches do not say when they were appended, so their producers count as active.
     producers.expire(config.producer_id_expiration_ms, now);
-    let floor = segments
-        .range(..=from)
-        .next_back()
-        .map_or(from, |(base_offset, _)| *base_offset);
+    let floor = segments.range(..=from).next_back().map_or(from, |(base_offset, _)| *base_offset);
     for segment in segments.range(floor..).map(|(_, segment)| segment) {
         if end_offset <= from.max(segment.base_offset) {
             break;

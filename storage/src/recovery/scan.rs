@@ -246,11 +246,7 @@ impl Scan<'_> {
                 self.epochs.truncate_from_end(header.base_offset);
             }
             // The scan begins a little before what the checkpoint does not know.
-            if self
-                .epochs
-                .latest()
-                .is_none_or(|latest| latest < header.leader_epoch)
-            {
+            if self.epochs.latest().is_none_or(|latest| latest < header.leader_epoch) {
                 self.epochs.assign(header.leader_epoch, header.base_offset);
             }
             active.index(&header, self.config)?;
@@ -352,10 +348,7 @@ impl Scan<'_> {
 
 impl Begin {
     fn start_of(segment: &Segment) -> Begin {
-        Begin {
-            position: 0,
-            offset: segment.base_offset,
-        }
+        Begin { position: 0, offset: segment.base_offset }
     }
 }
 
@@ -369,9 +362,9 @@ fn epoch_at(
         return epoch_at(successor, 0..successor.size(), None);
     }
     segment.walk(rest.start, rest.end, 0, |walk| match walk.next() {
-        Ok(Some((at, header))) => Ok(walk
-            .is_whole(at, header.size)?
-            .then_some(header.leader_epoch)),
+        Ok(Some((at, header))) => {
+            Ok(walk.is_whole(at, header.size)?.then_some(header.leader_epoch))
+        }
         Ok(None) | Err(Error::Corrupt { .. }) => Ok(None),
         Err(err) => Err(err),
     })

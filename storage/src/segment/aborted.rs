@@ -68,14 +68,11 @@ impl Segment {
         };
         let checksums = read(&self.txn_checksums, self.open_checksums()?)?;
         let bytes = read(&self.txns, self.open_aborted()?)?;
-        let (mut entries, damaged) = (
-            aborted::decode_all(&bytes),
-            aborted::first_damaged(&bytes, &checksums),
-        );
+        let (mut entries, damaged) =
+            (aborted::decode_all(&bytes), aborted::first_damaged(&bytes, &checksums));
         entries.truncate(damaged.unwrap_or(usize::MAX));
-        let known = checksums
-            .chunks_exact(CHECKSUM_SIZE)
-            .take_while(|it| *it != [0; CHECKSUM_SIZE]);
+        let known =
+            checksums.chunks_exact(CHECKSUM_SIZE).take_while(|it| *it != [0; CHECKSUM_SIZE]);
         Ok(AbortedIndex {
             has_checksums: entries.len() <= known.count(),
             fails_checksum: damaged.is_some(),
@@ -97,16 +94,8 @@ impl Segment {
             return self.aborted().map(|_| false);
         };
         let checksums = self.open_checksums()?;
-        let done = aborted::within(
-            &**file,
-            checksums.as_deref().map(|it| &**it),
-            from,
-            to,
-            found,
-        );
-        self.txns
-            .done(&self.place, "read", done)?
-            .ok_or_else(|| self.wrong_aborted())
+        let done = aborted::within(&**file, checksums.as_deref().map(|it| &**it), from, to, found);
+        self.txns.done(&self.place, "read", done)?.ok_or_else(|| self.wrong_aborted())
     }
 
     /// Adds an aborted transaction, unless it is there: recovery comes by a second time. True if
@@ -141,9 +130,7 @@ impl Segment {
     /// Forgets aborted transactions whose marker is at or after `end`.
     pub(crate) fn truncate_aborted(&self, end: i64) -> Result<(), Error> {
         let index = self.read_aborted()?;
-        let kept = index
-            .entries
-            .partition_point(|entry| entry.last_offset < end);
+        let kept = index.entries.partition_point(|entry| entry.last_offset < end);
         if index.fails_checksum && kept == index.entries.len() {
             *lock(&self.txns_end) = Some(index.end());
             self.place.suspect(self.base_offset);
@@ -154,10 +141,8 @@ impl Segment {
 
     /// Cuts the index off after these entries.
     pub(crate) fn keep_aborted(&self, entries: &[Aborted]) -> Result<(), Error> {
-        *lock(&self.txns_end) = Some((
-            entries.len(),
-            entries.last().map_or(-1, |it| it.last_offset),
-        ));
+        *lock(&self.txns_end) =
+            Some((entries.len(), entries.last().map_or(-1, |it| it.last_offset)));
         for (handle, file, entry_size) in [
             (&self.txn_checksums, self.open_checksums()?, CHECKSUM_SIZE),
             (&self.txns, self.open_aborted()?, ENTRY_SIZE),
@@ -176,11 +161,7 @@ impl Segment {
 
     /// They need no sync, because a missing checksum is harmless.
     pub(crate) fn write_checksums(&self, at: usize, entries: &[Aborted]) -> Result<(), Error> {
-        let bytes = Vec::from_iter(
-            entries
-                .iter()
-                .flat_map(|it| aborted::checksum(&it.encode())),
-        );
+        let bytes = Vec::from_iter(entries.iter().flat_map(|it| aborted::checksum(&it.encode())));
         self.write_to(&self.txn_checksums, at * CHECKSUM_SIZE, &bytes)?;
         self.has_txn_checksums.store(true, Ordering::Release);
         Ok(())
@@ -207,9 +188,7 @@ impl Segment {
     }
 
     fn open_aborted(&self) -> Result<Option<Arc<Open>>, Error> {
-        self.has_aborted()
-            .then(|| self.txns.get(&self.place))
-            .transpose()
+        self.has_aborted().then(|| self.txns.get(&self.place)).transpose()
     }
 
     fn open_checksums(&self) -> Result<Option<Arc<Open>>, Error> {

@@ -137,9 +137,7 @@ impl Active {
     pub(crate) fn waited(&mut self, timestamp: i64, now: i64) -> Result<i64, Error> {
         if self.first_timestamp.is_none() && self.size > 0 {
             // The first that is whole: damage must not keep anybody from writing.
-            let first = self
-                .segment
-                .walk(0, self.size, 0, |walk| walk.next_whole())?;
+            let first = self.segment.walk(0, self.size, 0, |walk| walk.next_whole())?;
             self.first_timestamp = first.map(|(_, header)| header.max_timestamp);
         }
         Ok(match self.first_timestamp {
@@ -199,10 +197,7 @@ impl Active {
         if let Ok(relative_offset) = i32::try_from(last_offset - segment.base_offset)
             && let Ok(position) = i32::try_from(self.size)
         {
-            let entry = OffsetEntry {
-                relative_offset,
-                position,
-            };
+            let entry = OffsetEntry { relative_offset, position };
             if self.bytes_since_index > u64::from(config.index_interval_bytes) {
                 segment.offsets.push(place, entry)?;
                 self.index_newest(newest)?;
@@ -232,10 +227,7 @@ impl Active {
             && timestamp >= 0
             && let Ok(relative_offset) = i32::try_from(offset - segment.base_offset)
         {
-            let entry = TimeEntry {
-                timestamp,
-                relative_offset,
-            };
+            let entry = TimeEntry { timestamp, relative_offset };
             segment.times.push(&segment.place, entry)?;
         }
         Ok(())

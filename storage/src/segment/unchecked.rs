@@ -20,18 +20,13 @@ impl Unchecked {
     }
 
     pub(crate) fn touches(&self, range: &Range<u64>) -> bool {
-        lock(&self.0)
-            .iter()
-            .any(|it| it.start < range.end && range.start < it.end)
+        lock(&self.0).iter().any(|it| it.start < range.end && range.start < it.end)
     }
 
     pub(crate) fn remove(&self, checked: Range<u64>) {
         let mut ranges = lock(&self.0);
         let parts = ranges.iter().flat_map(|it| {
-            [
-                it.start..it.end.min(checked.start),
-                it.start.max(checked.end)..it.end,
-            ]
+            [it.start..it.end.min(checked.start), it.start.max(checked.end)..it.end]
         });
         let left = Vec::from_iter(parts.filter(|it| !it.is_empty()));
         if left.len() <= RANGES_MAX && !checked.is_empty() {

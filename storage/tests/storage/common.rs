@@ -19,10 +19,7 @@ use storage::{
 pub(crate) const NOW: i64 = 1_700_000_000_000;
 
 pub(crate) fn identity() -> Identity {
-    Identity {
-        cluster_id: "cluster".to_owned(),
-        node_id: 1,
-    }
+    Identity { cluster_id: "cluster".to_owned(), node_id: 1 }
 }
 
 pub(crate) fn directory(path: &Path) -> Directory {
@@ -31,11 +28,7 @@ pub(crate) fn directory(path: &Path) -> Directory {
 
 /// Rolls and indexes often.
 pub(crate) fn small() -> Config {
-    Config {
-        segment_bytes: 4096,
-        index_interval_bytes: 256,
-        ..Config::default()
-    }
+    Config { segment_bytes: 4096, index_interval_bytes: 256, ..Config::default() }
 }
 
 /// A batch of `count` records whose times ascend by one from `timestamp`.
@@ -56,9 +49,7 @@ pub(crate) fn idempotent(producer: i64, epoch: i16, sequence: i32, count: i32) -
 }
 
 pub(crate) fn transactional(producer: i64, sequence: i32, count: i32) -> Batch {
-    let mut builder = Builder::new()
-        .producer(producer, 0, sequence)
-        .transactional();
+    let mut builder = Builder::new().producer(producer, 0, sequence).transactional();
     for _ in 0..count {
         builder.push(NOW, None, Some(b"v"), &[]);
     }
@@ -66,10 +57,7 @@ pub(crate) fn transactional(producer: i64, sequence: i32, count: i32) -> Batch {
 }
 
 pub(crate) fn marker(producer: i64, epoch: i16, coordinator_epoch: i32, commit: bool) -> Batch {
-    let mut builder = Builder::new()
-        .producer(producer, epoch, -1)
-        .transactional()
-        .control();
+    let mut builder = Builder::new().producer(producer, epoch, -1).transactional().control();
     let mut value = vec![0, 0];
     value.extend_from_slice(&coordinator_epoch.to_be_bytes());
     builder.push(NOW, Some(&[0, 0, 0, u8::from(commit)]), Some(&value), &[]);

@@ -35,9 +35,7 @@ use crate::{
 
 const ROOT: &str = "/data";
 const NAME: &str = "accounts-0";
-const COORDINATOR: Origin = Origin::Coordinator {
-    transaction_version: 0,
-};
+const COORDINATOR: Origin = Origin::Coordinator { transaction_version: 0 };
 
 fn config() -> Config {
     Config {
@@ -65,12 +63,8 @@ fn open(disk: Arc<dyn Disk>, root: &Path) -> Directory {
 }
 
 fn compact(directory: &Directory, log: &Log, now: i64) -> Compacted {
-    let dirty = log
-        .dirty(directory.cleaned_offset(NAME), log.end_offset(), now)
-        .unwrap();
-    let done = log
-        .compact(&dirty, &SETTINGS, now, &mut |_| Flow::Continue)
-        .unwrap();
+    let dirty = log.dirty(directory.cleaned_offset(NAME), log.end_offset(), now).unwrap();
+    let done = log.compact(&dirty, &SETTINGS, now, &mut |_| Flow::Continue).unwrap();
     if done.cleaned.is_some() {
         assert_eq!(directory.cleaned_offset(NAME), done.cleaned);
     }
@@ -81,8 +75,7 @@ fn compact(directory: &Directory, log: &Log, now: i64) -> Compacted {
 fn seal(log: &Log, now: i64) {
     let segments = log.segment_count();
     while log.segment_count() == segments {
-        log.append(&keyed(now, &[("filler", Some("x"))]), 0, now)
-            .unwrap();
+        log.append(&keyed(now, &[("filler", Some("x"))]), 0, now).unwrap();
     }
 }
 
@@ -124,9 +117,7 @@ struct Read {
 
 /// As a `read_committed` consumer sees it.
 fn records(log: &Log) -> Vec<Read> {
-    let aborted = log
-        .aborted(log.start_offset(), log.end_offset(), NOW)
-        .unwrap();
+    let aborted = log.aborted(log.start_offset(), log.end_offset(), NOW).unwrap();
     let mut found: Vec<Read> = Vec::new();
     for batch in batches(log) {
         let header = *batch.header();
@@ -193,15 +184,10 @@ fn appends_go_on_while_many_segments_are_replaced_and_flushes_wait_for_few() {
     });
     let dir = tempfile::tempdir().unwrap();
     let directory = open(disk, dir.path());
-    let config = Config {
-        segment_bytes: 1 << 20,
-        segment_ms: 1,
-        ..config()
-    };
+    let config = Config { segment_bytes: 1 << 20, segment_ms: 1, ..config() };
     let log = directory.open_log(NAME, config, NOW).unwrap();
     for time in (NOW..).step_by(2).take(151) {
-        log.append(&keyed(time, &[("k", Some("v"))]), 0, NOW)
-            .unwrap();
+        log.append(&keyed(time, &[("k", Some("v"))]), 0, NOW).unwrap();
     }
     shared.get_or_init(|| Arc::downgrade(&log));
     compact(&directory, &log, NOW);
@@ -219,21 +205,13 @@ fn a_rename_that_fails_while_segments_are_replaced_loses_no_record() {
     let dir = tempfile::tempdir().unwrap();
     let directory = open(disk, dir.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
-    log.append(&keyed(NOW, &[("k", Some("v"))]), 0, NOW)
-        .unwrap();
+    log.append(&keyed(NOW, &[("k", Some("v"))]), 0, NOW).unwrap();
     seal(&log, NOW);
-    let (expected, dirty) = (
-        content(&log),
-        log.dirty(None, log.end_offset(), NOW).unwrap(),
-    );
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue)
-        .unwrap_err();
+    let (expected, dirty) = (content(&log), log.dirty(None, log.end_offset(), NOW).unwrap());
+    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue).unwrap_err();
     drop((log, directory));
     let directory = open(disk::real(), dir.path());
-    assert_eq!(
-        content(&directory.open_log(NAME, config(), NOW).unwrap()),
-        expected
-    );
+    assert_eq!(content(&directory.open_log(NAME, config(), NOW).unwrap()), expected);
 }
 
 /// A damaged record in a copy would have a right CRC, and be believed for ever.
@@ -246,8 +224,7 @@ fn a_damaged_batch_stops_compaction_and_the_log_stays_as_it_is() {
         let fill = || {
             for at in 0..100 {
                 let key = format!("key-{}", at % 10);
-                log.append(&keyed(NOW, &[(&key, Some("value"))]), 0, NOW)
-                    .unwrap();
+                log.append(&keyed(NOW, &[(&key, Some("value"))]), 0, NOW).unwrap();
             }
             seal(&log, NOW);
         };
@@ -272,9 +249,7 @@ fn a_damaged_batch_stops_compaction_and_the_log_stays_as_it_is() {
 
         let cleaned = directory.cleaned_offset(NAME);
         let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
-        let refused = log
-            .compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue)
-            .unwrap_err();
+        let refused = log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue).unwrap_err();
         let reason = "the batch's CRC is wrong";
         assert!(refused.to_string().contains(reason), "{refused}");
         assert_eq!(std::fs::read(path).unwrap(), damaged);
@@ -365,10 +340,7 @@ fn times(log: &Log, now: i64) {
     for timestamp in (NOW..now).step_by(97) {
         let expected = all.iter().find(|record| record.timestamp >= timestamp);
         let found = log.offset_for_timestamp(timestamp).unwrap();
-        assert_eq!(
-            found.map(|found| found.offset),
-            expected.map(|record| record.offset)
-        );
+        assert_eq!(found.map(|found| found.offset), expected.map(|record| record.offset));
     }
 }
 
@@ -399,10 +371,8 @@ fn a_tombstone_gets_a_horizon_and_goes_after_it() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
-    log.append(&keyed(NOW, &[("a", Some("1")), ("b", Some("1"))]), 7, NOW)
-        .unwrap();
-    log.append(&keyed(NOW + 1, &[("b", Some("2")), ("a", None)]), 7, NOW)
-        .unwrap();
+    log.append(&keyed(NOW, &[("a", Some("1")), ("b", Some("1"))]), 7, NOW).unwrap();
+    log.append(&keyed(NOW + 1, &[("b", Some("2")), ("a", None)]), 7, NOW).unwrap();
     seal(&log, NOW);
     compact(&directory, &log, NOW + 10);
     let first = &batches(&log)[0];
@@ -438,11 +408,7 @@ fn codec_offsets_and_times_of_a_batch_stay() {
         let batch = keyed_in(
             builder(),
             NOW,
-            &[
-                ("a", Some(&value)),
-                ("b", Some(&value)),
-                ("c", Some(&value)),
-            ],
+            &[("a", Some(&value)), ("b", Some(&value)), ("c", Some(&value))],
         );
         log.append(&batch, 0, NOW).unwrap();
         log.append(
@@ -455,8 +421,7 @@ fn codec_offsets_and_times_of_a_batch_stay() {
             NOW,
         )
         .unwrap();
-        log.append(&keyed(NOW, &[("d", Some("3"))]), 0, NOW)
-            .unwrap();
+        log.append(&keyed(NOW, &[("d", Some("3"))]), 0, NOW).unwrap();
         seal(&log, NOW);
         compact(&directory, &log, NOW);
         let left = batches(&log);
@@ -487,8 +452,7 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
         for at in 0..5 {
             log.append(&produced(2 * at), 0, NOW).unwrap();
         }
-        log.append(&keyed(NOW, &[("a", Some("2")), ("b", Some("2"))]), 0, NOW)
-            .unwrap();
+        log.append(&keyed(NOW, &[("a", Some("2")), ("b", Some("2"))]), 0, NOW).unwrap();
         seal(&log, NOW);
         compact(&directory, &log, NOW);
         // Apache Kafka keeps only the last of these headers.
@@ -498,12 +462,7 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
             assert_eq!((it.record_count, i64::from(it.last_sequence())), (0, last));
             assert_eq!((it.base_timestamp, it.max_timestamp), (-1, NOW));
         }
-        assert!(
-            log.append(&produced(8), 0, NOW)
-                .unwrap()
-                .duplicate
-                .is_some()
-        );
+        assert!(log.append(&produced(8), 0, NOW).unwrap().duplicate.is_some());
         directory.close(1).unwrap();
     }
     // All it knows is what the batches say.
@@ -515,31 +474,18 @@ fn a_producer_goes_on_where_it_was_though_its_records_are_gone() {
     }
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
-    assert!(
-        log.append(&produced(8), 0, NOW)
-            .unwrap()
-            .duplicate
-            .is_some()
-    );
+    assert!(log.append(&produced(8), 0, NOW).unwrap().duplicate.is_some());
     assert!(log.append(&produced(12), 0, NOW).is_err(), "a gap");
-    assert!(
-        log.append(&produced(10), 0, NOW)
-            .unwrap()
-            .duplicate
-            .is_none()
-    );
+    assert!(log.append(&produced(10), 0, NOW).unwrap().duplicate.is_none());
 }
 
 fn in_transaction(producer: i64, sequence: i32, records: &[(&str, Option<&str>)]) -> Batch {
-    let builder = Builder::new()
-        .producer(producer, 0, sequence)
-        .transactional();
+    let builder = Builder::new().producer(producer, 0, sequence).transactional();
     keyed_in(builder, NOW, records)
 }
 
 fn end(log: &Log, producer: i64, commit: bool) {
-    log.append_from(&marker(producer, 0, 0, commit), 0, COORDINATOR, NOW)
-        .unwrap();
+    log.append_from(&marker(producer, 0, 0, commit), 0, COORDINATOR, NOW).unwrap();
 }
 
 #[test]
@@ -547,18 +493,14 @@ fn what_was_aborted_goes_and_its_marker_later() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
-    log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW)
-        .unwrap();
-    log.append(&in_transaction(2, 0, &[("a", Some("no"))]), 0, NOW)
-        .unwrap();
+    log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW).unwrap();
+    log.append(&in_transaction(2, 0, &[("a", Some("no"))]), 0, NOW).unwrap();
     end(&log, 2, false);
     end(&log, 1, true);
     // These are what producers are remembered by.
-    log.append(&in_transaction(1, 1, &[("b", Some("1"))]), 0, NOW)
-        .unwrap();
+    log.append(&in_transaction(1, 1, &[("b", Some("1"))]), 0, NOW).unwrap();
     end(&log, 1, true);
-    log.append(&in_transaction(2, 1, &[("c", Some("1"))]), 0, NOW)
-        .unwrap();
+    log.append(&in_transaction(2, 1, &[("c", Some("1"))]), 0, NOW).unwrap();
     end(&log, 2, true);
     let before = content(&log);
     assert_eq!(before["a"], "1", "an aborted record outdates nothing");
@@ -584,8 +526,7 @@ fn what_was_aborted_goes_and_its_marker_later() {
     at(NOW + 1100);
     assert_eq!(bases(&log), [0, 3, 4, 5, 6, 7], "and now its marker");
 
-    log.append(&keyed(NOW, &[("a", Some("2"))]), 0, NOW)
-        .unwrap();
+    log.append(&keyed(NOW, &[("a", Some("2"))]), 0, NOW).unwrap();
     at(NOW + 2000);
     assert_eq!(bases(&log), [3, 4, 5, 6, 7], "a commit without records");
     assert_eq!(horizon(0), None);
@@ -630,11 +571,9 @@ fn a_transaction_across_segments_stays_hidden_until_it_ends_and_after() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
-    log.append(&keyed(NOW, &[("a", Some("0"))]), 0, NOW)
-        .unwrap();
+    log.append(&keyed(NOW, &[("a", Some("0"))]), 0, NOW).unwrap();
     seal(&log, NOW);
-    log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW)
-        .unwrap();
+    log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW).unwrap();
     seal(&log, NOW);
     seal(&log, NOW);
     compact(&directory, &log, NOW);
@@ -657,10 +596,8 @@ fn a_power_cut_keeps_the_markers_that_a_compaction_has_acted_on() {
             {
                 let directory = open(disk.disk(), Path::new(ROOT));
                 let log = directory.open_log(NAME, config(), NOW).unwrap();
-                log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW)
-                    .unwrap();
-                log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW)
-                    .unwrap();
+                log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW).unwrap();
+                log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW).unwrap();
                 seal(&log, NOW);
                 log.flush().unwrap();
                 end(&log, 1, commit);
@@ -670,11 +607,7 @@ fn a_power_cut_keeps_the_markers_that_a_compaction_has_acted_on() {
             let directory = open(disk.disk(), Path::new(ROOT));
             let log = directory.open_log(NAME, config(), NOW).unwrap();
             let stable_offset = log.last_stable_offset(log.end_offset(), NOW).unwrap();
-            assert_eq!(
-                stable_offset,
-                log.end_offset(),
-                "commit {commit}, seed {seed}"
-            );
+            assert_eq!(stable_offset, log.end_offset(), "commit {commit}, seed {seed}");
             assert_eq!(content(&log)["a"], expected);
         }
     }
@@ -694,12 +627,10 @@ fn a_power_cut_reopens_no_transaction_whose_marker_was_compacted() {
         // Two of these keep their segments apart, and so the snapshot between them.
         let large = |key| keyed(NOW, &[(key, Some(&"x".repeat(1100)))]);
         log.append(&large("first"), 0, NOW).unwrap();
-        log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW)
-            .unwrap();
+        log.append(&in_transaction(1, 0, &[("a", Some("1"))]), 0, NOW).unwrap();
         seal(&log, NOW);
         // With a new epoch, as in transaction version 2, the producer's last batch need not stay.
-        log.append_from(&marker(1, 1, 0, true), 0, COORDINATOR, NOW)
-            .unwrap();
+        log.append_from(&marker(1, 1, 0, true), 0, COORDINATOR, NOW).unwrap();
         log.append(&large("a"), 0, NOW).unwrap();
         for now in [NOW, NOW + 2000, NOW + 4000] {
             seal(&log, now);
@@ -718,16 +649,13 @@ fn a_transaction_that_a_truncation_has_reopened_is_not_compacted() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
-    log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW)
-        .unwrap();
-    log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW)
-        .unwrap();
+    log.append(&keyed(NOW, &[("a", Some("old"))]), 0, NOW).unwrap();
+    log.append(&in_transaction(1, 0, &[("a", Some("new"))]), 0, NOW).unwrap();
     seal(&log, NOW);
     end(&log, 1, true);
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
     log.truncate(log.end_offset() - 1, NOW).unwrap();
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue)
-        .unwrap();
+    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue).unwrap();
     end(&log, 1, false);
     assert_eq!(content(&log).get("a").map(String::as_str), Some("old"));
 }
@@ -741,17 +669,13 @@ fn with_little_memory_it_takes_more_than_one_turn() {
     for round in 0..3 {
         for key in 0..100 {
             let (key, value) = (format!("{key}"), format!("{round}"));
-            log.append(&keyed(NOW, &[(&key, Some(&value))]), 0, NOW)
-                .unwrap();
+            log.append(&keyed(NOW, &[(&key, Some(&value))]), 0, NOW).unwrap();
             expected.insert(key, value);
         }
     }
     seal(&log, NOW);
     expected.insert("filler".to_owned(), "x".to_owned());
-    let little = Settings {
-        map_bytes: 50 * 16,
-        ..SETTINGS
-    };
+    let little = Settings { map_bytes: 50 * 16, ..SETTINGS };
     let mut turns = 0;
     loop {
         let cleaned = directory.cleaned_offset(NAME);
@@ -759,19 +683,14 @@ fn with_little_memory_it_takes_more_than_one_turn() {
         if !dirty.is_due(0.0) {
             break;
         }
-        let done = log
-            .compact(&dirty, &little, NOW, &mut |_| Flow::Continue)
-            .unwrap();
+        let done = log.compact(&dirty, &little, NOW, &mut |_| Flow::Continue).unwrap();
         assert!(done.cleaned.unwrap() > dirty.first_dirty);
         assert_eq!(content(&log), expected);
         turns += 1;
     }
     assert!(turns > 3, "{turns}");
     let left = records(&log);
-    assert_eq!(
-        left.iter().filter(|record| record.key != "filler").count(),
-        100
-    );
+    assert_eq!(left.iter().filter(|record| record.key != "filler").count(), 100);
     // A batch that needs more than there is cannot be compacted at all.
     let keys: Vec<String> = (0..60).map(|key| format!("{key}")).collect();
     let many: Vec<_> = keys.iter().map(|key| (&**key, Some("y"))).collect();
@@ -781,9 +700,7 @@ fn with_little_memory_it_takes_more_than_one_turn() {
     seal(&log, NOW);
     let mut failed = None;
     for _ in 0..3 {
-        let dirty = log
-            .dirty(directory.cleaned_offset(NAME), log.end_offset(), NOW)
-            .unwrap();
+        let dirty = log.dirty(directory.cleaned_offset(NAME), log.end_offset(), NOW).unwrap();
         match log.compact(&dirty, &little, NOW, &mut |_| Flow::Continue) {
             Ok(_) => (),
             Err(err) => failed = Some(err),
@@ -799,8 +716,7 @@ fn it_stops_when_told_to_and_leaves_nothing_behind() {
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
     for at in 0..200 {
-        log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW)
-            .unwrap();
+        log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW).unwrap();
     }
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
     for calls in 0..20 {
@@ -813,10 +729,7 @@ fn it_stops_when_told_to_and_leaves_nothing_behind() {
         assert_eq!(content(&log)["a"], "199");
         for entry in std::fs::read_dir(root.path().join(NAME)).unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();
-            assert!(
-                !name.ends_with(".cleaned") && !name.ends_with(".swap"),
-                "{name}"
-            );
+            assert!(!name.ends_with(".cleaned") && !name.ends_with(".swap"), "{name}");
         }
     }
 }
@@ -827,8 +740,7 @@ fn a_log_that_is_truncated_meanwhile_keeps_what_it_has() {
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
     for at in 0..200 {
-        log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW)
-            .unwrap();
+        log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW).unwrap();
     }
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
     let mut truncated = false;
@@ -849,8 +761,7 @@ fn who_reads_an_old_segment_reads_on() {
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
     for at in 0..100 {
-        log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW)
-            .unwrap();
+        log.append(&keyed(NOW, &[("a", Some(&format!("{at}")))]), 0, NOW).unwrap();
     }
     let slice = log.read(0, 1000, true, log.end_offset()).unwrap();
     let before = slice.read().unwrap();
@@ -869,8 +780,7 @@ fn nothing_is_left_below_an_older_end() {
     let directory = open(disk::real(), root.path());
     let log = directory.open_log(NAME, config(), NOW).unwrap();
     for _ in 0..100 {
-        log.append(&keyed(NOW, &[("a", Some("1"))]), 0, NOW)
-            .unwrap();
+        log.append(&keyed(NOW, &[("a", Some("1"))]), 0, NOW).unwrap();
     }
     let seen = |end| {
         let slice = log.read(5, 2000, true, end).unwrap();
@@ -888,15 +798,10 @@ fn nothing_is_left_below_an_older_end() {
 fn small_segments_become_one_and_old_ones_are_still_deleted() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let both = Config {
-        delete: true,
-        retention_ms: 5000,
-        ..config()
-    };
+    let both = Config { delete: true, retention_ms: 5000, ..config() };
     let log = directory.open_log(NAME, both, NOW).unwrap();
     for at in 0..300 {
-        log.append(&keyed(NOW + at, &[("a", Some("x"))]), 0, NOW)
-            .unwrap();
+        log.append(&keyed(NOW + at, &[("a", Some("x"))]), 0, NOW).unwrap();
     }
     let segments = log.segment_count();
     assert!(segments > 5);
@@ -914,15 +819,11 @@ fn small_segments_become_one_and_old_ones_are_still_deleted() {
 fn what_is_younger_than_the_least_lag_is_left_alone() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let lagging = Config {
-        min_compaction_lag_ms: 1000,
-        ..config()
-    };
+    let lagging = Config { min_compaction_lag_ms: 1000, ..config() };
     let log = directory.open_log(NAME, lagging, NOW).unwrap();
     seal(&log, NOW);
     let first = log.end_offset() - 1;
-    log.append(&keyed(NOW + 500, &[("a", Some("x"))]), 0, NOW)
-        .unwrap();
+    log.append(&keyed(NOW + 500, &[("a", Some("x"))]), 0, NOW).unwrap();
     seal(&log, NOW);
     let second = log.end_offset() - 1;
     for (now, end) in [(999, 0), (1001, first), (1499, first), (1501, second)] {
@@ -936,10 +837,7 @@ fn what_is_younger_than_the_least_lag_is_left_alone() {
 fn what_is_older_than_the_greatest_lag_is_compacted() {
     let root = tempfile::tempdir().unwrap();
     let directory = open(disk::real(), root.path());
-    let prompt = Config {
-        max_compaction_lag_ms: 1000,
-        ..config()
-    };
+    let prompt = Config { max_compaction_lag_ms: 1000, ..config() };
     let log = directory.open_log(NAME, prompt, NOW).unwrap();
     seal(&log, NOW);
     let is_due = |now| {
@@ -952,8 +850,7 @@ fn what_is_older_than_the_greatest_lag_is_compacted() {
     let segments = log.segment_count();
     for (at, rolled) in [(900, 0), (1001, 1), (1002, 1)] {
         let now = NOW + at;
-        log.append(&keyed(now, &[("a", Some("x"))]), 0, now)
-            .unwrap();
+        log.append(&keyed(now, &[("a", Some("x"))]), 0, now).unwrap();
         assert_eq!(log.segment_count(), segments + rolled, "{at} ms later");
     }
 }
@@ -966,14 +863,8 @@ fn fill(log: &Log) -> Content {
         let value = format!("{at}");
         let (batch, ends) = match at % 4 {
             0 => (keyed(NOW, &[(&key, Some(&value))]), None),
-            1 => (
-                in_transaction(1, at / 4, &[(&key, Some(&value))]),
-                Some(true),
-            ),
-            2 => (
-                in_transaction(2, at / 4, &[(&key, Some(&value))]),
-                Some(false),
-            ),
+            1 => (in_transaction(1, at / 4, &[(&key, Some(&value))]), Some(true)),
+            2 => (in_transaction(2, at / 4, &[(&key, Some(&value))]), Some(false)),
             _ => (keyed(NOW, &[(&key, None)]), None),
         };
         log.append(&batch, 0, NOW).unwrap();
@@ -1002,10 +893,7 @@ fn a_crash_at_any_point_loses_nothing() {
                 let expected = fill(&log);
                 log.flush().unwrap();
                 directory.checkpoint().unwrap();
-                (
-                    expected,
-                    log.last_stable_offset(log.end_offset(), NOW).unwrap(),
-                )
+                (expected, log.last_stable_offset(log.end_offset(), NOW).unwrap())
             };
             let died = {
                 disk.restart();
@@ -1022,35 +910,21 @@ fn a_crash_at_any_point_loses_nothing() {
                 disk.restart();
             }
             // The policy may have been changed meanwhile: gaps are still no damage.
-            let deleting = Config {
-                compact: false,
-                ..config()
-            };
+            let deleting = Config { compact: false, ..config() };
             let directory = open(disk.disk(), Path::new(ROOT));
             let log = directory.open_log(NAME, deleting, NOW).unwrap();
             assert_eq!(content(&log), expected, "power {power}, call {calls}");
-            assert_eq!(
-                log.last_stable_offset(log.end_offset(), NOW).unwrap(),
-                stable
-            );
+            assert_eq!(log.last_stable_offset(log.end_offset(), NOW).unwrap(), stable);
             log.set_config(config());
             let again = in_transaction(1, 14, &[("4", Some("57"))]);
             assert!(log.append(&again, 0, NOW).unwrap().duplicate.is_some());
             compact(&directory, &log, NOW);
-            assert_eq!(
-                content(&log),
-                expected,
-                "power {power}, call {calls}, again"
-            );
+            assert_eq!(content(&log), expected, "power {power}, call {calls}, again");
             seal(&log, NOW);
             compact(&directory, &log, NOW + 2000);
             let mut expected = expected;
             expected.insert("filler".to_owned(), "x".to_owned());
-            assert_eq!(
-                content(&log),
-                expected,
-                "power {power}, call {calls}, later"
-            );
+            assert_eq!(content(&log), expected, "power {power}, call {calls}, later");
             if !died {
                 assert!(calls > 20, "{calls}");
                 break;
@@ -1101,8 +975,7 @@ fn readers_go_on_while_segments_are_exchanged() {
         });
         for at in 0..500_i32 {
             let key = format!("{}", at % 5);
-            log.append(&keyed(NOW, &[(&key, Some("value"))]), 0, NOW)
-                .unwrap();
+            log.append(&keyed(NOW, &[(&key, Some("value"))]), 0, NOW).unwrap();
             if at % 50 == 49 {
                 compact(&directory, &log, NOW);
                 compactions.fetch_add(1, Ordering::SeqCst);

@@ -24,9 +24,7 @@ use crate::{
 };
 
 /// Seeds that have found something once.
-const FOUND: &[u64] = &[
-    91, 105, 238, 249, 312, 352, 664, 775, 1220, 1237, 1689, 1708, 3790,
-];
+const FOUND: &[u64] = &[91, 105, 238, 249, 312, 352, 664, 775, 1220, 1237, 1689, 1708, 3790];
 
 #[test]
 fn what_was_flushed_survives_whatever_happens() {
@@ -37,10 +35,7 @@ fn what_was_flushed_survives_whatever_happens() {
 #[test]
 fn what_was_committed_in_groups_survives_whatever_happens() {
     for_seeds(|seed| {
-        let life = Life {
-            commits_groups: true,
-            ..Life::new(seed)
-        };
+        let life = Life { commits_groups: true, ..Life::new(seed) };
         // The journal's files are then full after eight commits.
         life.disk.set_size(1 << 20);
         life
@@ -51,10 +46,7 @@ fn what_was_committed_in_groups_survives_whatever_happens() {
 #[test]
 fn nothing_relies_on_a_syncfs_that_does_nothing() {
     for_seeds(|seed| {
-        let life = Life {
-            commits_groups: seed % 2 == 0,
-            ..Life::new(seed)
-        };
+        let life = Life { commits_groups: seed % 2 == 0, ..Life::new(seed) };
         life.disk.set_size(1 << 20);
         life.disk.ignore_syncfs();
         life
@@ -85,10 +77,7 @@ fn a_directory_is_synced_without_syncfs() {
 #[test]
 fn a_power_cut_leaves_no_gap_in_a_compacted_log() {
     let root = Path::new(ROOT);
-    let compacted = || Config {
-        compact: true,
-        ..config()
-    };
+    let compacted = || Config { compact: true, ..config() };
     for seed in 0..200 {
         let disk = FaultyDisk::new(seed, root);
         let open = || Directory::open(disk.disk(), root, &identity(), 16, NOW).unwrap();
@@ -103,10 +92,7 @@ fn a_power_cut_leaves_no_gap_in_a_compacted_log() {
         disk.lose_power();
         let directory = open();
         let log = directory.open_log(LOGS[0], compacted(), NOW).unwrap();
-        assert_eq!(
-            common::offsets(&log, 0),
-            Vec::from_iter(0..log.end_offset())
-        );
+        assert_eq!(common::offsets(&log, 0), Vec::from_iter(0..log.end_offset()));
     }
 }
 
@@ -224,9 +210,7 @@ impl Model {
         self.batches
             .values()
             .next_back()
-            .map_or(self.start, |bytes| {
-                Header::parse(bytes).unwrap().next_offset()
-            })
+            .map_or(self.start, |bytes| Header::parse(bytes).unwrap().next_offset())
             .max(self.start)
     }
 }
@@ -292,11 +276,7 @@ impl Life {
                 Some((directory, logs))
             }
             Err(err) => {
-                assert!(
-                    broken,
-                    "cannot open: {err}: {:?}",
-                    std::error::Error::source(&err)
-                );
+                assert!(broken, "cannot open: {err}: {:?}", std::error::Error::source(&err));
                 // Dying while opening loses nothing either.
                 None
             }
@@ -307,11 +287,7 @@ impl Life {
         let root = Path::new(ROOT);
         let directory = Directory::open(self.disk.disk(), root, &identity(), 16, NOW)?;
         let config = match self.commits_groups {
-            true => Config {
-                flush_messages: 1,
-                segment_bytes: 6000,
-                ..config()
-            },
+            true => Config { flush_messages: 1, segment_bytes: 6000, ..config() },
             false => config(),
         };
         let logs = LOGS
@@ -334,9 +310,7 @@ impl Life {
                 70..80 => self.flush(at, &logs[at]),
                 80..84 => self.truncate(at, &logs[at]),
                 84..88 => self.delete(at, directory, &logs[at]),
-                88..92 => logs[at]
-                    .retain(self.models[at].end(), self.clock)
-                    .map(|_| ()),
+                88..92 => logs[at].retain(self.models[at].end(), self.clock).map(|_| ()),
                 92..96 => directory.checkpoint(),
                 _ => self.stable(at, &logs[at]),
             };
@@ -353,10 +327,7 @@ impl Life {
             if done.is_err() {
                 for log in logs {
                     let after = log.append(&self.record(), 0, self.clock);
-                    assert!(
-                        matches!(after, Err(Error::Offline { .. })),
-                        "goes on after {done:?}"
-                    );
+                    assert!(matches!(after, Err(Error::Offline { .. })), "goes on after {done:?}");
                 }
                 return false;
             }
@@ -404,9 +375,7 @@ impl Life {
         let known = known.iter().find(|(id, _)| *id == producer);
         let open = known.is_some_and(|(_, known)| known.current_txn_first_offset.is_some());
         if open && self.random.chance(40) {
-            let origin = Origin::Coordinator {
-                transaction_version: 0,
-            };
+            let origin = Origin::Coordinator { transaction_version: 0 };
             let commit = self.random.chance(50);
             return Ok((marker(producer, 0, 0, commit), origin));
         }
@@ -459,10 +428,7 @@ impl Life {
     }
 
     fn commit(&mut self, directory: &Directory, logs: &[Arc<Log>]) -> Result<(), Error> {
-        for (model, flushed) in self
-            .models
-            .iter_mut()
-            .zip(common::flush_together(directory, logs))
+        for (model, flushed) in self.models.iter_mut().zip(common::flush_together(directory, logs))
         {
             let flushed = flushed?;
             assert_eq!(flushed, model.end());
@@ -479,9 +445,7 @@ impl Life {
         model.cut = Some(to);
         let end = log.truncate(to, self.clock)?;
         model.cut = None;
-        model
-            .batches
-            .retain(|_, bytes| Header::parse(bytes).unwrap().last_offset() < to);
+        model.batches.retain(|_, bytes| Header::parse(bytes).unwrap().last_offset() < to);
         assert!(end <= to);
         if log.start_offset() == end {
             // Nothing was left, and the log begins anew.
@@ -501,9 +465,7 @@ impl Life {
         // As a broker does it: never above what is durable.
         let before = before.min(model.flushed);
         model.start = log.delete_records(before)?.max(model.start);
-        model
-            .batches
-            .retain(|_, bytes| Header::parse(bytes).unwrap().last_offset() >= model.start);
+        model.batches.retain(|_, bytes| Header::parse(bytes).unwrap().last_offset() >= model.start);
         directory.checkpoint()?;
         model.durable_start = model.start;
         Ok(())
@@ -563,10 +525,7 @@ impl Life {
                 floor = floor.min(Header::parse(bytes).unwrap().base_offset);
             }
         }
-        assert!(
-            end >= floor,
-            "{left:?}: ends at {end}, {floor} was promised"
-        );
+        assert!(end >= floor, "{left:?}: ends at {end}, {floor} was promised");
         assert!(start >= model.durable_start.min(end) && start <= end);
         if let Some((offset, bytes)) = model.maybe.take()
             && (start..end).contains(&offset)
@@ -575,13 +534,8 @@ impl Life {
         }
         let undone_end = model.undone.values().next_back();
         let undone_end = undone_end.map_or(0, |bytes| Header::parse(bytes).unwrap().next_offset());
-        assert!(
-            end <= model.end().max(start).max(undone_end),
-            "nothing was made up"
-        );
-        model
-            .batches
-            .retain(|_, bytes| Header::parse(bytes).unwrap().next_offset() <= end);
+        assert!(end <= model.end().max(start).max(undone_end), "nothing was made up");
+        model.batches.retain(|_, bytes| Header::parse(bytes).unwrap().next_offset() <= end);
 
         let mut next = start;
         let mut read = BTreeMap::new();
@@ -591,11 +545,7 @@ impl Life {
             assert!(!batches.is_empty(), "nothing at {next}, the end is {end}");
             for batch in batches {
                 let header = *batch.header();
-                assert!(
-                    header.base_offset <= next,
-                    "a hole before {}",
-                    header.base_offset
-                );
+                assert!(header.base_offset <= next, "a hole before {}", header.base_offset);
                 next = header.next_offset();
                 read.insert(header.base_offset, batch.bytes().clone());
             }
@@ -621,20 +571,13 @@ impl Life {
         }
         model.batches = read;
         model.start = start;
-        model.flushed = model
-            .flushed
-            .min(end)
-            .max(log.flushed_offset().min(model.flushed));
+        model.flushed = model.flushed.min(end).max(log.flushed_offset().min(model.flushed));
         let epochs = log.epochs();
         assert!(epochs.is_sorted(), "{epochs:?}");
         for bytes in model.batches.values() {
             let header = Header::parse(bytes).unwrap();
             let offset = header.base_offset.max(start);
-            assert_eq!(
-                log.epoch_at(offset),
-                Some(header.leader_epoch),
-                "{epochs:?}"
-            );
+            assert_eq!(log.epoch_at(offset), Some(header.leader_epoch), "{epochs:?}");
         }
         self.retries(at, log);
         self.times(at, log);
@@ -684,13 +627,7 @@ impl Life {
         let aborted = log.aborted(0, log.end_offset(), self.clock).unwrap();
         let found: Vec<_> = aborted
             .iter()
-            .map(|aborted| {
-                (
-                    aborted.producer_id,
-                    aborted.first_offset,
-                    aborted.last_offset,
-                )
-            })
+            .map(|aborted| (aborted.producer_id, aborted.first_offset, aborted.last_offset))
             .collect();
         assert_eq!(found, expected);
     }

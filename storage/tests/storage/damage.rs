@@ -230,9 +230,8 @@ fn damage_that_no_crash_has_done_is_kept_and_the_rest_is_served() {
                         read.extend(rest.0);
                         damaged = damaged.filter(|_| rest.1.is_none());
                     }
-                    let whole: Vec<_> = (0..end)
-                        .filter(|it| !(offset..offset + COUNT).contains(it))
-                        .collect();
+                    let whole: Vec<_> =
+                        (0..end).filter(|it| !(offset..offset + COUNT).contains(it)).collect();
                     assert_eq!(damaged, Some(offset), "{what}");
                     assert_eq!(read, whole, "{what}");
                     let appended = log.append(&batch(3, NOW), 0, NOW).unwrap();
@@ -267,18 +266,10 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     let file = files(root.path()).pop().unwrap();
     let (offset, position, size) = *file.batches.last().unwrap();
     let torn = position + size as u64 - 5;
-    fs::File::options()
-        .write(true)
-        .open(&file.path)
-        .unwrap()
-        .set_len(torn)
-        .unwrap();
+    fs::File::options().write(true).open(&file.path).unwrap().set_len(torn).unwrap();
     let whole = fs::read(&file.path).unwrap();
     let opened = directory(root.path());
-    let config = Config {
-        retention_ms: 1000,
-        ..small()
-    };
+    let config = Config { retention_ms: 1000, ..small() };
     let log = opened.open_log(NAME, config, NOW + 10).unwrap();
     assert_eq!(log.end_offset(), offset);
     let [copy] = &copies(root.path())[..] else {
@@ -290,10 +281,7 @@ fn what_a_kill_has_torn_is_cut_off_and_kept_beside_the_log() {
     leave(opened, log, Shutdown::Killed);
     let opened = directory(root.path());
     let log = opened.open_log(NAME, small(), NOW + 20).unwrap();
-    log.set_config(Config {
-        retention_ms: 1000,
-        ..small()
-    });
+    log.set_config(Config { retention_ms: 1000, ..small() });
     log.retain(0, NOW + 1010).unwrap();
     assert_eq!(copies(root.path()).len(), 1);
     log.retain(0, NOW + 1011).unwrap();
@@ -314,10 +302,7 @@ fn what_a_power_cut_has_torn_is_cut_off_and_kept_beside_the_log() {
     let (offset, position, _) = first.batches[5];
     overwrite(&first.path, position, &[0; 30]);
     let torn = fs::read(&first.path).unwrap()[usize::try_from(position).unwrap()..].to_vec();
-    let whole: Vec<_> = rest
-        .iter()
-        .map(|file| fs::read(&file.path).unwrap())
-        .collect();
+    let whole: Vec<_> = rest.iter().map(|file| fs::read(&file.path).unwrap()).collect();
     let opened = directory(root.path());
     let log = opened.open_log(NAME, small(), NOW).unwrap();
     assert_eq!(log.end_offset(), offset);
@@ -426,10 +411,7 @@ fn a_follower_keeps_what_it_cuts_off_until_retention_removes_it() {
     for (segment, at) in [(0, 0), (0, 2), (1, 0), (1, 2)] {
         let root = tempfile::tempdir().unwrap();
         let opened = directory(root.path());
-        let config = Config {
-            retention_ms: 1000,
-            ..small()
-        };
+        let config = Config { retention_ms: 1000, ..small() };
         let log = filled(&opened, config, 70);
         let read = |paths: &[PathBuf]| -> Vec<u8> {
             paths.iter().flat_map(|it| fs::read(it).unwrap()).collect()

@@ -30,11 +30,7 @@ const NAME: &str = "orders-0";
 const SEGMENT: u32 = 1 << 20;
 
 fn preallocated() -> Config {
-    Config {
-        segment_bytes: SEGMENT,
-        preallocate: true,
-        ..Config::default()
-    }
+    Config { segment_bytes: SEGMENT, preallocate: true, ..Config::default() }
 }
 
 fn open(disk: Arc<dyn Disk>, root: &Path) -> Directory {
@@ -54,9 +50,7 @@ fn segments(log: &Log) -> Vec<(u64, u64)> {
     paths.retain(|path| path.extension().is_some_and(|suffix| suffix == "log"));
     paths.sort();
     let found = paths.iter().map(|path| std::fs::metadata(path).unwrap());
-    found
-        .map(|found| (found.len(), found.blocks() * 512))
-        .collect()
+    found.map(|found| (found.len(), found.blocks() * 512)).collect()
 }
 
 #[test]
@@ -187,10 +181,7 @@ fn appends_leave_the_removal_of_old_snapshots_to_the_upkeep() {
     let is_appending = Arc::new(AtomicBool::new(false));
     let watching = is_appending.clone();
     let disk = watched(move |call, path| {
-        assert!(
-            call != Call::Remove || !watching.load(Ordering::Relaxed),
-            "{path:?}"
-        );
+        assert!(call != Call::Remove || !watching.load(Ordering::Relaxed), "{path:?}");
         Ok(())
     });
     let directory = open(disk, root.path());
@@ -204,15 +195,8 @@ fn appends_leave_the_removal_of_old_snapshots_to_the_upkeep() {
     }
     is_appending.store(false, Ordering::Relaxed);
     log.remove_deleted(NOW).unwrap();
-    let names = std::fs::read_dir(log.dir())
-        .unwrap()
-        .map(|it| it.unwrap().file_name());
-    assert_eq!(
-        names
-            .filter(|it| it.to_string_lossy().contains(".snapshot"))
-            .count(),
-        1
-    );
+    let names = std::fs::read_dir(log.dir()).unwrap().map(|it| it.unwrap().file_name());
+    assert_eq!(names.filter(|it| it.to_string_lossy().contains(".snapshot")).count(), 1);
 }
 
 /// The broker would otherwise tell the controller that it has lost nothing since its registration.

@@ -161,10 +161,7 @@ impl NameChange {
 impl FaultyDisk {
     /// An empty disk with one directory.
     pub(crate) fn new(seed: u64, root: &Path) -> FaultyDisk {
-        let names = Names {
-            dirs: BTreeSet::from([root.to_owned()]),
-            files: BTreeMap::new(),
-        };
+        let names = Names { dirs: BTreeSet::from([root.to_owned()]), files: BTreeMap::new() };
         let state = State {
             random: Random::new(seed),
             now: names.clone(),
@@ -181,9 +178,7 @@ impl FaultyDisk {
             syncs: 0,
             has_syncfs: true,
         };
-        FaultyDisk {
-            state: Arc::new(Mutex::new(state)),
-        }
+        FaultyDisk { state: Arc::new(Mutex::new(state)) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -192,16 +187,12 @@ impl FaultyDisk {
 
     /// As a log takes it.
     pub(crate) fn disk(&self) -> Arc<dyn Disk> {
-        Arc::new(FaultyDisk {
-            state: Arc::clone(&self.state),
-        })
+        Arc::new(FaultyDisk { state: Arc::clone(&self.state) })
     }
 
     /// Another disk with the same content, synced or not.
     pub(crate) fn copy(&self) -> FaultyDisk {
-        FaultyDisk {
-            state: Arc::new(Mutex::new(self.state().clone())),
-        }
+        FaultyDisk { state: Arc::new(Mutex::new(self.state().clone())) }
     }
 
     /// The size that it reports. It never runs full by itself.
@@ -268,9 +259,7 @@ impl FaultyDisk {
             names.apply(&change);
         }
         let dirs = names.dirs.clone();
-        names
-            .files
-            .retain(|path, _| path.parent().is_some_and(|dir| dirs.contains(dir)));
+        names.files.retain(|path, _| path.parent().is_some_and(|dir| dirs.contains(dir)));
         for inode in &mut state.inodes {
             let mut content = std::mem::take(&mut inode.durable);
             for change in inode.pending.drain(..) {
@@ -361,10 +350,7 @@ impl Disk for FaultyDisk {
             Ok(inode) => inode,
             Err(err) if mode == Mode::Open => return Err(err),
             Err(_) => {
-                if !path
-                    .parent()
-                    .is_some_and(|dir| state.now.dirs.contains(dir))
-                {
+                if !path.parent().is_some_and(|dir| state.now.dirs.contains(dir)) {
                     return Err(io::ErrorKind::NotFound.into());
                 }
                 let inode = state.inodes.len();
@@ -374,10 +360,7 @@ impl Disk for FaultyDisk {
             }
         };
         drop(state);
-        let file = FaultyFile {
-            inode,
-            state: Arc::clone(&self.state),
-        };
+        let file = FaultyFile { inode, state: Arc::clone(&self.state) };
         if mode == Mode::Replace && file.size()? > 0 {
             file.set_size(0)?;
         }
@@ -397,10 +380,7 @@ impl Disk for FaultyDisk {
         };
         let dirs = state.now.dirs.iter().filter(within);
         let files = state.now.files.keys().filter(within);
-        Ok(dirs
-            .map(|path| entry(path, true))
-            .chain(files.map(|path| entry(path, false)))
-            .collect())
+        Ok(dirs.map(|path| entry(path, true)).chain(files.map(|path| entry(path, false))).collect())
     }
 
     fn size(&self, path: &Path) -> io::Result<u64> {
@@ -469,10 +449,7 @@ impl Disk for FaultyDisk {
 
     fn space(&self, _path: &Path) -> io::Result<Space> {
         let total = self.state().size;
-        Ok(Space {
-            total,
-            usable: total / 2,
-        })
+        Ok(Space { total, usable: total / 2 })
     }
 
     fn boot_id(&self) -> Option<String> {

@@ -59,7 +59,5 @@ fn delete(directory: &Directory) {
 
 fn names(dir: &Path) -> Vec<String> {
     let entries = fs::read_dir(dir).unwrap();
-    entries
-        .map(|it| it.unwrap().file_name().into_string().unwrap())
-        .collect()
+    entries.map(|it| it.unwrap().file_name().into_string().unwrap()).collect()
 }

@@ -10,32 +10,22 @@ use storage::{config::Config, log::Log, producers::Origin};
 
 use crate::common::{NOW, batch, directory, idempotent, marker, transactional};
 
-const COORDINATOR: Origin = Origin::Coordinator {
-    transaction_version: 0,
-};
+const COORDINATOR: Origin = Origin::Coordinator { transaction_version: 0 };
 
 /// A log with two segments, an index entry for each batch but the first, one producer, a
 /// transaction committed and one aborted, and two leader epochs; closed.
 fn make(root: &Path) -> PathBuf {
-    let config = Config {
-        segment_bytes: 1000,
-        index_interval_bytes: 1,
-        ..Config::default()
-    };
+    let config = Config { segment_bytes: 1000, index_interval_bytes: 1, ..Config::default() };
     let directory = directory(root);
     let log = directory.open_log("orders-0", config, NOW).unwrap();
-    directory
-        .set_topic_id("orders-0", uuid::Uuid::from_u128(0x0123_4567_89ab_cdef))
-        .unwrap();
+    directory.set_topic_id("orders-0", uuid::Uuid::from_u128(0x0123_4567_89ab_cdef)).unwrap();
     log.append(&batch(3, NOW), 0, NOW).unwrap();
     log.append(&idempotent(5, 2, 0, 2), 0, NOW).unwrap();
     log.append(&batch(1, NOW + 10), 0, NOW).unwrap();
     log.append(&transactional(6, 0, 2), 0, NOW).unwrap();
-    log.append_from(&marker(6, 0, 1, true), 0, COORDINATOR, NOW)
-        .unwrap();
+    log.append_from(&marker(6, 0, 1, true), 0, COORDINATOR, NOW).unwrap();
     log.append(&transactional(7, 0, 1), 3, NOW).unwrap();
-    log.append_from(&marker(7, 0, 1, false), 3, COORDINATOR, NOW)
-        .unwrap();
+    log.append_from(&marker(7, 0, 1, false), 3, COORDINATOR, NOW).unwrap();
     fill(&log);
     directory.checkpoint().unwrap();
     directory.close(11).unwrap();
@@ -108,18 +98,9 @@ fn a_log_on_disk_is_kafkas_byte_for_byte() {
         );
         snapshot(&read(dir, "00000000000000000019.snapshot"));
         assert_eq!(text(dir, "leader-epoch-checkpoint"), "0\n2\n0 0\n3 9\n");
-        assert_eq!(
-            text(dir, "partition.metadata"),
-            "version: 0\ntopic_id: AAAAAAAAAAABI0VniavN7w"
-        );
-        assert_eq!(
-            text(root, "recovery-point-offset-checkpoint"),
-            "0\n1\norders 0 23\n"
-        );
-        assert_eq!(
-            text(root, ".kafka_cleanshutdown"),
-            "{\"version\":0,\"brokerEpoch\":11}"
-        );
+        assert_eq!(text(dir, "partition.metadata"), "version: 0\ntopic_id: AAAAAAAAAAABI0VniavN7w");
+        assert_eq!(text(root, "recovery-point-offset-checkpoint"), "0\n1\norders 0 23\n");
+        assert_eq!(text(root, ".kafka_cleanshutdown"), "{\"version\":0,\"brokerEpoch\":11}");
     });
 }
 
@@ -153,18 +134,11 @@ fn snapshot(bytes: &[u8]) {
     assert_eq!(bytes[6..10], [0, 0, 0, 3], "count");
     let (of_kafka, trailer) = bytes[10..].split_at(3 * 46);
     assert_eq!(&trailer[..4], b"SRD1");
-    assert_eq!(
-        hex(&trailer[4..16]),
-        "000000030000000000000009",
-        "leader epoch and its start"
-    );
+    assert_eq!(hex(&trailer[4..16]), "000000030000000000000009", "leader epoch and its start");
     assert_eq!(trailer.len(), 16 + 3 * 33);
     for (entry, more) in of_kafka.chunks(46).zip(trailer[16..].chunks(33)) {
         // Last seen, and one batch.
-        assert_eq!(
-            hex(more),
-            format!("0000018bcfe5680001{}", hex(&entry[10..34]))
-        );
+        assert_eq!(hex(more), format!("0000018bcfe5680001{}", hex(&entry[10..34])));
     }
     let mut entries: Vec<_> = of_kafka.chunks(46).map(hex).collect();
     entries.sort();

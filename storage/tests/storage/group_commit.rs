@@ -26,10 +26,7 @@ const KEPT: &str = ".kept-";
 const SEEDS: std::ops::Range<u64> = 0..20;
 
 fn config() -> Config {
-    Config {
-        flush_messages: 1,
-        ..Config::default()
-    }
+    Config { flush_messages: 1, ..Config::default() }
 }
 
 fn open(disk: &FaultyDisk) -> Directory {
@@ -77,11 +74,9 @@ fn journal_files(disk: &FaultyDisk) -> usize {
 fn one_sync_makes_many_logs_durable() {
     let disk = FaultyDisk::new(1, Path::new(ROOT));
     let directory = open(&disk);
-    let logs = Vec::from_iter((0..50).map(|index| {
-        directory
-            .open_log(&format!("t-{index}"), config(), NOW)
-            .unwrap()
-    }));
+    let logs = Vec::from_iter(
+        (0..50).map(|index| directory.open_log(&format!("t-{index}"), config(), NOW).unwrap()),
+    );
     let mut syncs = 0;
     for _ in 0..3 {
         logs.iter().for_each(|log| append(log, "v"));
@@ -94,10 +89,7 @@ fn one_sync_makes_many_logs_durable() {
     let (directory, _) = after_power_cut(&disk, NAME);
     for index in 1..50 {
         assert_eq!(
-            directory
-                .open_log(&format!("t-{index}"), config(), NOW)
-                .unwrap()
-                .end_offset(),
+            directory.open_log(&format!("t-{index}"), config(), NOW).unwrap().end_offset(),
             3
         );
     }
@@ -138,13 +130,7 @@ fn a_replay_gives_a_new_log_nothing_of_a_deleted_or_moved_one_which_keeps_its_re
         drop((log, new, directory));
         let (directory, new) = after_power_cut(&disk, NAME);
         assert_eq!(new.end_offset(), 1);
-        assert_eq!(
-            directory
-                .open_log(&renamed, config(), NOW)
-                .unwrap()
-                .end_offset(),
-            5
-        );
+        assert_eq!(directory.open_log(&renamed, config(), NOW).unwrap().end_offset(), 5);
     }
 }
 
@@ -164,51 +150,31 @@ fn a_replay_undoes_no_compaction() {
         decompressed_max: 1 << 20,
     };
     let (disk, directory, log) = committed(1, config);
-    directory
-        .note_registration(&Registration::default())
-        .unwrap();
+    directory.note_registration(&Registration::default()).unwrap();
     commit(&directory, &log, "in the next segment");
     let dirty = log.dirty(None, log.end_offset(), NOW).unwrap();
-    log.compact(&dirty, &settings, NOW, &mut |_| Flow::Continue)
-        .unwrap();
+    log.compact(&dirty, &settings, NOW, &mut |_| Flow::Continue).unwrap();
     drop((log, directory));
     let (directory, log) = after_power_cut(&disk, NAME);
-    assert_eq!(
-        (offsets(&log, 0), directory.registration().is_some()),
-        (vec![4, 5], true)
-    );
+    assert_eq!((offsets(&log, 0), directory.registration().is_some()), (vec![4, 5], true));
 }
 
 /// Apache Kafka may have run in between.
 #[test]
 fn a_replay_overwrites_no_records_of_another_program_and_then_claims_nothing() {
     let (disk, directory, log) = committed(1, config());
-    directory
-        .note_registration(&Registration::default())
-        .unwrap();
+    directory.note_registration(&Registration::default()).unwrap();
     drop((log, directory));
     let start = storage::log::Start::clean();
-    let foreign = Log::open(
-        disk.disk(),
-        Path::new(SEGMENT).parent().unwrap(),
-        Config::default(),
-        start,
-        NOW,
-    )
-    .unwrap();
+    let foreign =
+        Log::open(disk.disk(), Path::new(SEGMENT).parent().unwrap(), Config::default(), start, NOW)
+            .unwrap();
     foreign.truncate(1, NOW).unwrap();
     append(&foreign, "new");
     foreign.close().unwrap();
-    let size = disk
-        .open(Path::new(SEGMENT), Mode::Open)
-        .unwrap()
-        .size()
-        .unwrap();
+    let size = disk.open(Path::new(SEGMENT), Mode::Open).unwrap().size().unwrap();
     let (directory, log) = after_power_cut(&disk, NAME);
-    assert_eq!(
-        (log.end_offset(), log.size(), directory.registration()),
-        (2, size, None)
-    );
+    assert_eq!((log.end_offset(), log.size(), directory.registration()), (2, size, None));
     assert!(is_journal_kept(&disk));
 }
 
@@ -246,22 +212,14 @@ fn a_journal_is_replayed_after_a_clean_stop_but_not_over_a_later_segment() {
         let (disk, directory, log) = committed(1, config());
         drop((log, directory));
         shorten_segment(&disk);
-        let create = |name| {
-            drop(
-                disk.open(&Path::new(ROOT).join(name), Mode::Create)
-                    .unwrap(),
-            )
-        };
+        let create = |name| drop(disk.open(&Path::new(ROOT).join(name), Mode::Create).unwrap());
         create(".kafka_cleanshutdown");
         if has_rolled {
             create("t-0/00000000000000000001.log");
         }
         let directory = open(&disk);
         let log = directory.open_log(NAME, config(), NOW).unwrap();
-        assert_eq!(
-            (log.end_offset(), is_journal_kept(&disk)),
-            (end_offset, has_rolled)
-        );
+        assert_eq!((log.end_offset(), is_journal_kept(&disk)), (end_offset, has_rolled));
     }
 }
 

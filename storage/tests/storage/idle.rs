@@ -19,10 +19,7 @@ fn append(log: &Arc<Log>) {
 fn a_log_is_pending_while_flush_ms_has_records_to_flush() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let flushing = Config {
-        flush_ms: 10,
-        ..Config::default()
-    };
+    let flushing = Config { flush_ms: 10, ..Config::default() };
     let plain = directory.open_log("a-0", Config::default(), NOW).unwrap();
     let log = directory.open_log("b-0", flushing.clone(), NOW).unwrap();
     append(&plain);
@@ -57,8 +54,7 @@ fn a_log_is_pending_until_its_deleted_segments_are_removed() {
     assert_eq!(log.retain(log.end_offset(), NOW).unwrap(), 2);
     log.remove_deleted(NOW).unwrap();
     assert_eq!(pending(&directory), ["a-0"]);
-    log.remove_deleted(NOW + small().file_delete_delay_ms)
-        .unwrap();
+    log.remove_deleted(NOW + small().file_delete_delay_ms).unwrap();
     assert_eq!(pending(&directory), [""; 0]);
 }
 

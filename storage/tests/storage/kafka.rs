@@ -19,10 +19,7 @@ fn the_scrub_finds_nothing() {
             while let Some(base_offset) = log.next_segment(offset..i64::MAX, i64::MAX) {
                 let findings = log.check(base_offset, NOW, &mut |_| Flow::Continue);
                 let findings = findings.unwrap().unwrap();
-                assert_eq!(
-                    (findings.damaged_file, findings.rebuilt_files),
-                    (None, Vec::new())
-                );
+                assert_eq!((findings.damaged_file, findings.rebuilt_files), (None, Vec::new()));
                 offset = base_offset + 1;
             }
             assert!(0 < offset && !committed_values(log).is_empty());
@@ -77,10 +74,7 @@ fn copy(is_wanted: impl Fn(&str) -> bool) -> TempDir {
 }
 
 fn with_log<T>(root: &TempDir, name: &str, look: impl FnOnce(&Arc<Log>) -> T) -> T {
-    let config = Config {
-        compact: name.starts_with("compacted"),
-        ..Config::default()
-    };
+    let config = Config { compact: name.starts_with("compacted"), ..Config::default() };
     let directory = directory(root.path());
     let seen = look(&directory.open_log(name, config, NOW).unwrap());
     directory.close(0).unwrap();
@@ -90,9 +84,7 @@ fn with_log<T>(root: &TempDir, name: &str, look: impl FnOnce(&Arc<Log>) -> T) ->
 fn committed_values(log: &Arc<Log>) -> Vec<String> {
     let (mut values, mut offset) = (Vec::new(), 0);
     while offset < log.end_offset() {
-        let (slice, aborted) = log
-            .read_committed(offset, 1000, true, i64::MAX, NOW)
-            .unwrap();
+        let (slice, aborted) = log.read_committed(offset, 1000, true, i64::MAX, NOW).unwrap();
         for batch in whole_batches(slice.read().unwrap()) {
             let header = batch.header();
             offset = header.next_offset();

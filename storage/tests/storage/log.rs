@@ -67,11 +67,7 @@ fn the_epoch_of_a_clean_stop_is_kept_until_a_start_has_opened_all_logs() {
     drop(directory(dir.path()));
     let again = directory(dir.path());
     assert_eq!(again.previous_broker_epoch(), Some(7));
-    assert_ne!(
-        again.shutdown(),
-        Shutdown::Clean,
-        "the metadata log may have changed"
-    );
+    assert_ne!(again.shutdown(), Shutdown::Clean, "the metadata log may have changed");
     again.recovered().unwrap();
     drop(again);
     assert_eq!(directory(dir.path()).previous_broker_epoch(), None);
@@ -190,14 +186,7 @@ fn duplicates_are_answered_and_gaps_refused_across_a_restart() {
             assert_eq!((again.base_offset, again.last_offset), (8, 9));
             // Six batches ago is more than is remembered.
             let old = log.append(&idempotent(9, 0, 2, 2), 0, NOW).unwrap_err();
-            let refused = matches!(
-                old,
-                Error::OutOfOrderSequence {
-                    last: 13,
-                    found: 2,
-                    ..
-                }
-            );
+            let refused = matches!(old, Error::OutOfOrderSequence { last: 13, found: 2, .. });
             assert!(refused, "{old}");
         }
         let last = log.append(&idempotent(9, 0, 12, 2), 0, NOW).unwrap();
@@ -219,9 +208,7 @@ fn an_open_transaction_holds_back_the_last_stable_offset() {
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     let append = |batch: &Batch| log.append(batch, 0, NOW).unwrap();
     let end = |producer, commit| {
-        let origin = Origin::Coordinator {
-            transaction_version: 0,
-        };
+        let origin = Origin::Coordinator { transaction_version: 0 };
         let marker = marker(producer, 0, 0, commit);
         log.append_from(&marker, 0, origin, NOW).unwrap()
     };
@@ -238,10 +225,7 @@ fn an_open_transaction_holds_back_the_last_stable_offset() {
     let aborted = log.aborted(0, 8, NOW).unwrap();
     assert_eq!(aborted.len(), 1);
     assert_eq!((aborted[0].producer_id, aborted[0].first_offset), (1, 2));
-    assert_eq!(
-        (aborted[0].last_offset, aborted[0].last_stable_offset),
-        (7, 8)
-    );
+    assert_eq!((aborted[0].last_offset, aborted[0].last_stable_offset), (7, 8));
     assert!(log.aborted(8, 9, NOW).unwrap().is_empty());
 }
 
@@ -356,10 +340,7 @@ impl tracing::Subscriber for Lines {
 fn what_has_waited_for_flush_ms_is_due() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let config = Config {
-        flush_ms: 1000,
-        ..small()
-    };
+    let config = Config { flush_ms: 1000, ..small() };
     let log = directory.open_log("orders-0", config, NOW).unwrap();
     assert!(!log.flush_due(NOW + 5000), "there is nothing to flush");
     log.append(&batch(1, NOW), 0, NOW).unwrap();
@@ -379,11 +360,7 @@ fn a_segment_that_was_written_to_for_segment_ms_is_followed_by_another() {
     let segments = |name: &str, jitter_ms: i64, later: i64| {
         let dir = tempfile::tempdir().unwrap();
         let directory = directory(dir.path());
-        let config = Config {
-            segment_ms: 1000,
-            segment_jitter_ms: jitter_ms,
-            ..small()
-        };
+        let config = Config { segment_ms: 1000, segment_jitter_ms: jitter_ms, ..small() };
         let log = directory.open_log(name, config, NOW).unwrap();
         log.append(&batch(1, NOW), 0, NOW).unwrap();
         log.append(&batch(1, NOW + later), 0, NOW).unwrap();
@@ -405,10 +382,8 @@ fn whatever_is_deleted_is_said() {
     let lines = Arc::new(Lines::default());
     let said = |wanted: &[&str]| {
         let lines = lines.0.lock().unwrap();
-        let count = lines
-            .iter()
-            .filter(|line| wanted.iter().all(|wanted| line.contains(wanted)))
-            .count();
+        let count =
+            lines.iter().filter(|line| wanted.iter().all(|wanted| line.contains(wanted))).count();
         assert!(count > 0, "{wanted:?} in {lines:?}");
         count
     };
@@ -418,20 +393,13 @@ fn whatever_is_deleted_is_said() {
     let _here = tracing::subscriber::set_default(Arc::clone(&lines));
     {
         let directory = directory(dir.path());
-        let config = Config {
-            retention_ms: 1000,
-            ..small()
-        };
+        let config = Config { retention_ms: 1000, ..small() };
         let log = directory.open_log("orders-0", config, NOW).unwrap();
         for _ in 0..40 {
             log.append(&batch(10, NOW), 0, NOW).unwrap();
         }
         log.delete_records(15).unwrap();
-        said(&[
-            "INFO",
-            "start offset moved: records were deleted by request",
-            "from=0 to=15",
-        ]);
+        said(&["INFO", "start offset moved: records were deleted by request", "from=0 to=15"]);
         let deleted = log.retain(300, NOW + 2000).unwrap();
         assert!(deleted > 1);
         let each = said(&[
@@ -442,11 +410,7 @@ fn whatever_is_deleted_is_said() {
             "bytes=",
         ]);
         assert_eq!(each, deleted);
-        said(&[
-            "INFO",
-            "start offset moved: segments were deleted",
-            "from=15",
-        ]);
+        said(&["INFO", "start offset moved: segments were deleted", "from=15"]);
         directory.flush(&log, 400).unwrap();
     }
     // The power goes, and with it the end of a segment.
@@ -485,27 +449,20 @@ fn an_abort_does_not_read_those_before_it() {
     let dir = tempfile::tempdir().unwrap();
     let abort = |log: &Log, at: i32| {
         log.append(&transactional(1, at, 1), 0, NOW).unwrap();
-        let origin = Origin::Coordinator {
-            transaction_version: 0,
-        };
-        log.append_from(&marker(1, 0, 0, false), 0, origin, NOW)
-            .unwrap();
+        let origin = Origin::Coordinator { transaction_version: 0 };
+        log.append_from(&marker(1, 0, 0, false), 0, origin, NOW).unwrap();
     };
     let open = || Directory::open(Arc::clone(&disk), dir.path(), &identity(), 64, NOW).unwrap();
     {
         let directory = open();
-        let log = directory
-            .open_log("orders-0", Config::default(), NOW)
-            .unwrap();
+        let log = directory.open_log("orders-0", Config::default(), NOW).unwrap();
         (0..100).for_each(|at| abort(&log, at));
         assert!(reads.load(Ordering::Relaxed) <= 1);
         assert_eq!(log.aborted(0, 200, NOW).unwrap().len(), 100);
     }
     reads.store(0, Ordering::Relaxed);
     let directory = open();
-    let log = directory
-        .open_log("orders-0", Config::default(), NOW)
-        .unwrap();
+    let log = directory.open_log("orders-0", Config::default(), NOW).unwrap();
     (100..200).for_each(|at| abort(&log, at));
     // Recovery looks for what is too much at its end.
     assert!(reads.load(Ordering::Relaxed) <= 3);
@@ -535,9 +492,7 @@ fn who_asks_for_transactions_first_waits_for_little_of_the_log() {
     let batches = 300;
     {
         let directory = open();
-        let log = directory
-            .open_log("orders-0", Config::default(), NOW)
-            .unwrap();
+        let log = directory.open_log("orders-0", Config::default(), NOW).unwrap();
         for _ in 0..batches {
             log.append(&large, 0, NOW).unwrap();
         }
@@ -547,9 +502,7 @@ fn who_asks_for_transactions_first_waits_for_little_of_the_log() {
         // Killed.
     }
     let directory = open();
-    let log = directory
-        .open_log("orders-0", Config::default(), NOW)
-        .unwrap();
+    let log = directory.open_log("orders-0", Config::default(), NOW).unwrap();
     reads.store(0, Ordering::Relaxed);
     assert_eq!(log.last_stable_offset(batches, NOW).unwrap(), batches);
     let reads = reads.load(Ordering::Relaxed);
@@ -564,10 +517,7 @@ fn a_producer_of_old_records_is_known_after_a_kill_and_while_it_lives() {
     let mut builder = Builder::new().producer(1, 0, 0);
     builder.push(NOW - 2 * DAY, None, Some(b"v"), &[]);
     let old = builder.build().unwrap();
-    let config = || Config {
-        retention_ms: -1,
-        ..small()
-    };
+    let config = || Config { retention_ms: -1, ..small() };
     {
         let directory = directory(dir.path());
         let log = directory.open_log("orders-0", config(), NOW).unwrap();
@@ -599,18 +549,12 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     let refused = |outcome| matches!(outcome, Err(Error::InvalidTxnState { .. }));
     let late = standing(false).unwrap();
     assert_eq!(late, VerificationGuard::Verified { marker_count: 0 });
-    assert!(
-        refused(append(VerificationGuard::Open, false, 0)),
-        "it is not open"
-    );
+    assert!(refused(append(VerificationGuard::Open, false, 0)), "it is not open");
     append(late, false, 0).unwrap();
     assert_eq!(standing(false).unwrap(), VerificationGuard::Open);
     append(VerificationGuard::Open, false, 2).unwrap();
-    let end = Origin::Coordinator {
-        transaction_version: 0,
-    };
-    log.append_from(&marker(1, 0, 0, false), 0, end, NOW)
-        .unwrap();
+    let end = Origin::Coordinator { transaction_version: 0 };
+    log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
     assert!(refused(append(late, false, 4)));
     assert!(refused(append(VerificationGuard::Open, false, 4)));
     assert_eq!(log.last_stable_offset(5, NOW).unwrap(), 5);
@@ -620,11 +564,8 @@ fn what_was_let_through_before_a_marker_begins_no_transaction_after_it() {
     assert_eq!(log.last_stable_offset(7, NOW).unwrap(), 5);
 
     // Where each transaction has an epoch of its own that alone tells who comes late, and all begin at 0.
-    let end = Origin::Coordinator {
-        transaction_version: 2,
-    };
-    log.append_from(&marker(1, 1, 0, true), 0, end, NOW)
-        .unwrap();
+    let end = Origin::Coordinator { transaction_version: 2 };
+    log.append_from(&marker(1, 1, 0, true), 0, end, NOW).unwrap();
     let fenced = |outcome| matches!(outcome, Err(Error::InvalidProducerEpoch { .. }));
     assert!(fenced(standing(true).map(|_| ())));
     let unknown = Origin::Transaction {
@@ -642,11 +583,8 @@ fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
     let late = log.verification_guard(1, 0, false, NOW).unwrap();
-    let end = Origin::Coordinator {
-        transaction_version: 0,
-    };
-    log.append_from(&marker(1, 0, 0, false), 0, end, NOW)
-        .unwrap();
+    let end = Origin::Coordinator { transaction_version: 0 };
+    log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
     let timely = log.verification_guard(1, 0, false, NOW).unwrap();
     // The next segment begins with a snapshot, so the marker is not read again.
     while log.segment_count() < 3 {
@@ -654,10 +592,7 @@ fn only_a_marker_ends_a_verification_when_the_producer_state_is_loaded_again() {
     }
     log.truncate(log.end_offset() - 3, NOW).unwrap();
     let append = |standing| {
-        let origin = Origin::Transaction {
-            standing,
-            bumps: false,
-        };
+        let origin = Origin::Transaction { standing, bumps: false };
         log.append_from(&transactional(1, 0, 2), 0, origin, NOW)
     };
     assert!(matches!(append(late), Err(Error::InvalidTxnState { .. })));
@@ -669,8 +604,7 @@ fn a_log_that_starts_over_does_not_wait_for_an_announced_batch() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
-    log.announce(transactional(1, 0, 2).header(), false, NOW)
-        .unwrap();
+    log.announce(transactional(1, 0, 2).header(), false, NOW).unwrap();
     log.truncate_fully(2, NOW).unwrap();
     log.append(&transactional(1, 2, 2), 0, NOW).unwrap();
 }
@@ -680,11 +614,8 @@ fn a_verification_outlasts_the_expiry_of_its_producer() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
-    let end = Origin::Coordinator {
-        transaction_version: 0,
-    };
-    log.append_from(&marker(1, 0, 0, false), 0, end, NOW)
-        .unwrap();
+    let end = Origin::Coordinator { transaction_version: 0 };
+    log.append_from(&marker(1, 0, 0, false), 0, end, NOW).unwrap();
     let later = NOW + log.config().producer_id_expiration_ms;
     let origin = Origin::Transaction {
         standing: log.verification_guard(1, 0, false, later).unwrap(),
@@ -692,8 +623,7 @@ fn a_verification_outlasts_the_expiry_of_its_producer() {
     };
     log.expire_producers(later).unwrap();
     assert_eq!(log.producer_count(), 0);
-    log.append_from(&transactional(1, 0, 2), 0, origin, later)
-        .unwrap();
+    log.append_from(&transactional(1, 0, 2), 0, origin, later).unwrap();
 }
 
 #[test]
@@ -701,9 +631,7 @@ fn offsets_in_a_transaction_have_no_sequence() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
     let log = directory.open_log("orders-0", small(), NOW).unwrap();
-    let origin = Origin::Offsets {
-        standing: VerificationGuard::Unverified,
-    };
+    let origin = Origin::Offsets { standing: VerificationGuard::Unverified };
     for at in 0..3 {
         let mut batch = Builder::new().producer(1, 0, -1).transactional();
         batch.push(NOW, Some(b"group"), Some(b"offset"), &[]);
@@ -743,10 +671,7 @@ fn records_are_found_by_their_time() {
 fn retention_deletes_from_the_start_and_readers_finish() {
     let dir = tempfile::tempdir().unwrap();
     let directory = directory(dir.path());
-    let config = Config {
-        retention_bytes: 8192,
-        ..small()
-    };
+    let config = Config { retention_bytes: 8192, ..small() };
     let log = directory.open_log("orders-0", config, NOW).unwrap();
     for at in 0..300 {
         log.append(&batch(3, NOW + at), 0, NOW).unwrap();
@@ -760,10 +685,7 @@ fn retention_deletes_from_the_start_and_readers_finish() {
     let below = log.read(0, 1000, true, 900).unwrap_err();
     assert!(matches!(below, Error::OffsetOutOfRange { .. }));
     let read = slice.read().expect("found before it was deleted");
-    assert!(
-        800 < read.len() && read.len() == slice.size(),
-        "whole batches"
-    );
+    assert!(800 < read.len() && read.len() == slice.size(), "whole batches");
     assert_eq!(offsets(&log, start), (start..900).collect::<Vec<_>>());
     let partition = dir.path().join("orders-0");
     assert!(!files(&partition, ".deleted").is_empty());
@@ -785,8 +707,7 @@ fn a_follower_takes_batches_from_a_time_of_larger_segments() {
     let large = large.build().unwrap();
     let refused = log.append(&large, 1, NOW).unwrap_err();
     assert!(matches!(refused, Error::BatchTooLarge { .. }), "{refused}");
-    log.append_assigned(std::slice::from_ref(&large), NOW)
-        .unwrap();
+    log.append_assigned(std::slice::from_ref(&large), NOW).unwrap();
     log.append(&batch(1, NOW), 1, NOW).unwrap();
     assert_eq!(log.segment_count(), 2);
     drop(log);
@@ -805,9 +726,7 @@ fn nothing_is_called_committed_that_was_truncated_or_deleted() {
         log.append(&batch(1, NOW), 1, NOW).unwrap();
     }
     let committed = [("orders-0".to_owned(), 7), ("orders-1".to_owned(), 3)];
-    directory
-        .write_committed(|| committed.into_iter().collect())
-        .unwrap();
+    directory.write_committed(|| committed.into_iter().collect()).unwrap();
     log.truncate(5, NOW).unwrap();
     drop(log);
     // As after a crash: the directory is not closed.
@@ -839,24 +758,14 @@ fn a_follower_truncates_and_goes_on() {
     let mut copied = Builder::new().base_offset(147).leader_epoch(3);
     copied.push(NOW, None, Some(b"x"), &[]);
     let copied = copied.build().unwrap();
-    log.append_assigned(std::slice::from_ref(&copied), NOW)
-        .unwrap();
+    log.append_assigned(std::slice::from_ref(&copied), NOW).unwrap();
     assert_eq!(log.epochs(), [(1, 0), (3, 147)]);
     let again = log.append_assigned(&[copied], NOW).unwrap_err();
-    let refused = matches!(
-        again,
-        Error::UnexpectedOffset {
-            expected: 148,
-            found: 147
-        }
-    );
+    let refused = matches!(again, Error::UnexpectedOffset { expected: 148, found: 147 });
     assert!(refused, "{again}");
     log.truncate_fully(1000, NOW).unwrap();
     assert_eq!((log.start_offset(), log.end_offset()), (1000, 1000));
-    assert_eq!(
-        log.append(&batch(1, NOW), 4, NOW).unwrap().base_offset,
-        1000
-    );
+    assert_eq!(log.append(&batch(1, NOW), 4, NOW).unwrap().base_offset, 1000);
     assert_eq!(offsets(&log, 1000), [1000]);
 }
 
@@ -894,10 +803,7 @@ fn a_directory_is_held_by_one_and_knows_its_logs() {
     log.append(&batch(1, NOW), 0, NOW).unwrap();
     let slice = log.read(0, 1000, true, 1).unwrap();
     let name = held.rename(&log, "a-b-0", State::Deleted).unwrap();
-    assert!(
-        name.starts_with("a-b-0.") && name.ends_with("-delete"),
-        "{name}"
-    );
+    assert!(name.starts_with("a-b-0.") && name.ends_with("-delete"), "{name}");
     assert!(!slice.read().unwrap().is_empty(), "readers finish");
     let found = held.logs().unwrap();
     assert_eq!(found.len(), 1);
@@ -908,10 +814,7 @@ fn a_directory_is_held_by_one_and_knows_its_logs() {
     let log = held.open_log("a-b-0", small(), NOW).unwrap();
     assert_eq!(log.end_offset(), 0);
     drop((log, slice, held));
-    let stranger = Identity {
-        node_id: 2,
-        ..identity()
-    };
+    let stranger = Identity { node_id: 2, ..identity() };
     let refused = Directory::open(disk::real(), dir.path(), &stranger, 64, NOW).unwrap_err();
     assert!(matches!(refused, Error::NotOurs { key: "node.id", .. }));
 }
@@ -920,13 +823,8 @@ fn a_directory_is_held_by_one_and_knows_its_logs() {
 fn ten_times_as_many_logs_as_open_files() {
     let dir = tempfile::tempdir().unwrap();
     let directory = Directory::open(disk::real(), dir.path(), &identity(), 8, NOW).unwrap();
-    let logs: Vec<Arc<Log>> = (0..80)
-        .map(|at| {
-            directory
-                .open_log(&format!("t-{at}"), small(), NOW)
-                .unwrap()
-        })
-        .collect();
+    let logs: Vec<Arc<Log>> =
+        (0..80).map(|at| directory.open_log(&format!("t-{at}"), small(), NOW).unwrap()).collect();
     for _ in 0..3 {
         for log in &logs {
             log.append(&batch(1, NOW), 0, NOW).unwrap();

@@ -91,11 +91,7 @@ impl Entry {
                 value: record.value,
             }
         });
-        Entry {
-            header: *batch.header(),
-            bytes: batch.bytes().clone(),
-            records: records.collect(),
-        }
+        Entry { header: *batch.header(), bytes: batch.bytes().clone(), records: records.collect() }
     }
 
     /// What the log makes of a batch that is appended.
@@ -130,9 +126,7 @@ struct Transaction {
 fn transactions<'a>(written: impl Iterator<Item = &'a Written>) -> Vec<Transaction> {
     let mut all: Vec<Transaction> = Vec::new();
     for Written { header, commit, .. } in written {
-        let open = all
-            .iter_mut()
-            .find(|it| it.producer == header.producer_id && it.end.is_none());
+        let open = all.iter_mut().find(|it| it.producer == header.producer_id && it.end.is_none());
         match (open, commit) {
             (Some(open), Some(commit)) => open.end = Some((header.base_offset, *commit)),
             (None, None) if header.is_transactional() => all.push(Transaction {
@@ -170,8 +164,7 @@ fn known<'a>(written: impl Iterator<Item = &'a Written> + Clone) -> BTreeMap<i64
         }
     }
     for open in transactions(written).iter().filter(|it| it.end.is_none()) {
-        all.entry(open.producer)
-            .and_modify(|known| known.open = Some(open.first));
+        all.entry(open.producer).and_modify(|known| known.open = Some(open.first));
     }
     all
 }
@@ -243,12 +236,7 @@ impl Life {
             let (directory, log) = &opened;
             let step = self.random.below(100);
             if std::env::var_os("MODEL_SEED").is_some() {
-                eprintln!(
-                    "step {step}, at {}, {}..{}",
-                    self.clock - NOW,
-                    self.start,
-                    self.end
-                );
+                eprintln!("step {step}, at {}, {}..{}", self.clock - NOW, self.start, self.end);
             }
             match step {
                 0..50 => self.append(log),
@@ -278,9 +266,7 @@ impl Life {
         let directory =
             Directory::open(self.disk.disk(), root, &identity(), 8, self.clock).unwrap();
         assert_eq!(directory.shutdown(), expected);
-        let log = directory
-            .open_log(NAME, self.config.clone(), self.clock)
-            .unwrap();
+        let log = directory.open_log(NAME, self.config.clone(), self.clock).unwrap();
         directory.recovered().unwrap();
         (directory, log)
     }
@@ -326,10 +312,7 @@ impl Life {
         }
         if self.start == self.end {
             // Whether the last epoch is known of an empty log depends on whether its files are empty too.
-            let latest = self
-                .entries
-                .last()
-                .map(|it| (it.header.leader_epoch, self.end));
+            let latest = self.entries.last().map(|it| (it.header.leader_epoch, self.end));
             self.epochs = opened.1.epochs();
             assert!(self.epochs.iter().all(|epoch| Some(*epoch) == latest));
         }
@@ -382,14 +365,10 @@ impl Life {
             }
         };
         let origin = match commit {
-            Some(_) => Origin::Coordinator {
-                transaction_version: 0,
-            },
+            Some(_) => Origin::Coordinator { transaction_version: 0 },
             None => Origin::Client,
         };
-        let appended = log
-            .append_from(&batch, self.leader_epoch, origin, self.clock)
-            .unwrap();
+        let appended = log.append_from(&batch, self.leader_epoch, origin, self.clock).unwrap();
         assert_eq!(appended.duplicate, None);
         assert_eq!(appended.base_offset, self.end);
         assert_eq!(appended.log_start_offset, self.start);
@@ -406,11 +385,7 @@ impl Life {
         }
         self.end = entry.header.next_offset();
         if entry.header.has_producer() {
-            self.written.push(Written {
-                header: entry.header,
-                batch: batch.clone(),
-                commit,
-            });
+            self.written.push(Written { header: entry.header, batch: batch.clone(), commit });
         }
         self.entries.push(entry);
     }
@@ -436,23 +411,14 @@ impl Life {
             builder
         };
         let gap = sent(&of(epoch, next + 7).build().unwrap());
-        assert!(
-            matches!(gap, Err(Error::OutOfOrderSequence { .. })),
-            "{gap:?}"
-        );
+        assert!(matches!(gap, Err(Error::OutOfOrderSequence { .. })), "{gap:?}");
         if epoch > 0 {
             let zombie = sent(&of(epoch - 1, 0).build().unwrap());
-            assert!(
-                matches!(zombie, Err(Error::InvalidProducerEpoch { .. })),
-                "{zombie:?}"
-            );
+            assert!(matches!(zombie, Err(Error::InvalidProducerEpoch { .. })), "{zombie:?}");
         }
         if self.is_open(producer) {
             let outside = sent(&of(epoch, next).build().unwrap());
-            assert!(
-                matches!(outside, Err(Error::InvalidTxnState { .. })),
-                "{outside:?}"
-            );
+            assert!(matches!(outside, Err(Error::InvalidTxnState { .. })), "{outside:?}");
         }
     }
 
@@ -472,10 +438,7 @@ impl Life {
         if let Some(below) = self.end.checked_sub(1).filter(|below| *below >= 0) {
             let entry = Entry::stored(&batches[0], below, self.leader_epoch);
             let wrong = log.append_assigned(&[Batch::parse(entry.bytes).unwrap()], self.clock);
-            assert!(
-                matches!(wrong, Err(Error::UnexpectedOffset { .. })),
-                "{wrong:?}"
-            );
+            assert!(matches!(wrong, Err(Error::UnexpectedOffset { .. })), "{wrong:?}");
         }
         let appended = log.append_assigned(&batches, self.clock).unwrap();
         assert_eq!(appended.base_offset, batches[0].header().base_offset);
@@ -493,9 +456,8 @@ impl Life {
             .map(|entry| entry.header.next_offset())
             .filter(|end| *end > self.high_watermark);
         let above: Vec<i64> = above.collect();
-        if let Some(at) = usize::try_from(self.random.below(above.len() as u64 + 3))
-            .unwrap()
-            .checked_sub(3)
+        if let Some(at) =
+            usize::try_from(self.random.below(above.len() as u64 + 3)).unwrap().checked_sub(3)
         {
             self.high_watermark = above[at];
         } else {
@@ -560,9 +522,7 @@ impl Life {
             return;
         }
         self.start = start;
-        let passed = self
-            .epochs
-            .partition_point(|(_, first)| *first <= self.start);
+        let passed = self.epochs.partition_point(|(_, first)| *first <= self.start);
         if let Some(at) = passed.checked_sub(1) {
             self.epochs.drain(..at);
             self.epochs[0].1 = self.start;
@@ -584,10 +544,7 @@ impl Life {
             }
         };
         delete_while(&mut |at| at + 1 < segments.len() && end_of(at) <= self.start);
-        if let (true, Ok(keep)) = (
-            self.config.delete,
-            u64::try_from(self.config.retention_bytes),
-        ) {
+        if let (true, Ok(keep)) = (self.config.delete, u64::try_from(self.config.retention_bytes)) {
             let size_from = |at: usize| segments[at..].iter().map(|(_, size)| *size).sum::<u64>();
             delete_while(&mut |at| size_from(at + 1) >= keep);
         }
@@ -628,9 +585,7 @@ impl Life {
         if !dirty.is_due(0.0) {
             return;
         }
-        let done = log
-            .compact(&dirty, &SETTINGS, self.clock, &mut |_| Flow::Continue)
-            .unwrap();
+        let done = log.compact(&dirty, &SETTINGS, self.clock, &mut |_| Flow::Continue).unwrap();
         // Nothing that was below the start comes back from now on.
         self.checkpointed_start = self.start;
         let Some(cleaned) = done.cleaned else {
@@ -681,10 +636,7 @@ impl Life {
     // What is compared.
 
     fn check(&mut self, log: &Log) {
-        assert_eq!(
-            (log.start_offset(), log.end_offset()),
-            (self.start, self.end)
-        );
+        assert_eq!((log.start_offset(), log.end_offset()), (self.start, self.end));
         let bytes: usize = self.entries.iter().map(|entry| entry.bytes.len()).sum();
         assert_eq!(log.size(), bytes as u64);
         let stable = self.check_stable(log);
@@ -813,22 +765,17 @@ impl Life {
     }
 
     fn check_stable(&self, log: &Log) -> i64 {
-        let found = log
-            .last_stable_offset(self.high_watermark, self.clock)
-            .unwrap();
+        let found = log.last_stable_offset(self.high_watermark, self.clock).unwrap();
         let transactions = self.transactions();
         let lowest = |undecided: &dyn Fn(&Transaction) -> bool| {
             let firsts = transactions.iter().filter(|it| undecided(it));
             let first = firsts.map(|it| it.first).min();
-            first.map_or(self.high_watermark, |first| {
-                first.max(self.start).min(self.high_watermark)
-            })
+            first
+                .map_or(self.high_watermark, |first| first.max(self.start).min(self.high_watermark))
         };
         let above = self.high_watermark;
-        let certain = |it: &Transaction| {
-            it.end
-                .is_none_or(|(marker, _)| marker >= above.max(self.settled))
-        };
+        let certain =
+            |it: &Transaction| it.end.is_none_or(|(marker, _)| marker >= above.max(self.settled));
         let possible = |it: &Transaction| it.end.is_none_or(|(marker, _)| marker >= above);
         assert!(
             (lowest(&possible)..=lowest(&certain)).contains(&found),
@@ -901,9 +848,7 @@ impl Life {
                     && it.first <= header.base_offset
                     && it.end.is_none_or(|(last, _)| header.base_offset < last)
             };
-            let transaction = header
-                .is_transactional()
-                .then(|| transactions.iter().find(of));
+            let transaction = header.is_transactional().then(|| transactions.iter().find(of));
             match transaction.flatten() {
                 Some(it) => it.end.map(|(_, commit)| commit),
                 None => Some(true),

@@ -137,10 +137,7 @@ fn batch(first: i64, count: i64) -> Batch {
 fn check(batch: &Batch) {
     for record in batch.records(1 << 20).unwrap() {
         let record = record.unwrap();
-        assert_eq!(
-            record.value.as_deref(),
-            Some(&record.offset.to_be_bytes()[..])
-        );
+        assert_eq!(record.value.as_deref(), Some(&record.offset.to_be_bytes()[..]));
         assert_eq!(record.timestamp, NOW + record.offset);
     }
 }
@@ -151,11 +148,8 @@ fn with_readers(config: Config, batches: i64, change: impl Fn(&Directory, &Chang
     // Few files at a time: they are opened again and again, under whatever name they have by then.
     let directory = open(root.path(), 4);
     let log = directory.open_log(NAME, config, NOW).unwrap();
-    let changing = Changing {
-        log: &log,
-        holes_below: AtomicI64::new(0),
-        ended: AtomicBool::new(false),
-    };
+    let changing =
+        Changing { log: &log, holes_below: AtomicI64::new(0), ended: AtomicBool::new(false) };
     std::thread::scope(|scope| {
         let readers = [
             scope.spawn(|| changing.follow(500)),
@@ -200,10 +194,7 @@ fn of_a_log_that_grows() {
 
 #[test]
 fn of_a_log_whose_oldest_segments_go() {
-    let small = Config {
-        retention_bytes: 12_000,
-        ..config()
-    };
+    let small = Config { retention_bytes: 12_000, ..config() };
     with_readers(small, 1000, |_, changing, at| {
         let log = changing.log;
         if at % 20 == 0 {
@@ -218,21 +209,13 @@ fn of_a_log_whose_oldest_segments_go() {
 
 #[test]
 fn of_a_log_that_is_compacted() {
-    let compacted = Config {
-        delete: false,
-        compact: true,
-        ..config()
-    };
+    let compacted = Config { delete: false, compact: true, ..config() };
     with_readers(compacted, 800, compact);
 }
 
 #[test]
 fn of_a_log_that_is_compacted_and_whose_oldest_segments_go() {
-    let both = Config {
-        retention_bytes: 9000,
-        compact: true,
-        ..config()
-    };
+    let both = Config { retention_bytes: 9000, compact: true, ..config() };
     with_readers(both, 800, |directory, changing, at| {
         compact(directory, changing, at);
         if at % 30 == 0 {
@@ -250,6 +233,5 @@ fn compact(directory: &Directory, changing: &Changing<'_>, at: i64) {
     let cleaned = directory.cleaned_offset(NAME);
     let dirty = log.dirty(cleaned, log.end_offset(), NOW).unwrap();
     changing.holes_below.fetch_max(dirty.end, Ordering::AcqRel);
-    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue)
-        .unwrap();
+    log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue).unwrap();
 }

@@ -133,9 +133,7 @@ fn a_moved_log_has_its_checkpoints_whenever_it_has_its_name() {
     for calls in 1.. {
         let disk = FaultyDisk::new(calls, root);
         let old = open(disk.disk(), root);
-        let copy = old
-            .open_log(&State::Future.name_of(NAME), small(), NOW)
-            .unwrap();
+        let copy = old.open_log(&State::Future.name_of(NAME), small(), NOW).unwrap();
         fill(&copy, 3);
         copy.delete_records(25).unwrap();
         copy.flush().unwrap();
@@ -149,11 +147,7 @@ fn a_moved_log_has_its_checkpoints_whenever_it_has_its_name() {
                 checkpoint::read_offsets(&*disk.disk(), &root.join(CHECKPOINTS[0])).unwrap();
             let log = new.open_log(NAME, small(), NOW).unwrap();
             assert_eq!(
-                (
-                    log.start_offset(),
-                    log.end_offset(),
-                    recovery_points.get(NAME)
-                ),
+                (log.start_offset(), log.end_offset(), recovery_points.get(NAME)),
                 (25, 30, Some(&30)),
                 "call {calls}"
             );
@@ -354,11 +348,7 @@ fn the_files_of_a_removed_log_are_closed_whoever_still_has_a_part_of_it() {
         let slice = (kept == "a slice").then_some(slice);
         let log = (kept == "the log").then_some(log);
         directory.remove(&name).unwrap();
-        assert_eq!(
-            removed_but_open(root.path()),
-            BTreeSet::new(),
-            "{kept} is kept"
-        );
+        assert_eq!(removed_but_open(root.path()), BTreeSet::new(), "{kept} is kept");
         drop((log, slice));
     }
 }
@@ -368,11 +358,7 @@ fn the_files_of_a_removed_log_are_closed_whoever_still_has_a_part_of_it() {
 fn the_files_of_deleted_segments_go_when_the_delay_is_over() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let config = Config {
-        retention_ms: 1000,
-        file_delete_delay_ms: 500,
-        ..small()
-    };
+    let config = Config { retention_ms: 1000, file_delete_delay_ms: 500, ..small() };
     let log = directory.open_log(NAME, config, NOW).unwrap();
     fill(&log, 40);
     let deleted = || {
@@ -394,10 +380,7 @@ fn the_files_of_deleted_segments_go_when_the_delay_is_over() {
 fn each_segment_that_waits_for_a_time_in_the_future_is_told_of_once() {
     let root = tempfile::tempdir().unwrap();
     let directory = directory(root.path());
-    let config = Config {
-        retention_ms: 1000,
-        ..small()
-    };
+    let config = Config { retention_ms: 1000, ..small() };
     let log = directory.open_log(NAME, config, NOW).unwrap();
     let later = NOW + 3_600_000;
     log.append(&batch(1, later), 0, NOW).unwrap();
@@ -429,12 +412,7 @@ fn a_log_that_nobody_has_any_more_has_no_open_files() {
 #[test]
 fn a_compaction_stops_when_retention_has_removed_what_it_was_about_to_read() {
     let root = tempfile::tempdir().unwrap();
-    let config = Config {
-        compact: true,
-        retention_ms: 1000,
-        file_delete_delay_ms: 0,
-        ..small()
-    };
+    let config = Config { compact: true, retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
     {
         let directory = directory(root.path());
         let log = directory.open_log(NAME, config.clone(), NOW).unwrap();
@@ -487,13 +465,7 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
     let disk = {
         let (ask, seen) = (Arc::clone(&ask), Arc::clone(&seen));
         watched(move |call, path| {
-            let slow = [
-                Call::Open,
-                Call::Stat,
-                Call::Remove,
-                Call::SyncDir,
-                Call::Sync,
-            ];
+            let slow = [Call::Open, Call::Stat, Call::Remove, Call::SyncDir, Call::Sync];
             if !RETAINS.get() || !slow.contains(&call) {
                 return Ok(());
             }
@@ -514,11 +486,7 @@ fn an_append_does_not_wait_while_retention_waits_for_the_disk() {
             Ok(())
         })
     };
-    let config = Config {
-        retention_ms: 1000,
-        file_delete_delay_ms: 0,
-        ..small()
-    };
+    let config = Config { retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
     let directory = open(disk, root.path());
     let log = directory.open_log(NAME, config, NOW).unwrap();
     fill(&log, 1);
@@ -561,11 +529,7 @@ fn retention_does_not_wait_for_a_flush_and_the_flush_passes_over_what_it_has_del
         }
         Ok(())
     });
-    let config = Config {
-        retention_ms: 1000,
-        file_delete_delay_ms: 0,
-        ..small()
-    };
+    let config = Config { retention_ms: 1000, file_delete_delay_ms: 0, ..small() };
     let directory = open(disk, root.path());
     let log = directory.open_log(NAME, config, NOW).unwrap();
     fill(&log, 60);

@@ -53,16 +53,11 @@ fn a_flip_in_any_field_of_a_batch_hides_only_that_batch_and_is_repaired() {
         for (position, header) in [0, 3, 4, headers.len() - 1].map(|at| headers[at]) {
             let bytes = (0..=HEADER_SIZE).chain([header.size - 1]);
             // Near misses matter where no CRC helps.
-            let flips = bytes.map(|at| (at, at % 8)).chain(
-                [7, 11, 15, 26]
-                    .into_iter()
-                    .flat_map(|at| [0, 1, 2].map(|bit| (at, bit))),
-            );
+            let flips = bytes
+                .map(|at| (at, at % 8))
+                .chain([7, 11, 15, 26].into_iter().flat_map(|at| [0, 1, 2].map(|bit| (at, bit))));
             for (at, bit) in flips {
-                let case = format!(
-                    "{path:?}, offset {}, byte {at}, bit {bit}",
-                    header.base_offset
-                );
+                let case = format!("{path:?}, offset {}, byte {at}, bit {bit}", header.base_offset);
                 let node = good.with_flip(path, position + at, bit);
                 let mut others = batches.clone();
                 others.remove(&header.base_offset);
@@ -101,10 +96,7 @@ fn a_flip_in_any_other_file_changes_no_read_and_is_repaired() {
             flip(&running.disk, path, position, 0);
             let nodes = [good.with_flip(path, position, 0), running];
             for node in &nodes[..if suffix == "checkpoint" { 1 } else { 2 }] {
-                assert!(
-                    read(&node.log).iter().all(|(at, it)| batches[at] == *it),
-                    "{case}"
-                );
+                assert!(read(&node.log).iter().all(|(at, it)| batches[at] == *it), "{case}");
                 scrub(&node.log, &[&good]).expect(&case);
                 node.check_equals(&good, &case);
                 // An entry can stay true if it names the next batch, or another record of the same one. Apache Kafka 3 writes such entries.
@@ -148,17 +140,10 @@ fn a_segment_that_has_lost_its_end_is_repaired_and_shortens_no_other_replica() {
     let headers = headers(&good.bytes(path));
     for (size, _) in [headers[0], headers[20]] {
         let short = good.restarted(|disk| {
-            disk.disk()
-                .open(path, Mode::Open)
-                .unwrap()
-                .set_size(size as u64)
-                .unwrap()
+            disk.disk().open(path, Mode::Open).unwrap().set_size(size as u64).unwrap()
         });
         let other = good.with_flip(path, headers[30].0 + 30, 0);
-        assert!(matches!(
-            scrub(&other.log, &[&short]),
-            Err(Unrepaired::NoCopy)
-        ));
+        assert!(matches!(scrub(&other.log, &[&short]), Err(Unrepaired::NoCopy)));
         scrub(&short.log, &[&good]).unwrap();
         short.check_equals(&good, "");
     }
@@ -170,11 +155,7 @@ fn a_start_after_a_kill_keeps_the_leader_epoch_of_a_damaged_batch() {
     fill(&good.log, 0);
     for path in good.files("log") {
         for (position, header) in headers(&good.bytes(&path)) {
-            if good
-                .log
-                .epochs()
-                .contains(&(header.leader_epoch, header.base_offset))
-            {
+            if good.log.epochs().contains(&(header.leader_epoch, header.base_offset)) {
                 let node = good.with_flip(&path, position + HEADER_SIZE, 0);
                 let case = format!("offset {}", header.base_offset);
                 assert_eq!(scrub(&node.log, &[&good]).expect(&case), 1);
@@ -232,11 +213,7 @@ fn a_damaged_leader_epoch_above_the_recovery_point_raises_no_epoch_of_the_log() 
     });
     for (path, position, offset) in batches.rev().skip(1) {
         let ends_segment = headers(&good.bytes(&path)).last().unwrap().0 == position;
-        let kept = if ends_segment {
-            good.log.end_offset()
-        } else {
-            offset
-        };
+        let kept = if ends_segment { good.log.end_offset() } else { offset };
         for crash in [FaultyDisk::restart, FaultyDisk::lose_power] {
             let Node { log, .. } = &good.restarted(|disk| {
                 crash(disk);
@@ -266,12 +243,9 @@ fn damage_below_the_start_offset_loses_no_sequence_and_no_marker() {
 
     let producers = |node: &Node| {
         let all = node.log.producers(NOW).unwrap().into_iter();
-        BTreeMap::from_iter(all.map(|(id, it)| {
-            (
-                id,
-                (it.batches.back().copied(), it.current_txn_first_offset),
-            )
-        }))
+        BTreeMap::from_iter(
+            all.map(|(id, it)| (id, (it.batches.back().copied(), it.current_txn_first_offset))),
+        )
     };
     let path = &good.files("log")[0];
     for (position, header) in headers(&good.bytes(path)).into_iter().take(5) {
@@ -293,16 +267,11 @@ fn damage_below_the_start_offset_loses_no_sequence_and_no_marker() {
 
 #[test]
 fn batches_of_another_history_repair_nothing() {
-    let (good, other) = (
-        Node::filled(small()),
-        Node::open(FaultyDisk::new(0, ROOT.as_ref()), small()),
-    );
+    let (good, other) =
+        (Node::filled(small()), Node::open(FaultyDisk::new(0, ROOT.as_ref()), small()));
     fill(&other.log, 7);
     let node = good.with_flip(&good.files("log")[1], 70, 0);
-    assert!(matches!(
-        scrub(&node.log, &[&other]),
-        Err(Unrepaired::NoCopy)
-    ));
+    assert!(matches!(scrub(&node.log, &[&other]), Err(Unrepaired::NoCopy)));
 }
 
 #[test]
@@ -317,11 +286,7 @@ fn compacted_logs_that_differ_repair_each_other() {
         scrub(&node.log, &[&other]).unwrap();
         for node in [node, other] {
             assert_eq!(content(&node.log), content(&goods[0].log), "{rounds:?}");
-            assert_eq!(
-                content(&node.compact(4).log),
-                content(&goods[0].log),
-                "{rounds:?}"
-            );
+            assert_eq!(content(&node.compact(4).log), content(&goods[0].log), "{rounds:?}");
         }
     }
 }
@@ -329,21 +294,12 @@ fn compacted_logs_that_differ_repair_each_other() {
 #[test]
 fn a_crash_at_any_step_of_a_repair_leaves_the_old_log_or_the_new_one() {
     for (config, rounds) in [(small(), 0), (compacted(), 4)] {
-        let (good, other) = (
-            Node::filled(config.clone()),
-            Node::filled(config.clone()).compact(rounds),
-        );
+        let (good, other) =
+            (Node::filled(config.clone()), Node::filled(config.clone()).compact(rounds));
         for step in 0.. {
             let node = good.with_flip(&good.files("log")[0], 70, 0);
             let before = read(&node.log);
-            node.disk.fail_in(
-                step / 3,
-                if step % 3 == 2 {
-                    Fault::SyncFails
-                } else {
-                    Fault::Die
-                },
-            );
+            node.disk.fail_in(step / 3, if step % 3 == 2 { Fault::SyncFails } else { Fault::Die });
             if scrub(&node.log, &[&other]).is_ok() && step % 3 == 0 {
                 assert!(30 < step);
                 break;
@@ -356,10 +312,7 @@ fn a_crash_at_any_step_of_a_repair_leaves_the_old_log_or_the_new_one() {
                 disk.lose_power()
             }
             let node = Node::open(disk, config.clone());
-            assert!(
-                [before, read(&other.log)].contains(&read(&node.log)),
-                "step {step}"
-            );
+            assert!([before, read(&other.log)].contains(&read(&node.log)), "step {step}");
             scrub(&node.log, &[&other]).unwrap();
             assert_eq!(read(&node.log), read(&other.log), "step {step}");
         }
@@ -405,11 +358,7 @@ fn a_copy_covers_only_the_purges_that_its_source_had_compacted_in_that_history()
     let copied = (node.log).copy_in_place(&leader, purges, NOW, &mut |_| Flow::Continue);
     copied.unwrap();
     let would_miss = |end_offset, end_epoch| {
-        let later = Purges {
-            end_offset,
-            end_epoch,
-            ..purges
-        };
+        let later = Purges { end_offset, end_epoch, ..purges };
         node.log.would_miss(later, 0).unwrap()
     };
     assert!(!would_miss(purges.cleaned_end, purges.latest_epoch));
@@ -419,10 +368,7 @@ fn a_copy_covers_only_the_purges_that_its_source_had_compacted_in_that_history()
 
 #[test]
 fn a_copy_from_a_leader_that_has_compacted_less_never_brings_back_a_deleted_key() {
-    let (old, leader) = (
-        Node::filled(compacted()).compact(4),
-        Node::filled(compacted()),
-    );
+    let (old, leader) = (Node::filled(compacted()).compact(4), Node::filled(compacted()));
     let purges = leader.log.purges().unwrap();
     for step in 0.. {
         let node = old.restarted(|_| ());
@@ -439,10 +385,7 @@ fn a_copy_from_a_leader_that_has_compacted_less_never_brings_back_a_deleted_key(
 
 #[test]
 fn no_crash_makes_deleted_segments_look_lost() {
-    let old = Node::filled(Config {
-        retention_ms: 1000,
-        ..small()
-    });
+    let old = Node::filled(Config { retention_ms: 1000, ..small() });
     let deletions: [fn(&Log) -> bool; 2] = [
         |log| log.truncate_fully(1000, NOW).is_ok(),
         |log| log.retain(log.end_offset(), NOW + 2000).is_ok(),
@@ -468,10 +411,7 @@ fn no_crash_makes_deleted_segments_look_lost() {
 
 #[test]
 fn retention_deletes_an_emptied_segment_only_together_with_the_next() {
-    let good = Node::filled(Config {
-        retention_ms: 1000,
-        ..small()
-    });
+    let good = Node::filled(Config { retention_ms: 1000, ..small() });
     let node = good.restarted(|disk| {
         let file = disk.disk().open(&good.files("log")[0], Mode::Open).unwrap();
         file.set_size(0).unwrap();
@@ -487,35 +427,22 @@ fn a_gap_that_a_replica_in_sync_serves_too_is_no_damage() {
     let without_segment =
         || good.restarted(|disk| disk.disk().remove_file(&good.files("log")[1]).unwrap());
     let (node, other) = (without_segment(), without_segment());
-    assert!(matches!(
-        scrub(&node.log, &[&other]),
-        Err(Unrepaired::NoCopy)
-    ));
+    assert!(matches!(scrub(&node.log, &[&other]), Err(Unrepaired::NoCopy)));
     other.log.accept_lost_segments().unwrap();
-    assert!(matches!(
-        scrub(&node.log, &[&other]),
-        Err(Unrepaired::Stale)
-    ));
+    assert!(matches!(scrub(&node.log, &[&other]), Err(Unrepaired::Stale)));
     assert_eq!(scrub(&node.log, &[]).unwrap(), 0);
     assert_eq!(read(&node.log), read(&other.log));
 }
 
 #[test]
 fn purges_survive_a_restart_and_a_compaction_by_another_program_counts_as_one() {
-    let marks = Path::new(ROOT)
-        .join(NAME)
-        .join("sordini-compaction-checkpoint");
+    let marks = Path::new(ROOT).join(NAME).join("sordini-compaction-checkpoint");
     let purged_end = |node: &Node| node.log.purges().unwrap().end_offset;
-    let (once, often) = (
-        Node::filled(compacted()).compact(1),
-        Node::filled(compacted()).compact(4),
-    );
+    let (once, often) =
+        (Node::filled(compacted()).compact(1), Node::filled(compacted()).compact(4));
     assert_eq!(purged_end(&once.restarted(FaultyDisk::lose_power)), 0);
     assert!(0 < purged_end(&often));
-    assert_eq!(
-        purged_end(&often.restarted(FaultyDisk::lose_power)),
-        purged_end(&often)
-    );
+    assert_eq!(purged_end(&often.restarted(FaultyDisk::lose_power)), purged_end(&often));
     let cleaned = once.directory.cleaned_offset(NAME).unwrap();
     assert_eq!(purged_end(&once.with_flip(&marks, 2, 0)), cleaned);
     let foreign = once.restarted(|disk| disk.disk().remove_file(&marks).unwrap());
@@ -524,12 +451,7 @@ fn purges_survive_a_restart_and_a_compaction_by_another_program_counts_as_one() 
 
 #[test]
 fn no_reader_and_no_compaction_passes_a_segment_that_was_cut_between_two_batches() {
-    for (config, rounds) in [
-        (small(), 0),
-        (compacted(), 0),
-        (compacted(), 1),
-        (compacted(), 4),
-    ] {
+    for (config, rounds) in [(small(), 0), (compacted(), 0), (compacted(), 1), (compacted(), 4)] {
         let good = Node::filled(config).compact(rounds);
         let path = &good.files("log")[0];
         for (size, header) in headers(&good.bytes(path)) {
@@ -538,19 +460,11 @@ fn no_reader_and_no_compaction_passes_a_segment_that_was_cut_between_two_batches
                 let file = disk.disk().open(path, Mode::Open).unwrap();
                 file.set_size(size as u64).unwrap();
             });
-            let error = node
-                .log
-                .read(header.base_offset, 1000, true, i64::MAX)
-                .err();
+            let error = node.log.read(header.base_offset, 1000, true, i64::MAX).err();
             assert!(matches!(error, Some(Error::Corrupt { .. })), "{case}");
             let dirty = node.log.dirty(None, node.log.end_offset(), NOW).unwrap();
-            let compaction = node
-                .log
-                .compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue);
-            assert!(
-                compaction.is_err() && scrub(&node.log, &[]).is_err(),
-                "{case}"
-            );
+            let compaction = node.log.compact(&dirty, &SETTINGS, NOW, &mut |_| Flow::Continue);
+            assert!(compaction.is_err() && scrub(&node.log, &[]).is_err(), "{case}");
             assert_eq!(scrub(&node.log, &[&good]).expect(&case), 1);
             assert_eq!(read(&node.log), read(&good.log), "{case}");
         }
@@ -582,11 +496,7 @@ impl Node {
     fn open(disk: FaultyDisk, config: Config) -> Self {
         let directory = Directory::open(disk.disk(), ROOT.as_ref(), &identity(), 64, NOW).unwrap();
         let log = directory.open_log(NAME, config, NOW).unwrap();
-        Self {
-            disk,
-            directory,
-            log,
-        }
+        Self { disk, directory, log }
     }
 
     /// Its files are as a clean stop leaves them.
@@ -601,15 +511,9 @@ impl Node {
         for now in NOW..NOW + rounds {
             let dirty = self
                 .log
-                .dirty(
-                    self.directory.cleaned_offset(NAME),
-                    self.log.end_offset(),
-                    now,
-                )
+                .dirty(self.directory.cleaned_offset(NAME), self.log.end_offset(), now)
                 .unwrap();
-            self.log
-                .compact(&dirty, &SETTINGS, now, &mut |_| Flow::Continue)
-                .unwrap();
+            self.log.compact(&dirty, &SETTINGS, now, &mut |_| Flow::Continue).unwrap();
         }
         assert_eq!(scrub(&self.log, &[]).unwrap(), 0);
         self.directory.close(0).unwrap();
@@ -635,13 +539,7 @@ impl Node {
     }
 
     fn files(&self, suffix: &str) -> Vec<PathBuf> {
-        let names = self
-            .disk
-            .disk()
-            .list(&self.log.dir())
-            .unwrap()
-            .into_iter()
-            .map(|it| it.name);
+        let names = self.disk.disk().list(&self.log.dir()).unwrap().into_iter().map(|it| it.name);
         let mut paths = Vec::from_iter(
             names
                 .filter(|it| it.rsplit(['.', '-']).next() == Some(suffix))
@@ -661,29 +559,17 @@ impl Node {
     #[track_caller]
     fn check_equals(&self, good: &Self, case: &str) {
         let state = |it: &Self| {
-            (
-                it.log.end_offset(),
-                it.log.epochs(),
-                it.log.aborted(0, i64::MAX, NOW).unwrap(),
-            )
+            (it.log.end_offset(), it.log.epochs(), it.log.aborted(0, i64::MAX, NOW).unwrap())
         };
         assert_eq!(state(self), state(good), "{case}");
-        assert!(
-            good.files("log")
-                .iter()
-                .all(|it| self.bytes(it) == good.bytes(it)),
-            "{case}"
-        );
+        assert!(good.files("log").iter().all(|it| self.bytes(it) == good.bytes(it)), "{case}");
         assert_eq!(scrub(&self.log, &[]).expect(case), 0, "{case}");
     }
 }
 
 impl Replica for Node {
     fn fetch(&self, offset: i64) -> Result<Vec<Batch>, Unrepaired> {
-        let bytes = self
-            .log
-            .read(offset, 500, true, i64::MAX)
-            .and_then(|it| it.read());
+        let bytes = self.log.read(offset, 500, true, i64::MAX).and_then(|it| it.read());
         bytes.map(whole_batches).or(Err(Unrepaired::NoCopy))
     }
 
@@ -697,25 +583,16 @@ impl Replica for Node {
 }
 
 fn compacted() -> Config {
-    Config {
-        compact: true,
-        delete_retention_ms: 0,
-        ..small()
-    }
+    Config { compact: true, delete_retention_ms: 0, ..small() }
 }
 
 /// Three segments with several epochs, tombstones, and transactions that span segments. Every other one is aborted.
 fn fill(log: &Log, first_epoch: i32) {
     for at in 0..52 {
         let append = |batch: Batch| log.append(&batch, first_epoch + 2 * (at / 9), NOW).unwrap();
-        let (mut plain, mut transactional) = (
-            Builder::new(),
-            Builder::new().producer(1, 0, at).transactional(),
-        );
-        for key in [at / 2, at % 5 + 100]
-            .into_iter()
-            .take(1 + usize::from(at % 3 == 0))
-        {
+        let (mut plain, mut transactional) =
+            (Builder::new(), Builder::new().producer(1, 0, at).transactional());
+        for key in [at / 2, at % 5 + 100].into_iter().take(1 + usize::from(at % 3 == 0)) {
             plain.push(
                 NOW + i64::from(at),
                 Some(&key.to_be_bytes()),
@@ -736,12 +613,7 @@ fn fill(log: &Log, first_epoch: i32) {
 fn flip(disk: &FaultyDisk, path: &Path, position: usize, bit: usize) {
     let (file, mut byte) = (disk.disk().open(path, Mode::Open).unwrap(), [0]);
     assert_eq!(file.read_at(&mut byte, position as u64).unwrap(), 1);
-    write_all(
-        &*file,
-        &mut [IoSlice::new(&[byte[0] ^ 1 << bit])],
-        position as u64,
-    )
-    .unwrap();
+    write_all(&*file, &mut [IoSlice::new(&[byte[0] ^ 1 << bit])], position as u64).unwrap();
     file.sync().unwrap();
 }
 
@@ -754,9 +626,7 @@ fn headers(bytes: &[u8]) -> Vec<(usize, Header)> {
 fn scrub(log: &Log, replicas: &[&dyn Replica]) -> Result<usize, Unrepaired> {
     let (mut offset, mut count) = (0, 0);
     while let Some(base_offset) = log.next_segment(offset..i64::MAX, i64::MAX) {
-        let findings = log
-            .check(base_offset, NOW, &mut |_| Flow::Continue)?
-            .unwrap();
+        let findings = log.check(base_offset, NOW, &mut |_| Flow::Continue)?.unwrap();
         if findings.damaged_file.is_some() {
             log.repair(&findings, replicas, NOW, &mut |_| Flow::Continue)?;
             count += 1;
@@ -780,11 +650,7 @@ fn batches(log: &Log) -> Vec<(Batch, bool)> {
                 let mut bytes = vec![0; slice.size()];
                 assert_ne!(slice.copy(0, &mut bytes).unwrap(), 0, "nothing at {offset}");
                 for batch in whole_batches(bytes.into()) {
-                    let Header {
-                        producer_id,
-                        base_offset,
-                        ..
-                    } = *batch.header();
+                    let Header { producer_id, base_offset, .. } = *batch.header();
                     let is_aborted = aborted.iter().any(|it| {
                         it.producer_id == producer_id
                             && (it.first_offset..it.last_offset).contains(&base_offset)
@@ -803,10 +669,7 @@ fn read(log: &Log) -> BTreeMap<i64, (i32, u32, bool)> {
     batches(log)
         .into_iter()
         .map(|(it, is_aborted)| {
-            (
-                it.header().base_offset,
-                (it.header().leader_epoch, it.header().crc, is_aborted),
-            )
+            (it.header().base_offset, (it.header().leader_epoch, it.header().crc, is_aborted))
         })
         .collect()
 }
@@ -814,9 +677,8 @@ fn read(log: &Log) -> BTreeMap<i64, (i32, u32, bool)> {
 /// The offset of each key's committed value.
 fn content(log: &Log) -> BTreeMap<Vec<u8>, i64> {
     let mut content = BTreeMap::new();
-    for (batch, _) in batches(log)
-        .iter()
-        .filter(|(it, is_aborted)| !is_aborted && !it.header().is_control())
+    for (batch, _) in
+        batches(log).iter().filter(|(it, is_aborted)| !is_aborted && !it.header().is_control())
     {
         for record in batch.records(1 << 16).unwrap().map(Result::unwrap) {
             let key = record.key.unwrap().to_vec();

@@ -51,14 +51,7 @@ fn a_start_offset_is_never_on_the_disk_before_the_batches_below_it() {
     for (seed, is_acknowledged) in (0..40).map(|it| (it, it % 2 == 0)) {
         let node = Node::with_seven_batches(seed);
         let node = if seed % 4 < 2 { node.roll() } else { node };
-        let start = node
-            .log
-            .local_segments(0)
-            .unwrap()
-            .last()
-            .unwrap()
-            .base_offset
-            .max(7);
+        let start = node.log.local_segments(0).unwrap().last().unwrap().base_offset.max(7);
         node.log.delete_records(start).unwrap();
         if is_acknowledged {
             node.directory.checkpoint_start_offsets().unwrap();
@@ -93,15 +86,8 @@ fn a_replica_of_a_compacted_log_knows_the_last_five_batches() {
 fn a_replica_forgets_a_producer_with_old_timestamps_only_if_its_leader_has() {
     let leader = Node::with_seven_batches(0);
     let batches = whole_batches(leader.log.read(0, 1000, true, 7).unwrap().read().unwrap());
-    let (known, forgotten) = (
-        leader.log.producer_state(NOW).unwrap(),
-        Producers::default(),
-    );
-    for (state, is_kept) in [
-        (Some(&known), true),
-        (None, true),
-        (Some(&forgotten), false),
-    ] {
+    let (known, forgotten) = (leader.log.producer_state(NOW).unwrap(), Producers::default());
+    for (state, is_kept) in [(Some(&known), true), (None, true), (Some(&forgotten), false)] {
         let Node { log, .. } = &Node::new(1);
         assert!(log.is_new_backlog(&batches, 4, NOW));
         log.begin_backlog(state, 4).unwrap();
@@ -118,16 +104,11 @@ fn a_producer_goes_on_after_its_transaction_was_deleted_up_to_the_marker() {
     let node = Node::new(0);
     let (log, commit) = (&node.log, marker(PRODUCER, 0, 0, true));
     log.append(&transactional(PRODUCER, 0, 3), 0, NOW).unwrap();
-    let coordinator = Origin::Coordinator {
-        transaction_version: 1,
-    };
+    let coordinator = Origin::Coordinator { transaction_version: 1 };
     log.append_from(&commit, 0, coordinator, NOW).unwrap();
     log.delete_records(3).unwrap();
     node.directory.checkpoint_start_offsets().unwrap();
-    let next = node
-        .kill()
-        .log
-        .append(&transactional(PRODUCER, 3, 1), 0, NOW);
+    let next = node.kill().log.append(&transactional(PRODUCER, 3, 1), 0, NOW);
     assert_eq!(next.unwrap().base_offset, 4);
 }
 
@@ -188,16 +169,8 @@ impl Node {
     fn open(disk: FaultyDisk) -> Self {
         let directory =
             Directory::open(disk.disk(), Path::new(ROOT), &identity(), 64, NOW).unwrap();
-        let config = Config {
-            compact: true,
-            min_cleanable_dirty_ratio: 0.0,
-            ..small()
-        };
-        Self {
-            log: directory.open_log("t-0", config, NOW).unwrap(),
-            directory,
-            disk,
-        }
+        let config = Config { compact: true, min_cleanable_dirty_ratio: 0.0, ..small() };
+        Self { log: directory.open_log("t-0", config, NOW).unwrap(), directory, disk }
     }
 
     fn restart(self) -> Self {

@@ -23,17 +23,13 @@ fn tiered() -> Config {
         copy_lag_bytes: -1,
         copy_disable: false,
     };
-    Config {
-        tiering: Some(tiering),
-        ..small()
-    }
+    Config { tiering: Some(tiering), ..small() }
 }
 
 /// 600 records of producer 7, half of them in each of the epochs 1 and 2. Returns the base offsets of the segments.
 fn fill(log: &Log) -> Vec<i64> {
     for at in 0..120 {
-        log.append(&idempotent(7, 0, 5 * at, 5), 1 + at / 60, NOW)
-            .unwrap();
+        log.append(&idempotent(7, 0, 5 * at, 5), 1 + at / 60, NOW).unwrap();
     }
     let segments = log.local_segments(0).unwrap();
     assert!(3 <= segments.len());
@@ -54,20 +50,12 @@ fn local_retention_deletes_only_copied_segments_and_the_start_stays_over_a_resta
     assert_eq!(log.retain(600, NOW).unwrap(), 0);
     assert_eq!(log.retain_copied(600, bases[2] - 1, NOW).unwrap(), 1);
     assert_eq!(starts(&log), (3, bases[1]));
-    assert!(matches!(
-        log.read(3, 1, true, 600),
-        Err(Error::NotLocal { .. })
-    ));
-    assert!(matches!(
-        log.read(2, 1, true, 600),
-        Err(Error::OffsetOutOfRange { .. })
-    ));
+    assert!(matches!(log.read(3, 1, true, 600), Err(Error::NotLocal { .. })));
+    assert!(matches!(log.read(2, 1, true, 600), Err(Error::OffsetOutOfRange { .. })));
     opened.close(1).unwrap();
     drop((log, opened));
 
-    let log = directory(dir.path())
-        .open_log("t-0", tiered(), NOW)
-        .unwrap();
+    let log = directory(dir.path()).open_log("t-0", tiered(), NOW).unwrap();
     assert_eq!(starts(&log), (3, bases[1]));
     assert_eq!(log.epochs(), [(1, 3), (2, 300)]);
     log.set_config(small());
@@ -86,10 +74,7 @@ fn a_crash_leaves_no_gap_where_deleted_segments_were_never_copied() {
     disk.kill();
     drop((log, opened));
     disk.lose_power();
-    assert_eq!(
-        starts(&open().open_log("t-0", tiered(), NOW).unwrap()),
-        (start, start)
-    );
+    assert_eq!(starts(&open().open_log("t-0", tiered(), NOW).unwrap()), (start, start));
 }
 
 #[test]
@@ -145,9 +130,7 @@ fn a_missing_file_of_epochs_is_made_again_from_all_local_segments() {
     opened.close(1).unwrap();
     std::fs::remove_file(log.dir().join("leader-epoch-checkpoint")).unwrap();
     drop((log, opened));
-    let log = directory(dir.path())
-        .open_log("t-0", tiered(), NOW)
-        .unwrap();
+    let log = directory(dir.path()).open_log("t-0", tiered(), NOW).unwrap();
     assert_eq!(log.epochs(), [(1, 0), (2, 300)]);
 }
 
@@ -180,9 +163,8 @@ fn after_a_crash_the_local_part_is_whole_and_the_start_has_not_risen() {
         opened.flush(&log, 600).unwrap();
         opened.checkpoint().unwrap();
         disk.fail_in(calls, Fault::Die);
-        let done = log
-            .retain_copied(600, bases[2], NOW)
-            .and_then(|_| log.begin_at(10, &state, NOW));
+        let done =
+            log.retain_copied(600, bases[2], NOW).and_then(|_| log.begin_at(10, &state, NOW));
         disk.kill();
         drop((log, opened));
         match seed {
@@ -194,17 +176,11 @@ fn after_a_crash_the_local_part_is_whole_and_the_start_has_not_risen() {
         let ((start, local_start), end) = (starts(&log), log.end_offset());
         assert!(start <= 10, "{calls} {seed}");
         assert!(done.is_err() || end == offset, "{calls} {seed}");
-        let read: Vec<i64> = offsets(&log, local_start)
-            .into_iter()
-            .filter(|it| start <= *it)
-            .collect();
+        let read: Vec<i64> =
+            offsets(&log, local_start).into_iter().filter(|it| start <= *it).collect();
         assert_eq!(read, Vec::from_iter(local_start..end), "{calls} {seed}");
         if end == offset {
-            assert_eq!(
-                log.epochs(),
-                [(1, 10), (2, 300), (3, 600)],
-                "{calls} {seed}"
-            );
+            assert_eq!(log.epochs(), [(1, 10), (2, 300), (3, 600)], "{calls} {seed}");
             assert_eq!(log.producers(NOW).unwrap().len(), 1, "{calls} {seed}");
         }
         has_completed |= done.is_ok();

@@ -40,22 +40,14 @@ pub(crate) struct Watched {
 pub(crate) fn watched(
     watch: impl Fn(Call, &Path) -> io::Result<()> + Send + Sync + 'static,
 ) -> Arc<dyn Disk> {
-    Arc::new(Watched {
-        disk: disk::real(),
-        watch: Arc::new(watch),
-        reports_failed_writes: true,
-    })
+    Arc::new(Watched { disk: disk::real(), watch: Arc::new(watch), reports_failed_writes: true })
 }
 
 /// The same on a kernel whose `syncfs` does not tell of failed writes.
 pub(crate) fn watched_on_an_old_kernel(
     watch: impl Fn(Call, &Path) -> io::Result<()> + Send + Sync + 'static,
 ) -> Arc<dyn Disk> {
-    Arc::new(Watched {
-        disk: disk::real(),
-        watch: Arc::new(watch),
-        reports_failed_writes: false,
-    })
+    Arc::new(Watched { disk: disk::real(), watch: Arc::new(watch), reports_failed_writes: false })
 }
 
 impl fmt::Debug for Watched {

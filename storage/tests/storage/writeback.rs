@@ -26,10 +26,7 @@ fn full_megabytes_of_small_batches_are_written_back_by_another_thread() {
         if let Call::Writeback(size) = call {
             started.send((path.to_owned(), size)).unwrap();
             // The disk's queue is full until the sender is dropped.
-            let _ = released
-                .lock()
-                .unwrap()
-                .recv_timeout(Duration::from_secs(60));
+            let _ = released.lock().unwrap().recv_timeout(Duration::from_secs(60));
         }
         Ok(())
     });
@@ -60,9 +57,7 @@ fn logs_that_grow_together_are_written_back_at_different_sizes() {
     });
     let directory = Directory::open(disk, root.path(), &identity(), 64, NOW).unwrap();
     let sizes = BTreeSet::from_iter((0..32).map(|index| {
-        let log = directory
-            .open_log(&format!("t-{index}"), Config::default(), NOW)
-            .unwrap();
+        let log = directory.open_log(&format!("t-{index}"), Config::default(), NOW).unwrap();
         fill(&log, 10 << 10, MIB);
         starts.recv_timeout(Duration::from_secs(60)).unwrap()
     }));

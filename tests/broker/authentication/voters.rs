@@ -86,7 +86,5 @@ fn is_served(client: &mut Client) -> bool {
 
 #[track_caller]
 fn until_closed(mut client: Client) {
-    until_within(PATIENCE, "the connection is closed", || {
-        !is_served(&mut client)
-    });
+    until_within(PATIENCE, "the connection is closed", || !is_served(&mut client));
 }

@@ -16,10 +16,7 @@ use crate::{
 };
 
 const SETTINGS: [(&str, &str); 9] = [
-    (
-        "authorizer.class.name",
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    ),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("allow.everyone.if.no.acl.found", "true"),
     ("auto.leader.rebalance.enable", "false"),
     ("offsets.topic.num.partitions", "1"),
@@ -114,11 +111,7 @@ const CHANGES: [(&str, &str, &str); 25] = [
         "eve loses the password for SCRAM-SHA-256.",
         "configs @ --describe --user eve | grep -c SCRAM | grep 0",
     ),
-    (
-        "elect-leaders?topic=led",
-        "led-0 1 2",
-        "topics @ --describe --topic led | grep 'Leader: 2'",
-    ),
+    ("elect-leaders?topic=led", "led-0 1 2", "topics @ --describe --topic led | grep 'Leader: 2'"),
     (
         "reassign?topic=moved&partition=0&replicas=2",
         "B are copied to node 2.",
@@ -204,26 +197,16 @@ impl Cluster {
         let console = first.console();
         for values in ["led&replicas=2,1", "stuck&replicas=1,3"] {
             let target = format!("reassign?partition=0&topic={values}");
-            assert_eq!(
-                confirm(&console, &target, &preview(&console, &target)).status,
-                200
-            );
+            assert_eq!(confirm(&console, &target, &preview(&console, &target)).status, 200);
         }
-        Self {
-            _second: second,
-            first,
-        }
+        Self { _second: second, first }
     }
 
     /// Makes each change by `make`, which gets its preview.
     fn check_changes(&self, make: impl Fn(&str, &Response)) {
         for (target, effect, check) in CHANGES {
             let preview = preview(&self.first.console(), target);
-            assert!(
-                preview.text().contains(effect),
-                "{target}: {}",
-                preview.text()
-            );
+            assert!(preview.text().contains(effect), "{target}: {}", preview.text());
             let is_made = || shell(&self.first, &format!("sordini {check}"));
             assert!(!is_made(), "the preview of {target} has changed something");
             make(target, &preview);
@@ -246,10 +229,7 @@ fn a_confirmation_does_what_the_preview_says() {
 fn the_command_of_a_preview_does_the_same() {
     let cluster = Cluster::start();
     cluster.check_changes(|target, preview| {
-        let command = found(
-            preview,
-            r#"(?s)class="command"><pre[^>]*><code>(.*?)</code>"#,
-        );
+        let command = found(preview, r#"(?s)class="command"><pre[^>]*><code>(.*?)</code>"#);
         // The settings have port 0.
         let command = command.replace("--registry http://127.0.0.1:0", "%");
         assert!(shell(&cluster.first, &command), "{target}: {command}");
@@ -278,10 +258,7 @@ fn a_read_only_console_changes_nothing() {
     let target = "delete-topic?topic=orders";
     let preview = preview(&broker.console(), target);
     let broker = broker.restart(&[CONSOLE, ("sordini.console.read.only", "true")]);
-    assert_eq!(
-        broker.console().get(&format!("/change/{target}")).status,
-        403
-    );
+    assert_eq!(broker.console().get(&format!("/change/{target}")).status, 403);
     assert_eq!(confirm(&broker.console(), target, &preview).status, 403);
     assert!(shell(&broker, "sordini topics @ --list | grep orders"));
 }
@@ -296,25 +273,16 @@ fn only_what_was_previewed_and_named_is_deleted() {
     let (of_records, mut of_topic) = (preview(&console, records), preview(&console, topic));
     client.produce("orders", 0, batch(&["later"]));
     assert_eq!(confirm(&console, records, &of_records).status, 200);
-    assert!(shell(
-        &broker,
-        "sordini get-offsets @ --time earliest | grep orders:0:1"
-    ));
+    assert!(shell(&broker, "sordini get-offsets @ --time earliest | grep orders:0:1"));
 
     assert!(shell(&broker, "sordini topics @ --delete --topic orders"));
     let deleted = console.get("/topics/deleted");
-    assert!(
-        deleted.body.contains("/change/undelete-topic?topic=orders"),
-        "{}",
-        deleted.text()
-    );
+    assert!(deleted.body.contains("/change/undelete-topic?topic=orders"), "{}", deleted.text());
     client.create_topic("orders", 2);
     of_topic = confirm(&console, topic, &of_topic);
     assert_eq!(of_topic.status, 409);
     assert!(of_topic.text().contains("with its 2 partitions"));
-    of_topic.body = of_topic
-        .body
-        .replace("Type <code>orders", "Type <code>order");
+    of_topic.body = of_topic.body.replace("Type <code>orders", "Type <code>order");
     assert_eq!(confirm(&console, topic, &of_topic).status, 400);
     assert!(shell(&broker, "sordini topics @ --list | grep orders"));
 }
@@ -341,26 +309,15 @@ fn no_change_is_offered_that_loses_the_state_of_an_internal_topic() {
         "create-topic?topic=__transaction_state".to_owned(),
     ] {
         let text = submit(&target).text();
-        assert!(
-            text.contains("this change could lose it"),
-            "{target}: {text}"
-        );
+        assert!(text.contains("this change could lose it"), "{target}: {text}");
     }
     assert_eq!(
-        submit(&format!(
-            "set-config?name={topic}&key=compression.type&value=lz4"
-        ))
-        .status,
+        submit(&format!("set-config?name={topic}&key=compression.type&value=lz4")).status,
         200
     );
     for page in ["", "/partitions", "/records", "/settings"] {
         let body = console.get(&format!("/topic{page}?name={topic}")).body;
-        for action in [
-            "add-partitions",
-            "delete-",
-            "new-record",
-            "key=cleanup.policy",
-        ] {
+        for action in ["add-partitions", "delete-", "new-record", "key=cleanup.policy"] {
             assert!(
                 !body.contains(&format!("/change/{action}"))
                     && !body.contains(&format!(";{action}")),
@@ -405,45 +362,22 @@ fn subjects_are_listed_compared_and_tried() {
     let (console, registry) = (broker.console(), broker.registry());
     let validation = [("confluent.value.schema.validation", "true")];
     broker.client().create_topic_with("orders", 1, &validation);
-    registry.register(
-        "a%20b%2Fc",
-        "AVRO",
-        r#"{"type":"fixed","name":"Id","size":4}"#,
-    );
+    registry.register("a%20b%2Fc", "AVRO", r#"{"type":"fixed","name":"Id","size":4}"#);
     registry.register("orders-value", "AVRO", r#"["null"]"#);
     let second = r#"{"schema":"[\"null\",\"Id\"]","references":[{"name":"Id","subject":"a b/c","version":1}]}"#;
     registry.call("POST", "/subjects/orders-value/versions", second);
     for (target, part) in [
-        (
-            "/schemas",
-            "a b/c AVRO BACKWARD 1 1 1 orders-value AVRO BACKWARD 2 2 3",
-        ),
-        (
-            "/subject?name=orders-value",
-            "Refers to a b/c, version 1 as Id",
-        ),
+        ("/schemas", "a b/c AVRO BACKWARD 1 1 1 orders-value AVRO BACKWARD 2 2 3"),
+        ("/subject?name=orders-value", "Refers to a b/c, version 1 as Id"),
         ("/subject?name=orders-value", r#"+ "Id""#),
-        (
-            "/subject?name=a+b%2Fc",
-            "Referred to by orders-value, version 2",
-        ),
-        (
-            "/topic/schema?name=orders",
-            "registered under orders-value.",
-        ),
+        ("/subject?name=a+b%2Fc", "Referred to by orders-value, version 2"),
+        ("/topic/schema?name=orders", "registered under orders-value."),
     ] {
         let text = console.get(target).text();
         assert!(text.contains(part), "{target}: {text}");
     }
-    let tried = preview(
-        &console,
-        "register-schema?subject=orders-value&schema=%22int%22",
-    );
-    assert!(
-        tried
-            .text()
-            .contains("is not compatible with orders-value at the level BACKWARD")
-    );
+    let tried = preview(&console, "register-schema?subject=orders-value&schema=%22int%22");
+    assert!(tried.text().contains("is not compatible with orders-value at the level BACKWARD"));
     assert!(!tried.body.contains(r#"value="apply""#));
     assert!(tried.text().contains("oldSchemaVersion: 2"));
 }
@@ -451,19 +385,11 @@ fn subjects_are_listed_compared_and_tried() {
 #[test]
 fn a_subject_is_hidden_from_a_user_who_may_not_describe_its_topic() {
     let broker = TestBroker::start_with(&[&SETTINGS[..], &[CONSOLE, REGISTRY]].concat());
-    broker
-        .registry()
-        .register("wages-value", "AVRO", r#""int""#);
+    broker.registry().register("wages-value", "AVRO", r#""int""#);
     until_shown(&broker.console(), "/schemas", "wages");
-    assert!(shell(
-        &broker,
-        "sordini acls @ --add --allow-principal User:eve --topic wages"
-    ));
+    assert!(shell(&broker, "sordini acls @ --add --allow-principal User:eve --topic wages"));
     assert!(!broker.console().get("/schemas").body.contains("wages"));
-    assert_eq!(
-        broker.console().get("/subject?name=wages-value").status,
-        403
-    );
+    assert_eq!(broker.console().get("/subject?name=wages-value").status, 403);
 }
 
 #[track_caller]
@@ -478,10 +404,7 @@ pub(super) fn preview(console: &Http, target: &str) -> Response {
 pub(super) fn confirm(console: &Http, target: &str, preview: &Response) -> Response {
     let (action, _) = target.split_once('?').expect("it has values");
     let previewed = found(preview, r#"name="previewed" value="([^"]*)""#);
-    let previewed = previewed
-        .replace('%', "%25")
-        .replace('&', "%26")
-        .replace('+', "%2B");
+    let previewed = previewed.replace('%', "%25").replace('&', "%26").replace('+', "%2B");
     let name = found(preview, "Type <code>([^<]*)");
     let form = format!("step=apply&previewed={previewed}&name={name}&secret=geheim");
     console.call("POST", &format!("/change/{action}"), &form)
@@ -489,9 +412,7 @@ pub(super) fn confirm(console: &Http, target: &str, preview: &Response) -> Respo
 
 /// The text of the pattern's group in a page. Empty if there is none.
 fn found(page: &Response, pattern: &str) -> String {
-    let captures = Regex::new(pattern)
-        .expect("it is valid")
-        .captures(&page.body);
+    let captures = Regex::new(pattern).expect("it is valid").captures(&page.body);
     let text = captures.map(|it| it[1].to_owned()).unwrap_or_default();
     text.replace("&quot;", "\"").replace("&amp;", "&")
 }
@@ -506,13 +427,8 @@ fn shell(broker: &TestBroker, script: &str) -> bool {
     let directory = Path::new(env!("CARGO_BIN_EXE_sordini")).parent();
     let path = format!("{}:/usr/bin:/bin", directory.expect("it has one").display());
     let mut shell = Command::new("bash");
-    let shell = shell
-        .args(["-c", &script])
-        .envs([("PATH", &*path), ("PASSWORD", "geheim")]);
+    let shell = shell.args(["-c", &script]).envs([("PATH", &*path), ("PASSWORD", "geheim")]);
     let output = shell.output().expect("bash runs");
-    eprint!(
-        "{}",
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
-    );
+    eprint!("{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
     output.status.success()
 }

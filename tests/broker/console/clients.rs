@@ -37,10 +37,7 @@ const ALICE: &str = "/client?id=test&principal=User:alice";
 pub(super) fn start_guarded() -> TestBroker {
     let own = [
         CONSOLE,
-        (
-            "authorizer.class.name",
-            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        ),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:ANONYMOUS;User:root"),
         (
             "listener.name.sasl_plaintext.plain.sasl.jaas.config",
@@ -65,10 +62,7 @@ fn connect_alice(broker: &TestBroker, password: &str) -> Client {
     let handshake = SaslHandshakeRequest::default().with_mechanism("PLAIN".into());
     client.call(1, &handshake);
     let message = format!("\0alice\0{password}").into();
-    client.call(
-        2,
-        &SaslAuthenticateRequest::default().with_auth_bytes(message),
-    );
+    client.call(2, &SaslAuthenticateRequest::default().with_auth_bytes(message));
     client
 }
 
@@ -111,52 +105,30 @@ fn a_denied_producer_is_shown_with_the_acl_that_it_lacks_or_that_denies_it() {
     let metadata = MetadataRequest::default().with_topics(Some(vec![orders]));
     alice.call(9, &metadata);
     alice.call(9, &metadata);
-    alice.call(
-        4,
-        &InitProducerIdRequest::default().with_transactional_id(None),
-    );
+    alice.call(4, &InitProducerIdRequest::default().with_transactional_id(None));
 
     let denied = "The client test (User:alice at 127.0.0.1) was denied DESCRIBE on the topic orders at Metadata: no ACL allows it.";
     let text = until_shown(&root, ALICE, denied);
-    for part in [
-        "2 times since",
-        "or WRITE on any topic",
-        "ClusterAuthorizationFailed",
-    ] {
+    for part in ["2 times since", "or WRITE on any topic", "ClusterAuthorizationFailed"] {
         assert!(text.contains(part), "{part}: {text}");
     }
     let add = "/change/add-acl?principal=User%3Aalice&host=*&operation=WRITE&permission=ALLOW&resource_type=TOPIC&resource_name=orders&pattern=LITERAL";
     assert_links(&root, ALICE, add);
     let check =
         "/access/check?principal=alice&operation=WRITE&resource_type=TOPIC&resource_name=orders";
-    until_shown(
-        &root,
-        check,
-        "may not WRITE the topic orders: no ACL allows it.",
-    );
+    until_shown(&root, check, "may not WRITE the topic orders: no ACL allows it.");
 
     add_acl(&broker, Permission::ALLOW, Operation::WRITE, "ord");
     let text = until_shown(&root, ALICE, &format!("{denied} The ACLs allow it now."));
-    assert!(
-        text.contains("on any topic. The ACLs allow it now."),
-        "{text}"
-    );
-    until_shown(
-        &root,
-        "/topic/acls?name=orders",
-        "User:alice ALLOW WRITE Topic ord (prefix)",
-    );
+    assert!(text.contains("on any topic. The ACLs allow it now."), "{text}");
+    until_shown(&root, "/topic/acls?name=orders", "User:alice ALLOW WRITE Topic ord (prefix)");
 
     add_acl(&broker, Permission::DENY, Operation::WRITE, "o");
     let rule = "the ACL DENY User:alice WRITE on TOPIC with the prefix o denies it.";
     until_shown(&root, check, rule);
     alice.produce("orders", 0, batch(&["a"]));
     drop(alice);
-    until_shown(
-        &root,
-        "/clients",
-        &format!("WRITE on the topic orders at Produce: {rule}"),
-    );
+    until_shown(&root, "/clients", &format!("WRITE on the topic orders at Produce: {rule}"));
     assert_links(&root, ALICE, "/change/remove-acl?principal=User%3Aalice");
 }
 
@@ -164,9 +136,7 @@ fn a_denied_producer_is_shown_with_the_acl_that_it_lacks_or_that_denies_it() {
 fn a_failed_authentication_is_shown_with_its_reason() {
     let broker = start_guarded();
     connect_alice(&broker, "wrong");
-    broker
-        .console()
-        .call("POST", "/login", "user=mallory&password=secret");
+    broker.console().call("POST", "/login", "user=mallory&password=secret");
     let root = console_of(&broker, "root");
     let sasl = "at 127.0.0.1 failed to authenticate by PLAIN at the listener SASL_PLAINTEXT";
     let text = until_shown(&root, "/events", sasl);
@@ -190,24 +160,13 @@ fn each_page_needs_its_permission() {
     let users = until_shown(&root, "/access", "User:carol SCRAM-SHA-512");
     assert!(users.contains("User:root Super user"), "{users}");
 
-    let pages = [
-        "/clients",
-        ANONYMOUS,
-        "/events",
-        "/access/acls",
-        "/access/check",
-    ];
+    let pages = ["/clients", ANONYMOUS, "/events", "/access/acls", "/access/check"];
     for page in pages {
         assert_eq!(alice.get(page).status, 403, "{page}");
     }
     assert!(!alice.get("/access").body.contains("carol"));
 
-    add_acl(
-        &broker,
-        Permission::ALLOW,
-        Operation::DESCRIBE,
-        CLUSTER_NAME,
-    );
+    add_acl(&broker, Permission::ALLOW, Operation::DESCRIBE, CLUSTER_NAME);
     assert!(!until_shown(&alice, "/access", "User:carol").contains("User:root"));
     for page in pages {
         let response = alice.get(page);
@@ -251,41 +210,17 @@ fn a_throttled_producer_is_shown_with_its_quota_and_its_topic() {
     let broker = TestBroker::start_with(&[CONSOLE]);
     let (console, mut client) = (broker.console(), broker.client());
     client.create_topic("orders", 1);
-    let entity = EntityData::default()
-        .with_entity_type("client-id".into())
-        .with_entity_name(None);
-    let limit = OpData::default()
-        .with_key("producer_byte_rate".into())
-        .with_value(100.0);
-    let entry = EntryData::default()
-        .with_entity(vec![entity])
-        .with_ops(vec![limit]);
-    client.call(
-        1,
-        &AlterClientQuotasRequest::default().with_entries(vec![entry]),
-    );
-    while client
-        .produce("orders", 0, batch(&[&"x".repeat(10_000)]))
-        .throttle_time_ms
-        == 0
-    {}
+    let entity = EntityData::default().with_entity_type("client-id".into()).with_entity_name(None);
+    let limit = OpData::default().with_key("producer_byte_rate".into()).with_value(100.0);
+    let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![limit]);
+    client.call(1, &AlterClientQuotasRequest::default().with_entries(vec![entry]));
+    while client.produce("orders", 0, batch(&[&"x".repeat(10_000)])).throttle_time_ms == 0 {}
 
-    let text = until_shown(
-        &console,
-        ANONYMOUS,
-        "is throttled by a quota: producer_byte_rate is 100 B/s",
-    );
+    let text =
+        until_shown(&console, ANONYMOUS, "is throttled by a quota: producer_byte_rate is 100 B/s");
     assert!(text.contains("PLAINTEXT orders"), "{text}");
-    assert_links(
-        &console,
-        ANONYMOUS,
-        "/change/set-quota?user=&client=test&key=producer_byte_rate",
-    );
-    until_shown(
-        &console,
-        "/access/quotas",
-        "<default> producer_byte_rate 100 B/s",
-    );
+    assert_links(&console, ANONYMOUS, "/change/set-quota?user=&client=test&key=producer_byte_rate");
+    until_shown(&console, "/access/quotas", "<default> producer_byte_rate 100 B/s");
 
     // A throttled producer times out, and closes its connection.
     drop(client);
@@ -332,10 +267,7 @@ fn a_missing_topic_and_a_missing_leader_are_named_with_their_errors() {
     client.create_topic_on("mail", &[1, 2]);
     let mut look_up = |name| {
         let topic = MetadataRequestTopic::default().with_name(Some(topic_name(name)));
-        client.call(
-            12,
-            &MetadataRequest::default().with_topics(Some(vec![topic])),
-        );
+        client.call(12, &MetadataRequest::default().with_topics(Some(vec![topic])));
     };
     let missing = "could not use the topic odrers: it did not exist (UnknownTopicOrPartition). There is still no such topic";
     look_up("odrers");
@@ -357,11 +289,7 @@ fn a_missing_topic_and_a_missing_leader_are_named_with_their_errors() {
         "could not use mail-7: it did not exist (UnknownTopicOrPartition). The topic has 2 partitions.",
     );
     client.create_topic("odrers", 1);
-    until_shown(
-        &console,
-        ANONYMOUS,
-        "(UnknownTopicOrPartition). It exists now.",
-    );
+    until_shown(&console, ANONYMOUS, "(UnknownTopicOrPartition). It exists now.");
 }
 
 #[test]
@@ -369,58 +297,34 @@ fn a_clients_page_subscribes_to_it_and_shows_its_view_beside_the_brokers() {
     let broker = TestBroker::start_with(&[CONSOLE]);
     let (console, mut client) = (broker.console(), broker.client());
     client.create_topic("orders", 1);
-    assert!(
-        console
-            .get(ANONYMOUS)
-            .body
-            .contains("/change/subscribe?client=test")
-    );
+    assert!(console.get(ANONYMOUS).body.contains("/change/subscribe?client=test"));
     let target = "subscribe?client=test";
-    assert_eq!(
-        confirm(&console, target, &preview(&console, target)).status,
-        200
-    );
+    assert_eq!(confirm(&console, target, &preview(&console, target)).status, 200);
     until_shown(&console, ANONYMOUS, "No metrics have arrived yet.");
 
     let metrics = [
         gauge("producer.record.error.total", 17.0, &[]),
-        gauge(
-            "producer.node.request.latency.avg",
-            600_000.0,
-            &[("node_id", "node-1")],
-        ),
+        gauge("producer.node.request.latency.avg", 600_000.0, &[("node_id", "node-1")]),
     ];
     let push = new_push(&mut client, metrics.concat());
     assert_eq!(client.call(0, &push).error_code, 0);
     let text = until_shown(&console, ANONYMOUS, "has failed 17 since its start");
-    assert!(
-        text.contains("waits 10 min for a response of node 1, which takes"),
-        "{text}"
-    );
+    assert!(text.contains("waits 10 min for a response of node 1, which takes"), "{text}");
     assert!(!console.get(ALICE).text().contains("17 since"));
 
     for page in ["/", "/clients"] {
         let text = until_shown(&console, page, "test: The producer has given up records");
-        assert!(
-            text.contains("test: The time goes to the network"),
-            "{text}"
-        );
+        assert!(text.contains("test: The time goes to the network"), "{text}");
         assert!(!text.contains("is healthy"), "{text}");
     }
-    until_shown(
-        &console,
-        "/clients",
-        "test User:ANONYMOUS Records given up Slow network",
-    );
+    until_shown(&console, "/clients", "test User:ANONYMOUS Records given up Slow network");
 }
 
 #[test]
 fn a_fenced_producer_is_named_after_it_has_gone() {
     let broker = TestBroker::start_with(&[CONSOLE, ("transaction.state.log.num.partitions", "1")]);
-    let mut coordinator = Link::new(
-        &Bootstrap::from([(1, broker.address)]),
-        Wanted::Transactions("shop"),
-    );
+    let mut coordinator =
+        Link::new(&Bootstrap::from([(1, broker.address)]), Wanted::Transactions("shop"));
     let id = TransactionalId("shop".into());
     let init = InitProducerIdRequest::default()
         .with_transactional_id(Some(id.clone()))
@@ -430,10 +334,7 @@ fn a_fenced_producer_is_named_after_it_has_gone() {
         .with_transactional_id(id)
         .with_producer_id(old.producer_id)
         .with_producer_epoch(old.producer_epoch);
-    assert_eq!(
-        broker.client().call(3, &end).error_code,
-        ErrorCode::ProducerFenced.code()
-    );
+    assert_eq!(broker.client().call(3, &end).error_code, ErrorCode::ProducerFenced.code());
     let fenced = "The client test (User:ANONYMOUS at 127.0.0.1) was refused at EndTxn for the transactional id shop: ProducerFenced. Another producer has the same transactional.id";
     until_shown(&broker.console(), "/", fenced);
 }
@@ -446,10 +347,8 @@ fn a_client_that_gets_no_further_than_metadata_is_told_from_one_that_writes() {
     for _ in 0..2 {
         client.call(12, &MetadataRequest::default());
     }
-    let unreachable = format!(
-        "cannot reach what the listener PLAINTEXT advertises: {}.",
-        broker.address
-    );
+    let unreachable =
+        format!("cannot reach what the listener PLAINTEXT advertises: {}.", broker.address);
     until_shown(&console, ANONYMOUS, &unreachable);
     client.create_topic("orders", 1);
     until_shown(&console, ANONYMOUS, "and no quota throttles it");

@@ -26,10 +26,7 @@ fn a_new_broker_says_what_to_do_and_then_shows_the_topic() {
         ("/topics", "orders old timestamps 2 1"),
         ("/topic?name=orders", "Offsets retained 3"),
         ("/topic/partitions?name=orders", "1 in sync 1 1 0 3"),
-        (
-            "/topic/settings?name=orders",
-            "retention.ms 3600000 (1 h) this topic",
-        ),
+        ("/topic/settings?name=orders", "retention.ms 3600000 (1 h) this topic"),
         ("/topic/producers?name=orders", "User:ANONYMOUS"),
         ("/topic/tiered?name=orders", "not tiered"),
         ("/nodes", "1 active controller"),
@@ -57,10 +54,7 @@ fn the_overview_names_a_node_that_is_away_with_its_effect() {
     let effect = "; 2 partitions are offline; 1 partition refuses acks=all; 1 partition is under-replicated.";
     until_shown(&console, "/", effect);
     let text = until_shown(&console, "/", "Node 2 is away since ");
-    assert!(
-        text.contains("1 partition refuses acks=all: orders-0."),
-        "{text}"
-    );
+    assert!(text.contains("1 partition refuses acks=all: orders-0."), "{text}");
     until_shown(&console, "/topic?name=mail", "are offline: mail-0, mail-1.");
     until_shown(&console, "/node?id=2", effect);
 }
@@ -71,14 +65,10 @@ fn a_partition_without_a_leader_is_shown_with_its_logs() {
     let [mut second, mut third] = ["2", "3"].map(|id| first.join(&[("node.id", id)]));
     let console = first.console();
     until_shown(&console, "/topics/offline", "No partition waits");
-    first
-        .client()
-        .create_topic_replicated("orders", &[2, 3], &[]);
+    first.client().create_topic_replicated("orders", &[2, 3], &[]);
     third.stop();
     until(|| {
-        let described = first
-            .client()
-            .call(0, &DescribeTopicPartitionsRequest::default());
+        let described = first.client().call(0, &DescribeTopicPartitionsRequest::default());
         let partition = &described.topics[0].partitions[0];
         partition.isr_nodes.len() == 1
             && partition.last_known_elr.as_ref().is_none_or(Vec::is_empty)
@@ -104,15 +94,8 @@ fn a_nodes_page_says_why_retention_frees_nothing() {
     let early = builder.build().expect("it has a record");
     client.produce("sensors", 0, early.bytes().clone());
 
-    let text = until_shown(
-        &broker.console(),
-        "/node?id=1",
-        "audit has unlimited retention",
-    );
-    assert!(
-        text.contains("sensors-0 has a timestamp in the future"),
-        "{text}"
-    );
+    let text = until_shown(&broker.console(), "/node?id=1", "audit has unlimited retention");
+    assert!(text.contains("sensors-0 has a timestamp in the future"), "{text}");
     assert!(text.contains("audit 69 B"), "{text}");
     assert!(!text.contains("sensors has unlimited"), "{text}");
 }
@@ -131,30 +114,16 @@ fn describe_on_a_topic_shows_no_other_topic_no_size_and_no_setting() {
     until_shown(&alice, "/topics", "orders");
 
     let directory = broker.dir.path().to_string_lossy();
-    for page in [
-        "/",
-        "/nodes",
-        "/topics",
-        "/topic",
-        "/topic/partitions",
-        "/topic/producers",
-    ] {
+    for page in ["/", "/nodes", "/topics", "/topic", "/topic/partitions", "/topic/producers"] {
         let response = alice.get(&format!("{page}?name=orders"));
         assert_eq!(response.status, 200, "{page}");
         for hidden in ["salaries", "unlimited", "69 B<", "ANONYMOUS", &directory] {
-            assert!(
-                !response.body.contains(hidden),
-                "{page}: {}",
-                response.text()
-            );
+            assert!(!response.body.contains(hidden), "{page}: {}", response.text());
         }
     }
-    for page in [
-        "/node?id=1",
-        "/node/settings?id=1",
-        "/topic/settings?name=orders",
-        "/topic?name=salaries",
-    ] {
+    for page in
+        ["/node?id=1", "/node/settings?id=1", "/topic/settings?name=orders", "/topic?name=salaries"]
+    {
         assert_eq!(alice.get(page).status, 403, "{page}");
     }
 }

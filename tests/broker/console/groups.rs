@@ -41,10 +41,7 @@ const LONG_MS: i32 = 600_000;
 
 const SETTINGS: [(&str, &str); 9] = [
     CONSOLE,
-    (
-        "authorizer.class.name",
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    ),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS;User:root"),
     ("offsets.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "1"),
@@ -64,23 +61,16 @@ fn start() -> (TestBroker, Client) {
         let find = FindCoordinatorRequest::default()
             .with_key_type(key_type)
             .with_coordinator_keys(vec!["k".into()]);
-        until("there is a coordinator", || {
-            client.call(4, &find).coordinators[0].error_code == 0
-        });
+        until("there is a coordinator", || client.call(4, &find).coordinators[0].error_code == 0);
     }
     (broker, client)
 }
 
 fn console_of(broker: &TestBroker, user: &str) -> Http {
-    let form = format!(
-        "token={}",
-        unsecured_token(user, clock::now(), LONG_MS.into())
-    );
+    let form = format!("token={}", unsecured_token(user, clock::now(), LONG_MS.into()));
     let response = broker.console().call("POST", "/login", &form);
     let cookie = response.header("Set-Cookie").expect("a cookie");
-    broker
-        .console()
-        .with("Cookie", cookie.split(';').next().expect("a value"))
+    broker.console().with("Cookie", cookie.split(';').next().expect("a value"))
 }
 
 fn let_bob_describe(client: &mut Client, kind: ResourceType, name: &'static str) {
@@ -125,10 +115,7 @@ pub(super) fn consume_to(client: &mut Client, group: &'static str, offset: i64) 
         .with_member_id("m".into())
         .with_generation_id_or_member_epoch(heartbeat(client, group, 0))
         .with_topics(vec![topic]);
-    assert_eq!(
-        client.call(9, &request).topics[0].partitions[0].error_code,
-        0
-    );
+    assert_eq!(client.call(9, &request).topics[0].partitions[0].error_code, 0);
 }
 
 /// Writes one record in a transaction that stays open.
@@ -146,16 +133,12 @@ fn begin_transaction(
         producer = client.call(4, &init);
         producer.error_code == 0
     });
-    let mut batch = Builder::new()
-        .producer(producer.producer_id.0, producer.producer_epoch, 0)
-        .transactional();
+    let mut batch =
+        Builder::new().producer(producer.producer_id.0, producer.producer_epoch, 0).transactional();
     batch.push(clock::now(), None, Some(b"d"), &[]);
     let records = batch.build().expect("a batch").bytes().clone();
     let request = produce_request("orders", 0, records).with_transactional_id(id);
-    assert_eq!(
-        client.call(12, &request).responses[0].partition_responses[0].error_code,
-        0
-    );
+    assert_eq!(client.call(12, &request).responses[0].partition_responses[0].error_code, 0);
     producer
 }
 
@@ -175,9 +158,8 @@ fn grow_orders(client: &mut Client, count: i32) {
         .with_name(topic_name("orders"))
         .with_count(count)
         .with_assignments(None);
-    let request = CreatePartitionsRequest::default()
-        .with_topics(vec![more])
-        .with_timeout_ms(LONG_MS);
+    let request =
+        CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(LONG_MS);
     assert_eq!(client.call(3, &request).results[0].error_code, 0);
 }
 
@@ -205,16 +187,9 @@ fn a_group_that_subscribes_to_a_misspelt_topic_is_not_green() {
         .with_rebalance_timeout_ms(LONG_MS)
         .with_subscribed_topic_names(Some(vec![topic_name("ordres")]))
         .with_topic_partitions(Some(Vec::new()));
-    until("the member has joined", || {
-        client.call(1, &join).error_code == 0
-    });
+    until("the member has joined", || client.call(1, &join).error_code == 0);
     let root = console_of(&broker, "root");
-    check_everywhere(
-        &root,
-        "billing",
-        "no partitions",
-        "Compare the names and patterns",
-    );
+    check_everywhere(&root, "billing", "no partitions", "Compare the names and patterns");
 }
 
 #[test]
@@ -236,11 +211,7 @@ fn transactions_that_time_out_or_keep_aborting_are_named_until_one_commits() {
     assert!(!is_named());
     run(false);
     for target in ["/transaction?id=payer", "/transactions", "/"] {
-        until_shown(
-            &root,
-            target,
-            "payer has 3 aborted transactions and no commit since",
-        );
+        until_shown(&root, target, "payer has 3 aborted transactions and no commit since");
     }
     let to_bob = console_of(&broker, "bob").get("/transactions").text();
     assert!(!to_bob.contains("payer"), "{to_bob}");
@@ -259,21 +230,13 @@ fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
     consume_to(&mut client, "ledger", 3);
 
     let root = console_of(&broker, "root");
-    until_shown(
-        &root,
-        "/group?id=billing",
-        "The group is stuck on record 1 of orders-0",
-    );
+    until_shown(&root, "/group?id=billing", "The group is stuck on record 1 of orders-0");
     let waits = "The group waits for the open transaction payer";
     assert!(!until_shown(&root, "/group?id=ledger", waits).contains("stuck"));
     for target in ["/transactions", "/transaction?id=payer"] {
         until_shown(&root, target, "holds back 1 record from ledger.");
     }
-    until_shown(
-        &root,
-        "/topic/groups?name=orders",
-        "consumer Stable orders 1 0/s 3",
-    );
+    until_shown(&root, "/topic/groups?name=orders", "consumer Stable orders 1 0/s 3");
     check_everywhere(&root, "billing", "stuck", "The group is stuck on record 1");
     until_shown(&root, "/", "holds back 1 record from ledger.");
 
@@ -283,22 +246,11 @@ fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
     let_bob_describe(&mut client, ResourceType::GROUP, "ledger");
     for target in ["/groups", "/group?id=ledger"] {
         let text = until_shown(&bob, target, "Stable");
-        assert!(
-            !text.contains("orders") && !text.contains("billing"),
-            "{text}"
-        );
+        assert!(!text.contains("orders") && !text.contains("billing"), "{text}");
     }
     let_bob_describe(&mut client, ResourceType::TOPIC, "orders");
-    until_shown(
-        &bob,
-        "/group?id=ledger",
-        "The group waits for an open transaction",
-    );
-    until_shown(
-        &bob,
-        "/transactions",
-        "No transaction that you may see is open.",
-    );
+    until_shown(&bob, "/group?id=ledger", "The group waits for an open transaction");
+    until_shown(&bob, "/transactions", "No transaction that you may see is open.");
 
     heartbeat(&mut client, "billing", -1);
     let text = until_shown(
@@ -306,10 +258,7 @@ fn one_group_is_stuck_on_a_record_and_another_waits_for_a_transaction() {
         "/group?id=billing",
         "The group has no members, and is 3 records behind",
     );
-    assert!(
-        text.contains("a member leaves") && text.contains("a member joins"),
-        "{text}"
-    );
+    assert!(text.contains("a member leaves") && text.contains("a member joins"), "{text}");
 }
 
 #[test]
@@ -322,26 +271,16 @@ fn a_rebalance_names_the_member_that_caused_it_and_its_reason() {
             .with_session_timeout_ms(LONG_MS)
             .with_rebalance_timeout_ms(LONG_MS)
             .with_protocol_type("consumer".into())
-            .with_protocols(vec![
-                JoinGroupRequestProtocol::default().with_name("range".into()),
-            ])
+            .with_protocols(vec![JoinGroupRequestProtocol::default().with_name("range".into())])
             .with_reason(Some(format!("{instance} has started").into()))
     };
-    until("the first has joined", || {
-        first.call(9, &join("a")).error_code == 0
-    });
+    until("the first has joined", || first.call(9, &join("a")).error_code == 0);
     let mut second = broker.client();
     second.send(9, &join("b"));
     let root = console_of(&broker, "root");
-    let text = until_shown(
-        &root,
-        "/group?id=billing",
-        "at 127.0.0.1 (a member joins: b has started).",
-    );
-    assert!(
-        text.contains("The group is rebalancing, and waits for"),
-        "{text}"
-    );
+    let text =
+        until_shown(&root, "/group?id=billing", "at 127.0.0.1 (a member joins: b has started).");
+    assert!(text.contains("The group is rebalancing, and waits for"), "{text}");
 }
 
 #[test]
@@ -359,11 +298,7 @@ fn a_queue_has_a_length_without_members() {
         response.error_code == 0 && response.responses[0].partitions[0].error_code == 0
     });
     let root = console_of(&broker, "root");
-    until_shown(
-        &root,
-        "/queue?id=jobs",
-        "The queue has no members, and a length of 2 records.",
-    );
+    until_shown(&root, "/queue?id=jobs", "The queue has no members, and a length of 2 records.");
     until_shown(&root, "/queues", "jobs no members orders 0 2");
     until_shown(&root, "/groups", "jobs no members share Empty orders 0 – 2");
     until_shown(&root, "/", "The queue has no members");
@@ -430,11 +365,7 @@ fn the_record_of_a_crash_loop_is_named_and_can_be_skipped() {
     );
     let skip =
         "reset-offsets?group=billing&kind=consumer&topic=orders&partition=0&to=offset&value=2";
-    assert!(
-        root.get("/group?id=billing")
-            .body
-            .contains(&skip.replace('&', "&amp;"))
-    );
+    assert!(root.get("/group?id=billing").body.contains(&skip.replace('&', "&amp;")));
     assert_eq!(confirm(&root, skip, &preview(&root, skip)).status, 200);
     assert!(
         !until_shown(&root, "/group?id=billing", "is 1 record behind").contains("have started")
@@ -511,11 +442,7 @@ fn partitions_and_topics_that_a_classic_consumer_has_not_noticed_are_named() {
         "No member is assigned orders-1, orders-2, with 2 records unread.",
     );
     client.create_topic("late", 1);
-    until_shown(
-        &root,
-        "/group?id=billing",
-        "No member is assigned late-0, orders-1",
-    );
+    until_shown(&root, "/group?id=billing", "No member is assigned late-0, orders-1");
 }
 
 #[test]
@@ -537,13 +464,7 @@ fn empty_groups_displace_no_group_with_members() {
         let rows = body.split_once("<tbody>").map_or("", |(_, rows)| rows);
         let first = rows.split_once("id=empty").map_or("", |(first, _)| first);
         let is_first = |group| first.contains(&format!("/group?id={group}\""));
-        live.into_iter()
-            .all(is_first)
-            .then_some(())
-            .ok_or(body.clone())
+        live.into_iter().all(is_first).then_some(()).ok_or(body.clone())
     });
-    assert_eq!(
-        broker.metric("kafka_consumergroup_members{consumergroup=\"h\"}"),
-        1.0
-    );
+    assert_eq!(broker.metric("kafka_consumergroup_members{consumergroup=\"h\"}"), 1.0);
 }

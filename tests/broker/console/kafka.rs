@@ -85,14 +85,8 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
         first.client().create_topic_on(topic, &[2]);
     }
     let root = log_in(&first, &format!("token={}", token("root"))).expect("it is right");
-    until_shown(
-        &root,
-        "/topic/partitions?name=__consumer_offsets",
-        "0 in sync 2 2 0 0",
-    );
-    second
-        .client()
-        .produce("orders", 0, batch(&["4710", "4711", "4712"]));
+    until_shown(&root, "/topic/partitions?name=__consumer_offsets", "0 in sync 2 2 0 0");
+    second.client().produce("orders", 0, batch(&["4710", "4711", "4712"]));
     consume_to(&mut second.client(), "billing", 2);
     let mut producer = Transactions::begin(
         &Bootstrap::from([(1, first.address), (2, second.address)]),
@@ -100,11 +94,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
         "payments",
     );
     producer.write();
-    until_shown(
-        &root,
-        "/record?topic=payments&partition=0&offset=0",
-        "is still open",
-    );
+    until_shown(&root, "/record?topic=payments&partition=0&offset=0", "is still open");
     producer.end();
     producer.run_one();
 
@@ -114,10 +104,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
         ("/nodes", "Apache Kafka"),
         ("/node?id=2", "orders 94 B"),
         ("/topic?name=orders", "Offsets retained 3"),
-        (
-            "/topic/records?name=orders&filter=4711",
-            "One record matches 4711: offset 1 of orders-0",
-        ),
+        ("/topic/records?name=orders&filter=4711", "One record matches 4711: offset 1 of orders-0"),
         (
             "/topic/records?name=orders&filter=4711&from=oldest",
             "The group billing has passed this record.",
@@ -126,10 +113,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
         ("/record?topic=payments&partition=0&offset=2", ", committed"),
         ("/groups", "billing not known consumer Stable orders 1 – 1"),
         ("/group?id=billing", "test at 127.0.0.1"),
-        (
-            "/clients",
-            "Node 2 runs Apache Kafka, which does not report",
-        ),
+        ("/clients", "Node 2 runs Apache Kafka, which does not report"),
     ] {
         let text = until_shown(&root, target, expected);
         assert!(!text.contains("does not respond"), "{target}: {text}");
@@ -140,11 +124,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
 
     // The requests have the broker's principal, which is a super user.
     let bob = log_in(&first, &format!("token={}", token("bob"))).expect("it is right");
-    for target in [
-        "/topic/records?name=orders",
-        "/group?id=billing",
-        "/node?id=2",
-    ] {
+    for target in ["/topic/records?name=orders", "/group?id=billing", "/node?id=2"] {
         assert_eq!(bob.get(target).status, 403, "{target}");
     }
     assert!(
@@ -152,11 +132,7 @@ fn a_broker_of_apache_kafka_is_named_and_asked_by_kafkas_requests() {
     );
     let target = "write-record?topic=orders&value=x";
     let result = confirm(&root, target, &preview(&root, target));
-    assert!(
-        result.text().contains("Wrote the record at offset 3"),
-        "{}",
-        result.text()
-    );
+    assert!(result.text().contains("Wrote the record at offset 3"), "{}", result.text());
 }
 
 fn token(user: &str) -> String {

@@ -89,10 +89,7 @@ fn every_page_restricts_the_browser_also_an_error() {
     for target in ["/", "/nothing"] {
         let response = broker.console().get(target);
         let policy = response.header("Content-Security-Policy");
-        assert!(
-            policy.is_some_and(|it| it.starts_with("default-src 'none';")),
-            "{target}"
-        );
+        assert!(policy.is_some_and(|it| it.starts_with("default-src 'none';")), "{target}");
         assert_eq!(response.header("Cache-Control"), Some("no-store"));
     }
 }
@@ -115,10 +112,7 @@ fn forms_that_do_not_arrive_hold_up_no_page() {
 #[test]
 fn only_a_broker_may_speak_for_a_user() {
     let broker = TestBroker::start_with(&[
-        (
-            "authorizer.class.name",
-            "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        ),
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("super.users", "User:root"),
     ]);
     let request = ConsoleRequest {

@@ -30,10 +30,7 @@ fn a_page_needs_a_login_and_is_shown_after_it() {
     let broker = start(&[]);
     let refused = broker.console().get("/topic?name=a");
     let login = "/login?next=%2Ftopic%3Fname%3Da";
-    assert_eq!(
-        (refused.status, refused.header("Location")),
-        (303, Some(login))
-    );
+    assert_eq!((refused.status, refused.header("Location")), (303, Some(login)));
     assert!(log_in(&broker, "user=alice&password=wrong").is_none());
     let failed = "kafka_server_socketservermetrics_failed_authentication_total{listener=\"SASL_PLAINTEXT\",mechanism=\"\"}";
     assert_eq!(broker.metric(failed), 1.0);
@@ -42,10 +39,7 @@ fn a_page_needs_a_login_and_is_shown_after_it() {
     let accepted = broker.console().call("POST", "/login", form);
     assert_eq!(accepted.header("Location"), Some("/topics"));
     let cookie = accepted.header("Set-Cookie").expect("a cookie");
-    assert!(
-        cookie.ends_with("; Path=/; HttpOnly; SameSite=Strict"),
-        "{cookie}"
-    );
+    assert!(cookie.ends_with("; Path=/; HttpOnly; SameSite=Strict"), "{cookie}");
 
     let alice = log_in(&broker, form).expect("it is right");
     until_shown(&alice, "/", "alice");
@@ -77,12 +71,7 @@ fn a_login_ends_with_its_password_and_with_its_token() {
 #[test]
 fn behind_a_tls_proxy_the_cookie_is_secure() {
     let broker = start(&[("sordini.console.tls.proxy", "true")]);
-    let accepted = broker
-        .console()
-        .call("POST", "/login", "user=alice&password=geheim");
+    let accepted = broker.console().call("POST", "/login", "user=alice&password=geheim");
     let cookie = accepted.header("Set-Cookie").expect("a cookie");
-    assert!(
-        cookie.starts_with("__Host-") && cookie.ends_with("; Secure"),
-        "{cookie}"
-    );
+    assert!(cookie.starts_with("__Host-") && cookie.ends_with("; Secure"), "{cookie}");
 }

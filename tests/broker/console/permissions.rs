@@ -113,10 +113,7 @@ fn the_tables_have_every_route_and_show_every_fact() {
     let paths = targets.map(|it| it.split_once('?').map_or(*it, |(path, _)| path));
     let known: BTreeSet<String> = paths.map(str::to_owned).collect();
     let mut routed = BTreeSet::new();
-    add_routes(
-        &Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/console/src"),
-        &mut routed,
-    );
+    add_routes(&Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/console/src"), &mut routed);
     let differences: Vec<_> = known.symmetric_difference(&routed).collect();
     assert!(differences.is_empty(), "{differences:?}");
     for (text, _) in FACTS {

@@ -88,13 +88,7 @@ fn an_order_is_found_decoded_exported_and_sent_again() {
     client.create_topic("orders", 3);
     client.create_topic("retries", 1);
     let id = broker.registry().register("orders-value", "AVRO", ORDER);
-    write(
-        &mut client,
-        "orders",
-        0,
-        NOW,
-        b"{\"id\":\n9007199254740993}",
-    );
+    write(&mut client, "orders", 0, NOW, b"{\"id\":\n9007199254740993}");
     write(&mut client, "orders", 2, NOW, &order(id + 1));
     write(&mut client, "orders", 2, NOW, &order(id));
 
@@ -179,9 +173,7 @@ fn a_tail_follows_a_partition_that_is_added() {
         .with_name(topic_name("orders"))
         .with_assignments(None)
         .with_count(2);
-    let more = CreatePartitionsRequest::default()
-        .with_topics(vec![more])
-        .with_timeout_ms(10_000);
+    let more = CreatePartitionsRequest::default().with_topics(vec![more]).with_timeout_ms(10_000);
     assert_eq!(client.call(3, &more).results[0].error_code, 0);
     until("the partition takes records", || {
         let response = client.produce("orders", 1, batch(&["first"]));
@@ -225,18 +217,12 @@ fn records_of_open_and_aborted_transactions_are_marked() {
 #[test]
 fn records_need_read_at_every_step_and_a_foreign_schema_needs_describe() {
     let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let own = [
-        CONSOLE,
-        ("authorizer.class.name", authorizer),
-        ("super.users", "User:ANONYMOUS"),
-    ];
+    let own = [CONSOLE, ("authorizer.class.name", authorizer), ("super.users", "User:ANONYMOUS")];
     let broker = TestBroker::start_with(&[&SASL[..], &own].concat());
     let mut admin = broker.client();
     admin.create_topic("orders", 1);
     let login = (broker.console()).call("POST", "/login", "user=alice&password=geheim");
-    let cookie = login
-        .header("Set-Cookie")
-        .and_then(|it| it.split(';').next());
+    let cookie = login.header("Set-Cookie").and_then(|it| it.split(';').next());
     let alice = broker.console().with("Cookie", cookie.expect("a cookie"));
 
     set_acl(&mut admin, "secret", Operation::WRITE, Permission::ALLOW);
@@ -281,38 +267,19 @@ fn escapes_and_numeric_keys_are_found_and_the_user_can_choose_the_decoder() {
     for (key, value) in records {
         let mut builder = Builder::new();
         builder.push(NOW, Some(key), Some(value), &[]);
-        client.produce(
-            "orders",
-            0,
-            builder.build().expect("a record").bytes().clone(),
-        );
+        client.produce("orders", 0, builder.build().expect("a record").bytes().clone());
     }
     for (query, expected) in [
         ("filter=AT%26T", "One record matches AT&T: offset 0"),
         ("filter=4711", "Key 32-bit number, 4 B Download 4711"),
-        (
-            "filter=key+%3D+1900000000000",
-            "Key 64-bit number, 8 B Download 1900000000000",
-        ),
-        (
-            "filter=1.5&value_as=float",
-            "Value 64-bit number, 8 B Download 1.5",
-        ),
-        (
-            "filter=other&key_as=hex",
-            "Key hex, 5 B Download 70 6c 61 69 6e",
-        ),
-        (
-            "filter=other&key_as=integer",
-            "its bytes are no such number",
-        ),
+        ("filter=key+%3D+1900000000000", "Key 64-bit number, 8 B Download 1900000000000"),
+        ("filter=1.5&value_as=float", "Value 64-bit number, 8 B Download 1.5"),
+        ("filter=other&key_as=hex", "Key hex, 5 B Download 70 6c 61 69 6e"),
+        ("filter=other&key_as=integer", "its bytes are no such number"),
         ("filter=4711+or+plain", "2 records match"),
         ("filter=(4711+or+plain)+and+not+plain", "One record matches"),
     ] {
-        let text = broker
-            .console()
-            .get(&format!("/topic/records?name=orders&{query}"))
-            .text();
+        let text = broker.console().get(&format!("/topic/records?name=orders&{query}")).text();
         assert!(text.contains(expected), "{query}: {text}");
     }
     let export = |query: &str| {
@@ -333,12 +300,7 @@ fn a_regex_that_explodes_in_one_record_is_given_up_there_and_the_search_goes_on(
     let export = "/topic/records/export?name=orders&from=oldest&filter=/a[ab]{12000}c|found/";
     let body = broker
         .console()
-        .get(
-            &export
-                .replace('|', "%7C")
-                .replace('{', "%7B")
-                .replace('}', "%7D"),
-        )
+        .get(&export.replace('|', "%7C").replace('{', "%7B").replace('}', "%7D"))
         .body;
     assert!(
         body.contains(r#""value":"found""#) && body.contains("could not decode or finish: 1."),
@@ -360,9 +322,7 @@ fn the_tails_of_one_user_leave_room_for_those_of_another() {
         stream
     };
     let alice = console_of("alice");
-    let _open: Vec<_> = (0..8)
-        .map(|_| tail(&alice, "Waiting for new records"))
-        .collect();
+    let _open: Vec<_> = (0..8).map(|_| tail(&alice, "Waiting for new records")).collect();
     drop(tail(&alice, "too many searches"));
     drop(tail(&console_of("bob"), "Waiting for new records"));
 }
@@ -373,20 +333,13 @@ fn a_topic_names_its_contract_and_a_new_record_begins_with_a_sample_that_fits_it
     let (console, mut client) = (broker.console(), broker.client());
     client.create_topic("orders", 1);
     let form = || {
-        let target = all(
-            &console.get("/topic?name=orders"),
-            r#"href="([^"]*)"[^>]*>Write a record"#,
-        );
+        let target =
+            all(&console.get("/topic?name=orders"), r#"href="([^"]*)"[^>]*>Write a record"#);
         console.get(&target[0])
     };
     assert!(!form().body.contains("<option selected>schema"));
     broker.registry().register("orders-value", "AVRO", ORDER);
-    assert!(
-        !console
-            .get("/topic?name=orders")
-            .text()
-            .contains("contract")
-    );
+    assert!(!console.get("/topic?name=orders").text().contains("contract"));
 
     let set = "set-config?name=orders&key=sordini.value.schema.contract&value=true";
     assert_eq!(confirm(&console, set, &preview(&console, set)).status, 200);
@@ -395,11 +348,7 @@ fn a_topic_names_its_contract_and_a_new_record_begins_with_a_sample_that_fits_it
     }
     let preview = console.call("POST", "/change/write-record", &filled(&form()));
     assert_eq!(confirm(&console, "write-record?", &preview).status, 200);
-    until_shown(
-        &console,
-        "/topic/records?name=orders&filter=value.id+%3D+0",
-        "One record matches",
-    );
+    until_shown(&console, "/topic/records?name=orders&filter=value.id+%3D+0", "One record matches");
 }
 
 /// The values of a form's fields, as a browser would send them.
@@ -411,22 +360,12 @@ fn filled(form: &Response) -> String {
     ];
     let mut sent = String::from("step=preview");
     for pattern in fields {
-        for field in Regex::new(pattern)
-            .expect("it is valid")
-            .captures_iter(&form.body)
-        {
-            let entities = [
-                ("&lt;", "<"),
-                ("&gt;", ">"),
-                ("&quot;", "\""),
-                ("&amp;", "&"),
-                ("\n", "\r\n"),
-            ];
+        for field in Regex::new(pattern).expect("it is valid").captures_iter(&form.body) {
+            let entities =
+                [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&amp;", "&"), ("\n", "\r\n")];
             let value = entities
                 .iter()
-                .fold(field[2].to_owned(), |text, (from, to)| {
-                    text.replace(from, to)
-                });
+                .fold(field[2].to_owned(), |text, (from, to)| text.replace(from, to));
             sent += &format!(
                 "&{}={}",
                 &field[1],
@@ -450,98 +389,54 @@ fn a_record_is_written_for_its_schema_and_an_edit_keeps_what_is_not_changed() {
             .records
             .clone()
             .expect("records");
-        let size = protocol::batch::Header::parse(&bytes)
-            .expect("a batch")
-            .size;
+        let size = protocol::batch::Header::parse(&bytes).expect("a batch").size;
         let records = Batch::parse(bytes.slice(..size))
             .expect("a batch")
             .records(usize::MAX)
             .expect("records");
-        let record = records
-            .views()
-            .next()
-            .expect("a record")
-            .expect("it is whole");
+        let record = records.views().next().expect("a record").expect("it is whole");
         let headers: Vec<_> = record
             .headers()
             .map(|(name, value)| (name.to_vec(), value.map(<[u8]>::to_vec)))
             .collect();
-        (
-            record.key.map(<[u8]>::to_vec),
-            record.value.map(<[u8]>::to_vec),
-            headers,
-        )
+        (record.key.map(<[u8]>::to_vec), record.value.map(<[u8]>::to_vec), headers)
     };
 
     let new = format!(
         "write-record?topic=orders&value_format=schema&value=%7B%22id%22:4711%7D&key_format=schema&key=%7B%7D&key_schema={protobuf}+B"
     );
-    assert_eq!(
-        confirm(&console, &new, &preview(&console, &new)).status,
-        200
-    );
+    assert_eq!(confirm(&console, &new, &preview(&console, &new)).status, 200);
     let key = [&[0][..], &protobuf.to_be_bytes(), b"\x02\x02"].concat();
-    assert_eq!(
-        stored(&mut client, 0),
-        (Some(key.clone()), Some(order(id)), Vec::new())
-    );
-    let misfit = console.call(
-        "POST",
-        &format!("/change/{}", new.replace("4711", "true")),
-        "step=preview",
-    );
-    assert!(
-        misfit.text().contains("The value does not fit the schema"),
-        "{}",
-        misfit.text()
-    );
+    assert_eq!(stored(&mut client, 0), (Some(key.clone()), Some(order(id)), Vec::new()));
+    let misfit =
+        console.call("POST", &format!("/change/{}", new.replace("4711", "true")), "step=preview");
+    assert!(misfit.text().contains("The value does not fit the schema"), "{}", misfit.text());
     assert!(
         preview(&console, "write-record?topic=orders&value=x")
             .text()
             .contains("Consumers may fail on it")
     );
 
-    let values: [&[u8]; 6] = [
-        b"two\nlines <&>",
-        b"\nfirst",
-        b"a\r\n",
-        b"",
-        b"\xff",
-        &7_i64.to_be_bytes(),
-    ];
-    values
-        .iter()
-        .for_each(|value| write(&mut client, "orders", 0, NOW, value));
+    let values: [&[u8]; 6] =
+        [b"two\nlines <&>", b"\nfirst", b"a\r\n", b"", b"\xff", &7_i64.to_be_bytes()];
+    values.iter().for_each(|value| write(&mut client, "orders", 0, NOW, value));
     let edit = |offset: i64, change: fn(String) -> String| {
-        let form = console.get(&format!(
-            "/change/edit-record?topic=orders&partition=0&offset={offset}"
-        ));
+        let form =
+            console.get(&format!("/change/edit-record?topic=orders&partition=0&offset={offset}"));
         let preview = console.call("POST", "/change/write-record", &change(filled(&form)));
-        assert_eq!(
-            confirm(&console, "write-record?", &preview).status,
-            200,
-            "{}",
-            preview.text()
-        );
+        assert_eq!(confirm(&console, "write-record?", &preview).status, 200, "{}", preview.text());
     };
     for offset in 0..7 {
         edit(offset, |sent| sent);
         assert_eq!(stored(&mut client, 7 + offset), stored(&mut client, offset));
     }
     edit(0, |sent| sent.replace("%34%37%31%31", "1"));
-    assert_eq!(
-        stored(&mut client, 14).1,
-        Some([&order(id)[..5], b"\x02\x02"].concat())
-    );
+    assert_eq!(stored(&mut client, 14).1, Some([&order(id)[..5], b"\x02\x02"].concat()));
 
     // The schema lacks this field, so the key's JSON does not have it.
     let (mut builder, key) = (Builder::new(), [&key[..], b"\x78\x01"].concat());
     builder.push(NOW, Some(&key), Some(b"v"), &[]);
-    client.produce(
-        "orders",
-        0,
-        builder.build().expect("a record").bytes().clone(),
-    );
+    client.produce("orders", 0, builder.build().expect("a record").bytes().clone());
     edit(15, |sent| sent);
     assert_eq!(stored(&mut client, 16).0, Some(key));
 }

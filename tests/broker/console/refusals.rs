@@ -32,15 +32,10 @@ fn start() -> TestBroker {
 
 /// Repeats the request until the group has a coordinator.
 fn send(broker: &TestBroker, request: &JoinGroupRequest) -> JoinGroupResponse {
-    let mut link = Link::new(
-        &Bootstrap::from([(1, broker.address)]),
-        Wanted::Group("billing"),
-    );
+    let mut link = Link::new(&Bootstrap::from([(1, broker.address)]), Wanted::Group("billing"));
     link.call(5, request, |response| {
         let error = ErrorCode::try_from_code(response.error_code);
-        error
-            .filter(ErrorCode::is_retriable)
-            .map_or(0, |it| it.code())
+        error.filter(ErrorCode::is_retriable).map_or(0, |it| it.code())
     })
 }
 
@@ -50,9 +45,7 @@ fn join(assignor: &'static str) -> JoinGroupRequest {
         .with_session_timeout_ms(600_000)
         .with_rebalance_timeout_ms(1000)
         .with_protocol_type("consumer".into())
-        .with_protocols(vec![
-            JoinGroupRequestProtocol::default().with_name(assignor.into()),
-        ])
+        .with_protocols(vec![JoinGroupRequestProtocol::default().with_name(assignor.into())])
 }
 
 /// The sentence is on the client's page, in the list and on Overview, and none of them is green.
@@ -75,15 +68,9 @@ fn a_refused_join_is_named_with_its_error_and_its_setting() {
     let call = |request: &JoinGroupRequest| send(&broker, request);
 
     // The steps of a join are errors too, and no trouble.
-    assert_eq!(
-        call(&join("range")).error_code,
-        ErrorCode::MemberIdRequired.code()
-    );
+    assert_eq!(call(&join("range")).error_code, ErrorCode::MemberIdRequired.code());
     let text = until_shown(&console, ANONYMOUS, GREEN);
-    assert!(
-        text.contains("JoinGroup MemberIdRequired the group billing"),
-        "{text}"
-    );
+    assert!(text.contains("JoinGroup MemberIdRequired the group billing"), "{text}");
 
     call(&join("range").with_session_timeout_ms(1000));
     assert_named(
@@ -118,12 +105,7 @@ fn a_refused_join_is_named_with_its_error_and_its_setting() {
         assert_named(&console, sentence);
         until_shown(&console, "/group?id=billing", sentence);
     }
-    assert!(
-        !console
-            .get("/group?id=billing")
-            .body
-            .contains("finding good")
-    );
+    assert!(!console.get("/group?id=billing").body.contains("finding good"));
 }
 
 #[test]
@@ -146,10 +128,7 @@ fn a_refused_fetch_is_named() {
     let mut client = broker.client();
     client.create_topic("orders", 1);
     client.call(12, &fetch_request("orders", 0, 7));
-    assert_named(
-        &broker.console(),
-        "was refused at Fetch for the topic orders: OffsetOutOfRange.",
-    );
+    assert_named(&broker.console(), "was refused at Fetch for the topic orders: OffsetOutOfRange.");
 }
 
 #[test]
@@ -162,11 +141,8 @@ fn a_refused_schema_is_named_and_its_producer_is_not_green() {
     assert_eq!(registry.get("/config/orders-value").status, 404);
     until_shown(&console, ANONYMOUS, GREEN);
 
-    let response = registry.call(
-        "POST",
-        "/subjects/orders-value/versions",
-        r#"{"schema":"\"int\""}"#,
-    );
+    let response =
+        registry.call("POST", "/subjects/orders-value/versions", r#"{"schema":"\"int\""}"#);
     assert_eq!(response.status, 409);
     let refused = "A client (User:ANONYMOUS at 127.0.0.1) was refused by the schema registry for the subject orders-value: error 409";
     assert_named(&console, refused);
@@ -179,22 +155,10 @@ fn a_user_who_may_not_see_the_group_sees_only_the_error() {
     let broker = start_guarded();
     let request = join("range").with_session_timeout_ms(1000);
     send(&broker, &request);
-    add_acl(
-        &broker,
-        Permission::ALLOW,
-        Operation::DESCRIBE,
-        CLUSTER_NAME,
-    );
+    add_acl(&broker, Permission::ALLOW, Operation::DESCRIBE, CLUSTER_NAME);
     let alice = console_of(&broker, "alice");
-    let text = until_shown(
-        &alice,
-        ANONYMOUS,
-        "was refused at JoinGroup: InvalidSessionTimeout.",
-    );
-    assert!(
-        !text.contains("billing") && !text.contains("is 1000"),
-        "{text}"
-    );
+    let text = until_shown(&alice, ANONYMOUS, "was refused at JoinGroup: InvalidSessionTimeout.");
+    assert!(!text.contains("billing") && !text.contains("is 1000"), "{text}");
 }
 
 #[test]
@@ -207,11 +171,7 @@ fn no_client_is_green_while_a_broker_does_not_report() {
     until_shown(&console, "/clients", "test User:ANONYMOUS Connected");
 
     second.stop();
-    let text = until_shown(
-        &console,
-        ANONYMOUS,
-        "What this client meets at node 2 is not known",
-    );
+    let text = until_shown(&console, ANONYMOUS, "What this client meets at node 2 is not known");
     assert!(!text.contains(GREEN), "{text}");
     until_shown(&console, "/clients", "test User:ANONYMOUS Not known");
 }

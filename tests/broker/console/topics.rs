@@ -34,10 +34,7 @@ fn timestamps_in_seconds_are_named_also_after_their_records_are_gone() {
             target,
             "orders-0 has got records that were already older than retention.ms",
         );
-        assert!(
-            text.contains("is in seconds") && !text.contains("healthy"),
-            "{text}"
-        );
+        assert!(text.contains("is in seconds") && !text.contains("healthy"), "{text}");
     }
     until_shown(&console, "/topics", "orders timestamps in seconds 1");
 }

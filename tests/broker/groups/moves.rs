@@ -41,9 +41,7 @@ fn a_leave_at_another_broker_reaches_the_coordinator() {
     let share = ShareGroupHeartbeatRequest::default()
         .with_group_id(group_id("share"))
         .with_member_id("a".into());
-    let join = share
-        .clone()
-        .with_subscribed_topic_names(Some(vec![topic_name("t")]));
+    let join = share.clone().with_subscribed_topic_names(Some(vec![topic_name("t")]));
     assert_eq!(client.call(1, &join).error_code, 0);
     let left = misdirected.call(1, &share.with_member_epoch(-1));
     assert_eq!((left.error_code, left.member_epoch), (0, -1));

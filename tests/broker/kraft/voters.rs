@@ -55,22 +55,16 @@ fn api_versions(client: &mut Client, software: &'static str) -> ApiVersionsRespo
 fn kraft_version(client: &mut Client) -> Option<i16> {
     let response = api_versions(client, "a-client");
     let mut supported = response.supported_features.iter();
-    let supported = supported
-        .find(|it| &*it.name == "kraft.version")
-        .expect("it is supported");
+    let supported = supported.find(|it| &*it.name == "kraft.version").expect("it is supported");
     assert_eq!((supported.min_version, supported.max_version), (0, 1));
     let mut finalized = response.finalized_features.iter();
-    finalized
-        .find(|it| &*it.name == "kraft.version")
-        .map(|it| it.max_version_level)
+    finalized.find(|it| &*it.name == "kraft.version").map(|it| it.max_version_level)
 }
 
 /// Node id and directory id.
 fn voters(client: &mut Client) -> Vec<(i32, Uuid)> {
     let voters = quorum(client).current_voters.into_iter();
-    voters
-        .map(|it| (it.replica_id.0, it.replica_directory_id))
-        .collect()
+    voters.map(|it| (it.replica_id.0, it.replica_directory_id)).collect()
 }
 
 #[test]
@@ -85,10 +79,7 @@ fn only_a_client_that_is_named_sordini_is_told_the_program() {
         let version = env!("CARGO_PKG_VERSION").to_owned();
         let told = Program::of(&api_versions(&mut client, program::NAME));
         assert_eq!(told, Program::Sordini { version, part });
-        assert_eq!(
-            Program::of(&api_versions(&mut client, "a-client")),
-            Program::Kafka
-        );
+        assert_eq!(Program::of(&api_versions(&mut client, "a-client")), Program::Kafka);
     }
 }
 
@@ -112,32 +103,14 @@ fn an_invalid_change_of_the_voters_is_refused() {
             ErrorCode::InconsistentClusterId,
             other_cluster,
         );
-        let (invalid, no_voter) = (
-            ErrorCode::InvalidRequest,
-            "Add voter request didn't include a valid voter",
-        );
+        let (invalid, no_voter) =
+            (ErrorCode::InvalidRequest, "Add voter request didn't include a valid voter");
         check(|it| it.voter_id = -1, invalid, no_voter);
         check(|it| it.voter_directory_id = Uuid::nil(), invalid, no_voter);
-        check(
-            |it| it.listeners.clear(),
-            invalid,
-            "default listener CONTROLLER",
-        );
-        check(
-            |it| it.listeners[0].name = "X".into(),
-            invalid,
-            "default listener CONTROLLER",
-        );
-        check(
-            |it| it.listeners[0].host = "".into(),
-            invalid,
-            "default listener CONTROLLER",
-        );
-        check(
-            |_| (),
-            ErrorCode::DuplicateVoter,
-            "already part of the set of voters",
-        );
+        check(|it| it.listeners.clear(), invalid, "default listener CONTROLLER");
+        check(|it| it.listeners[0].name = "X".into(), invalid, "default listener CONTROLLER");
+        check(|it| it.listeners[0].host = "".into(), invalid, "default listener CONTROLLER");
+        check(|_| (), ErrorCode::DuplicateVoter, "already part of the set of voters");
 
         for (request, code) in [
             (
@@ -148,11 +121,7 @@ fn an_invalid_change_of_the_voters_is_refused() {
             (remove(1, DIRECTORY), ErrorCode::VoterNotFound),
             (remove(1, before[0].1), ErrorCode::VoterNotFound),
         ] {
-            assert_eq!(
-                client.call(0, &request).error_code,
-                code.code(),
-                "{request:?}"
-            );
+            assert_eq!(client.call(0, &request).error_code, code.code(), "{request:?}");
         }
 
         for ack_when_committed in [false, true] {
@@ -168,16 +137,10 @@ fn an_invalid_change_of_the_voters_is_refused() {
                 }],
                 ack_when_committed,
             };
-            let response = client.call_own(
-                ApiKey::AddRaftVoter,
-                1,
-                &request.encode(1).expect("a request"),
-            );
+            let response =
+                client.call_own(ApiKey::AddRaftVoter, 1, &request.encode(1).expect("a request"));
             let response = AddRaftVoterResponse::decode(&mut response.expect("a response"), 0);
-            assert_eq!(
-                response.expect("it decodes").error_code,
-                ErrorCode::DuplicateVoter.code()
-            );
+            assert_eq!(response.expect("it decodes").error_code, ErrorCode::DuplicateVoter.code());
         }
     }
     assert_eq!(voters(&mut first.client()), before);
@@ -205,12 +168,7 @@ fn a_refused_update_names_the_leader_unless_that_would_end_apache_kafka() {
         change(&mut request);
         let response = client.call(0, &request);
         let leader = response.current_leader;
-        (
-            response.error_code,
-            leader.leader_id.0,
-            leader.leader_epoch,
-            leader.port,
-        )
+        (response.error_code, leader.leader_id.0, leader.leader_epoch, leader.port)
     };
     let named = |code: ErrorCode| (code.code(), 1, epoch, i32::from(port));
     assert_eq!(update(|_| ()), named(ErrorCode::VoterNotFound));
@@ -218,22 +176,13 @@ fn a_refused_update_names_the_leader_unless_that_would_end_apache_kafka() {
         update(|it| it.cluster_id = Some("x".into())),
         named(ErrorCode::InconsistentClusterId)
     );
-    assert_eq!(
-        update(|it| it.current_leader_epoch -= 1),
-        named(ErrorCode::FencedLeaderEpoch)
-    );
-    assert_eq!(
-        update(|it| it.current_leader_epoch += 1),
-        named(ErrorCode::UnknownLeaderEpoch)
-    );
+    assert_eq!(update(|it| it.current_leader_epoch -= 1), named(ErrorCode::FencedLeaderEpoch));
+    assert_eq!(update(|it| it.current_leader_epoch += 1), named(ErrorCode::UnknownLeaderEpoch));
     // Apache Kafka names the leader here too.
     let invalid = (ErrorCode::InvalidRequest.code(), -1, -1, 0);
     assert_eq!(update(|it| it.voter_directory_id = Uuid::nil()), invalid);
     assert_eq!(update(|it| it.listeners.clear()), invalid);
-    assert_eq!(
-        update(|it| it.k_raft_version_feature.min_supported_version = 2),
-        invalid
-    );
+    assert_eq!(update(|it| it.k_raft_version_feature.min_supported_version = 2), invalid);
 }
 
 #[test]
@@ -250,9 +199,7 @@ fn a_voter_is_removed_with_one_response_whichever_listener_gets_the_request() {
 
     cluster.until("all voters have caught up", 1, have_voters_caught_up);
     admin.set_feature("kraft.version", 1);
-    cluster.until("the level is finalized", 1, |client| {
-        kraft_version(client) == Some(1)
-    });
+    cluster.until("the level is finalized", 1, |client| kraft_version(client) == Some(1));
     let all = voters(&mut admin);
 
     // Whether the active controller is removed, and the listener of the removed node that gets the request.
@@ -272,15 +219,10 @@ fn a_voter_is_removed_with_one_response_whichever_listener_gets_the_request() {
         if !removes_active {
             let mut follower = cluster.connect(id, addresses[CONTROLLER]);
             let not_leader = ErrorCode::NotLeaderOrFollower.code();
-            assert_eq!(
-                follower.call(0, &remove(id, directory)).error_code,
-                not_leader
-            );
+            assert_eq!(follower.call(0, &remove(id, directory)).error_code, not_leader);
             assert_eq!(follower.call(0, &again).error_code, not_leader);
         }
-        let response = cluster
-            .connect(id, addresses[listener])
-            .call(0, &remove(id, directory));
+        let response = cluster.connect(id, addresses[listener]).call(0, &remove(id, directory));
         assert_eq!(response.error_code, 0, "{response:?}");
         assert!(voters(&mut admin).iter().all(|(voter, _)| *voter != id));
         cluster.until("the node is an observer", id, |client| {
@@ -297,9 +239,8 @@ fn a_voter_is_removed_with_one_response_whichever_listener_gets_the_request() {
     for left in [2, 1] {
         let active = cluster.active();
         let &(id, directory) = all.iter().find(|(id, _)| *id == active).expect("a voter");
-        let response = cluster
-            .connect(id, cluster.addresses(id)[CONTROLLER])
-            .call(0, &remove(id, directory));
+        let response =
+            cluster.connect(id, cluster.addresses(id)[CONTROLLER]).call(0, &remove(id, directory));
         assert_eq!(response.error_code, 0, "{response:?}");
         assert_eq!(voters(&mut admin).len(), left);
     }
@@ -317,9 +258,8 @@ fn a_voter_that_fetches_is_shown_with_the_progress_of_its_fetches() {
     let other = cluster.ids().find(|id| *id != active).expect("three nodes");
     cluster.kill(other);
     let mut client = cluster.connect(active, cluster.addresses(active)[1]);
-    let mut fetch = fetch_request(super::METADATA, 0, 1)
-        .with_replica_id(other.into())
-        .with_max_wait_ms(0);
+    let mut fetch =
+        fetch_request(super::METADATA, 0, 1).with_replica_id(other.into()).with_max_wait_ms(0);
     let epoch = quorum(&mut client).leader_epoch;
     let partition = &mut fetch.topics[0].partitions[0];
     (partition.current_leader_epoch, partition.last_fetched_epoch) = (epoch, epoch);

@@ -20,15 +20,11 @@ fn a_rollout_waits_until_the_other_brokers_reach_the_node() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let other = nodes.addresses(2)[0];
     [2, 3].into_iter().for_each(|id| nodes.start(id));
-    for (address, why) in [
-        (silent.local_addr().unwrap(), "does not respond"),
-        (other, "leads to another node"),
-    ] {
-        let probes = start(
-            &mut nodes,
-            1,
-            &[&format!("advertised.listeners=PLAINTEXT://{address}")],
-        );
+    for (address, why) in
+        [(silent.local_addr().unwrap(), "does not respond"), (other, "leads to another node")]
+    {
+        let probes =
+            start(&mut nodes, 1, &[&format!("advertised.listeners=PLAINTEXT://{address}")]);
         until_probe(probes, "ready", 200, "ready");
         until_probe(probes, "rollout", 503, "does not reach this node: ");
         until_probe(probes, "rollout", 503, why);
@@ -55,12 +51,7 @@ fn a_rollout_waits_until_the_other_voters_reach_the_node() {
     let [own, stale] =
         [nodes.addresses(1)[1], silent.local_addr().unwrap()].map(|it| format!("1@{it}"));
     nodes.start_but(3, &[&nodes.quorum(true).replace(&own, &stale)]);
-    until_probe(
-        probes,
-        "rollout",
-        503,
-        "controller 3 does not reach this node",
-    );
+    until_probe(probes, "rollout", 503, "controller 3 does not reach this node");
 }
 
 #[test]
@@ -99,23 +90,14 @@ fn a_rollout_waits_for_the_isr_and_a_restart_for_the_other_replicas() {
 #[test]
 fn a_preferred_leader_is_not_elected_while_its_address_is_out_of_date() {
     let mut nodes = Nodes::new();
-    nodes
-        .ids()
-        .for_each(|id| nodes.start_but(id, &["leader.imbalance.check.interval.seconds=1"]));
+    nodes.ids().for_each(|id| nodes.start_but(id, &["leader.imbalance.check.interval.seconds=1"]));
     nodes.start(BROKER);
     nodes.until("all brokers serve", 1, |it| brokers(it).len() == 4);
-    nodes
-        .client(1)
-        .create_topic_replicated("t", &[BROKER, 1], &[]);
+    nodes.client(1).create_topic_replicated("t", &[BROKER, 1], &[]);
     nodes.stop(BROKER);
     let stale = nodes.free_address(BROKER);
-    nodes.start_but(
-        BROKER,
-        &[&format!("advertised.listeners=PLAINTEXT://{stale}")],
-    );
-    nodes.until("the broker is in sync", 1, |it| {
-        leader(it, "t") == Some(1) && are_in_sync(it)
-    });
+    nodes.start_but(BROKER, &[&format!("advertised.listeners=PLAINTEXT://{stale}")]);
+    nodes.until("the broker is in sync", 1, |it| leader(it, "t") == Some(1) && are_in_sync(it));
     let mut client = nodes.client(1);
     let mut leads = || leader(&mut client, "t") == Some(BROKER);
     // No event shows that an election is left out, so three intervals must pass.

@@ -88,9 +88,7 @@ fn silent_connections_do_not_delay_a_scrape() {
     let mut cluster = Nodes::new();
     let address = start_with_probes(&mut cluster, 1, &["controller.quorum.voters="]);
     cluster.until_told(&[1], "RUNNING");
-    let _silent: Vec<TcpStream> = (0..100)
-        .map(|_| TcpStream::connect(address).unwrap())
-        .collect();
+    let _silent: Vec<TcpStream> = (0..100).map(|_| TcpStream::connect(address).unwrap()).collect();
     // `get` gives up long before the broker would close one of them for its silence.
     assert_eq!(get(address, "/metrics").unwrap().0, 200);
 }
@@ -111,10 +109,7 @@ fn the_lines_that_testcontainers_waits_for_come_at_every_root_level() {
 fn a_listener_without_a_host_advertises_the_canonical_name() {
     const IN_A_POD: &str = "127.0.1.1 kafka-0.brokers.default.svc.cluster.local kafka-0";
     const AN_ALIAS: &str = "127.0.0.1 localhost kafka-0";
-    let cases = [
-        (IN_A_POD, "kafka-0.brokers.default.svc.cluster.local"),
-        (AN_ALIAS, "kafka-0"),
-    ];
+    let cases = [(IN_A_POD, "kafka-0.brokers.default.svc.cluster.local"), (AN_ALIAS, "kafka-0")];
     for (hosts, name) in cases {
         let Some(shown) = endpoints_of_kafka_0(hosts) else {
             return crate::common::skip(

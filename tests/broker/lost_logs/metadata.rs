@@ -46,9 +46,7 @@ fn a_single_node_begins_no_cluster_over_its_logs() {
 #[test]
 fn the_manuals_backup_can_be_repeated_and_survives_a_failed_run() {
     let mut lines = include_str!("../../../docs/production.md").lines();
-    let command = lines
-        .find(|it| it.contains("raft.journal"))
-        .expect("a command");
+    let command = lines.find(|it| it.contains("raft.journal")).expect("a command");
     let backups = tempfile::tempdir().expect("a directory");
     let back_up = |from: &Path| {
         let command = command.replace("/var/lib/sordini", &from.display().to_string());
@@ -71,9 +69,7 @@ fn the_manuals_backup_can_be_repeated_and_survives_a_failed_run() {
     broker.stop();
     let entries = fs::read_dir(backups.path()).expect("a directory");
     let names = entries.map(|it| it.expect("an entry").file_name());
-    let newest = names
-        .filter(|it| it.to_string_lossy().starts_with("backup"))
-        .max();
+    let newest = names.filter(|it| it.to_string_lossy().starts_with("backup")).max();
     let newest = backups.path().join(newest.expect("a backup"));
     fs::remove_dir_all(data.join(METADATA)).expect("removed");
     fs::rename(newest, data.join(METADATA)).expect("renamed");

@@ -23,10 +23,7 @@ const TIERED: &str = "remote.storage.enable";
 fn a_tiered_partition_is_neither_led_nor_followed_and_keeps_its_files() {
     let mut cluster = Cluster::stopped("2");
     let before = [2, 3].map(|id| files(&cluster, id));
-    configure_as_kafka(
-        &mut cluster.controller,
-        &[(TIERED, "true"), ("retention.bytes", "0")],
-    );
+    configure_as_kafka(&mut cluster.controller, &[(TIERED, "true"), ("retention.bytes", "0")]);
     cluster.controller = cluster.controller.restart(&CONTROLLER);
     for id in [2, 3] {
         cluster.start(id);
@@ -62,9 +59,7 @@ fn tiering_is_turned_off_only_together_with_the_deletion_of_the_remote_records()
 
 fn alter(broker: &TestBroker, configs: &[(&'static str, &'static str)]) -> i16 {
     let configs = configs.iter().map(|&(name, value)| {
-        AlterableConfig::default()
-            .with_name(name.into())
-            .with_value(Some(value.into()))
+        AlterableConfig::default().with_name(name.into()).with_value(Some(value.into()))
     });
     let resource = AlterConfigsResource::default()
         .with_resource_type(TOPIC)
@@ -82,9 +77,8 @@ fn configure_as_kafka(controller: &mut TestBroker, configs: &[(&str, &str)]) {
     let mut log = fs::read(&path).expect("a metadata log");
     let batches = Batch::split(log.clone().into()).expect("whole batches");
     let last = batches.last().expect("a batch").header();
-    let mut batch = Builder::new()
-        .base_offset(last.next_offset())
-        .leader_epoch(last.leader_epoch + 1);
+    let mut batch =
+        Builder::new().base_offset(last.next_offset()).leader_epoch(last.leader_epoch + 1);
     for (name, value) in configs {
         let record = MetadataRecord::Config(ConfigRecord {
             resource_type: TOPIC,
@@ -101,7 +95,5 @@ fn configure_as_kafka(controller: &mut TestBroker, configs: &[(&str, &str)]) {
 fn files(cluster: &Cluster, id: i32) -> BTreeMap<OsString, Vec<u8>> {
     let entries = fs::read_dir(cluster.path(id, LOG)).expect("a log");
     let entries = entries.map(|entry| entry.expect("a file"));
-    entries
-        .map(|entry| (entry.file_name(), fs::read(entry.path()).expect("read")))
-        .collect()
+    entries.map(|entry| (entry.file_name(), fs::read(entry.path()).expect("read"))).collect()
 }

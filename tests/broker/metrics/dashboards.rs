@@ -62,11 +62,8 @@ fn prometheus_answers_the_queries_of_dashboards_with_true_values() {
     let targets: Vec<SocketAddr> = targets.collect();
     for (id, target) in nodes.ids().zip(&targets) {
         let listener = format!("sordini.metrics.listener={target}");
-        let settings = [
-            &listener,
-            "offsets.topic.num.partitions=1",
-            "offsets.topic.replication.factor=3",
-        ];
+        let settings =
+            [&listener, "offsets.topic.num.partitions=1", "offsets.topic.replication.factor=3"];
         nodes.start_but(id, &settings);
     }
     for id in nodes.ids() {

@@ -38,11 +38,7 @@ impl Prometheus {
             .stderr(File::create(dir.path().join("log")).expect("a file"))
             .spawn()
             .expect("Prometheus starts");
-        Prometheus {
-            process,
-            address,
-            dir,
-        }
+        Prometheus { process, address, dir }
     }
 
     /// The value of each series in the result of a query, or why there is no result.

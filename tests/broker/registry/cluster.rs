@@ -58,8 +58,7 @@ impl Cluster {
             let response = self.registries[&id].try_call("GET", "/subjects", "");
             response.is_ok_and(|it| it.status == 200)
         });
-        self.nodes
-            .until("the ISR is whole", id, |client| partition(client).1 == 3);
+        self.nodes.until("the ISR is whole", id, |client| partition(client).1 == 3);
     }
 }
 
@@ -170,28 +169,18 @@ fn every_broker_knows_a_schema_at_once_and_still_when_it_is_the_last_one() {
 fn a_leader_that_was_replaced_while_it_was_frozen_denies_no_id() {
     let cluster = Cluster::start();
     let old = partition(&mut cluster.nodes.client(1)).0;
-    let (other, frozen) = (
-        &cluster.registries[&(old % 3 + 1)],
-        &cluster.registries[&old],
-    );
+    let (other, frozen) = (&cluster.registries[&(old % 3 + 1)], &cluster.registries[&old]);
     // The connection is accepted before the freeze, so that the request is read before any news of the cluster.
     let mut socket = TcpStream::connect(frozen.address).expect("it listens");
     assert_eq!(frozen.get("/subjects").body, "[]");
     cluster.nodes.signal(old, Signal::SIGSTOP);
-    until("another broker writes", || {
-        post(other, "s", "A").status == 200
-    });
+    until("another broker writes", || post(other, "s", "A").status == 200);
     let request = frozen.request("GET", "/schemas/ids/1", "");
-    socket
-        .write_all(request.as_bytes())
-        .expect("the kernel takes it");
+    socket.write_all(request.as_bytes()).expect("the kernel takes it");
     cluster.nodes.signal(old, Signal::SIGCONT);
     // After a long freeze the connection has timed out. A new one is as good then.
     let mut text = String::new();
-    let response = socket
-        .read_to_string(&mut text)
-        .ok()
-        .and_then(|_| Response::parse(&text));
+    let response = socket.read_to_string(&mut text).ok().and_then(|_| Response::parse(&text));
     let response = response.unwrap_or_else(|| frozen.get("/schemas/ids/1"));
     assert!([200, 500].contains(&response.status), "{response:?}");
 }
@@ -215,22 +204,17 @@ fn a_replica_that_lacks_schemas_is_elected_neither_by_a_default_nor_by_a_request
     let unclean = ("unclean.leader.election.enable", "true");
     let first = TestBroker::start_with_controller(&[REGISTRY, unclean, factor]);
     let mut client = first.client();
-    let (mut second, mut third) = (
-        first.join(&[REGISTRY, factor]),
-        first.join(&[("node.id", "3")]),
-    );
+    let (mut second, mut third) =
+        (first.join(&[REGISTRY, factor]), first.join(&[("node.id", "3")]));
     client.create_topic_replicated(TOPIC, &[2, 3], &[("cleanup.policy", "compact")]);
     third.stop();
     until("the ISR shrinks", || partition(&mut client) == (2, 1));
-    until("a schema is registered", || {
-        post(&first.registry(), "a", "A").status == 200
-    });
+    until("a schema is registered", || post(&first.registry(), "a", "A").status == 200);
     second.stop();
     let _third = first.rejoin(third, 3);
 
-    let partitions = TopicPartitions::default()
-        .with_topic(topic_name(TOPIC))
-        .with_partitions(vec![0]);
+    let partitions =
+        TopicPartitions::default().with_topic(topic_name(TOPIC)).with_partitions(vec![0]);
     let request = ElectLeadersRequest::default()
         .with_election_type(1)
         .with_topic_partitions(Some(vec![partitions]));

@@ -30,10 +30,7 @@ use crate::common::{
 /// The listener PLAINTEXT is for brokers and for the administrator, so the registry takes its security from the other.
 pub(crate) const SASL: [(&str, &str); 7] = [
     REGISTRY,
-    (
-        "listeners",
-        "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0",
-    ),
+    ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0"),
     ("inter.broker.listener.name", "PLAINTEXT"),
     ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-512,OAUTHBEARER"),
     (
@@ -47,10 +44,8 @@ pub(crate) const SASL: [(&str, &str); 7] = [
     ("connection.failed.authentication.delay.ms", "0"),
 ];
 
-pub(crate) const AUTHORIZER: (&str, &str) = (
-    "authorizer.class.name",
-    "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-);
+pub(crate) const AUTHORIZER: (&str, &str) =
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 
 #[test]
 fn passwords_and_tokens_are_those_of_the_kafka_listener() {
@@ -87,10 +82,7 @@ fn the_acls_of_a_topic_hold_for_its_subjects_also_through_another_broker() {
         ("listener.security.protocol.map", protocols),
     ];
     let listeners = format!("{},CONTROLLER://127.0.0.1:0", SASL[1].1);
-    let controller = [
-        ("listeners", &*listeners),
-        ("controller.listener.names", "CONTROLLER"),
-    ];
+    let controller = [("listeners", &*listeners), ("controller.listener.names", "CONTROLLER")];
     let leader = TestBroker::start_with(&[&SASL[..], &own, &controller].concat());
     // This creates the topic, while the first broker is the only one.
     let at_leader = leader.registry().with_password("alice", "geheim");
@@ -100,9 +92,7 @@ fn the_acls_of_a_topic_hold_for_its_subjects_also_through_another_broker() {
     assert_eq!(error_code(&post(&alice, "orders-value", "A")), 40301);
 
     allow(&mut leader.client(), "User:alice", Operation::WRITE);
-    until("the ACL holds", || {
-        post(&alice, "orders-value", "A").status == 200
-    });
+    until("the ACL holds", || post(&alice, "orders-value", "A").status == 200);
     assert_eq!(at_leader.get("/subjects").body, "[\"orders-value\"]");
     assert_eq!(error_code(&post(&alice, "refunds-value", "A")), 40301);
     let deleted = alice.call("DELETE", "/subjects/orders-value", "");
@@ -157,10 +147,7 @@ fn a_certificate_names_its_client() {
             _ => None,
         });
         let tls = settings.and_then(tls::Client::open).expect("stores");
-        let security = Security {
-            tls: Some(Arc::new(tls)),
-            ..Security::default()
-        };
+        let security = Security { tls: Some(Arc::new(tls)), ..Security::default() };
         let mut text = String::new();
         broker.runtime.block_on(async {
             let stream = Stream::connect(&registry.address.to_string(), &security).await;

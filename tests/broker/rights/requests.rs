@@ -65,19 +65,13 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     let records = builder.build().expect("a batch").bytes().clone();
     let in_transaction = produce_request(TOPIC, 0, records);
     rows.add("of a transaction without id", 9, in_transaction.clone());
-    rows.add(
-        "of a transaction",
-        9,
-        in_transaction.with_transactional_id(Some(id())),
-    );
+    rows.add("of a transaction", 9, in_transaction.with_transactional_id(Some(id())));
 
     rows.add("", 12, fetch_request(TOPIC, 0, 0).with_max_wait_ms(0));
     let mut by_id = fetch_request("", 0, 0).with_max_wait_ms(0);
     by_id.topics[0].topic_id = topic_id;
     rows.add("by id", 17, by_id);
-    let follower = fetch_request(TOPIC, 0, 0)
-        .with_max_wait_ms(0)
-        .with_replica_id(BrokerId(99));
+    let follower = fetch_request(TOPIC, 0, 0).with_max_wait_ms(0).with_replica_id(BrokerId(99));
     rows.add("of a follower", 12, follower);
 
     let offsets = ListOffsetsTopic::default()
@@ -86,9 +80,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     rows.add(
         "",
         7,
-        ListOffsetsRequest::default()
-            .with_replica_id(BrokerId(-1))
-            .with_topics(vec![offsets]),
+        ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![offsets]),
     );
 
     let named = |name: &str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
@@ -100,32 +92,23 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     };
     rows.add("", 12, metadata(Some(vec![named(TOPIC)])));
     rows.add("of all topics", 12, metadata(None));
-    rows.add(
-        "of a topic that is not there",
-        12,
-        metadata(Some(vec![named("missing")])),
-    );
-    let by_id = MetadataRequestTopic::default()
-        .with_name(None)
-        .with_topic_id(topic_id);
+    rows.add("of a topic that is not there", 12, metadata(Some(vec![named("missing")])));
+    let by_id = MetadataRequestTopic::default().with_name(None).with_topic_id(topic_id);
     rows.add("by id", 12, metadata(Some(vec![by_id])));
     let of_cluster = metadata(Some(Vec::new())).with_include_cluster_authorized_operations(true);
     rows.add("of the cluster", 10, of_cluster);
 
     let committed = OffsetCommitRequestTopic::default()
         .with_name(topic())
-        .with_partitions(vec![
-            OffsetCommitRequestPartition::default().with_committed_offset(1),
-        ]);
+        .with_partitions(vec![OffsetCommitRequestPartition::default().with_committed_offset(1)]);
     let commit = OffsetCommitRequest::default()
         .with_group_id(group())
         .with_generation_id_or_member_epoch(-1)
         .with_topics(vec![committed]);
     rows.add("", 8, commit);
 
-    let asked = OffsetFetchRequestTopics::default()
-        .with_name(topic())
-        .with_partition_indexes(vec![0]);
+    let asked =
+        OffsetFetchRequestTopics::default().with_name(topic()).with_partition_indexes(vec![0]);
     let fetch = |topics| {
         let group = OffsetFetchRequestGroup::default()
             .with_group_id(group())
@@ -144,11 +127,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     };
     rows.add("of a group", 4, find(0, GROUP));
     rows.add("of a transaction", 4, find(1, TRANSACTIONAL_ID));
-    rows.add(
-        "before version 4",
-        3,
-        FindCoordinatorRequest::default().with_key(text(GROUP)),
-    );
+    rows.add("before version 4", 3, FindCoordinatorRequest::default().with_key(text(GROUP)));
 
     let protocol = join_group_request::JoinGroupRequestProtocol::default().with_name(text("range"));
     let join = JoinGroupRequest::default()
@@ -158,28 +137,10 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
         .with_protocol_type(text("consumer"))
         .with_protocols(vec![protocol]);
     rows.add("", 5, join);
-    rows.add(
-        "",
-        4,
-        HeartbeatRequest::default()
-            .with_group_id(group())
-            .with_member_id(text("m")),
-    );
+    rows.add("", 4, HeartbeatRequest::default().with_group_id(group()).with_member_id(text("m")));
     let member = leave_group_request::MemberIdentity::default().with_member_id(text("m"));
-    rows.add(
-        "",
-        4,
-        LeaveGroupRequest::default()
-            .with_group_id(group())
-            .with_members(vec![member]),
-    );
-    rows.add(
-        "",
-        4,
-        SyncGroupRequest::default()
-            .with_group_id(group())
-            .with_member_id(text("m")),
-    );
+    rows.add("", 4, LeaveGroupRequest::default().with_group_id(group()).with_members(vec![member]));
+    rows.add("", 4, SyncGroupRequest::default().with_group_id(group()).with_member_id(text("m")));
 
     let describe = DescribeGroupsRequest::default()
         .with_groups(vec![group()])
@@ -212,9 +173,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     rows.add(
         "",
         2,
-        DeleteRecordsRequest::default()
-            .with_timeout_ms(10_000)
-            .with_topics(vec![records]),
+        DeleteRecordsRequest::default().with_timeout_ms(10_000).with_topics(vec![records]),
     );
 
     let init = InitProducerIdRequest::default()
@@ -227,9 +186,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
 
     let epoch = OffsetForLeaderTopic::default()
         .with_topic(topic())
-        .with_partitions(vec![
-            OffsetForLeaderPartition::default().with_current_leader_epoch(-1),
-        ]);
+        .with_partitions(vec![OffsetForLeaderPartition::default().with_current_leader_epoch(-1)]);
     rows.add(
         "",
         4,
@@ -239,9 +196,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     );
 
     let added = |name: &str| {
-        AddPartitionsToTxnTopic::default()
-            .with_name(topic_name(name))
-            .with_partitions(vec![0])
+        AddPartitionsToTxnTopic::default().with_name(topic_name(name)).with_partitions(vec![0])
     };
     let add = AddPartitionsToTxnRequest::default()
         .with_v3_and_below_transactional_id(id())
@@ -265,21 +220,14 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     rows.add(
         "",
         3,
-        EndTxnRequest::default()
-            .with_transactional_id(id())
-            .with_producer_id(ProducerId(5000)),
+        EndTxnRequest::default().with_transactional_id(id()).with_producer_id(ProducerId(5000)),
     );
     let marked = WritableTxnMarkerTopic::default()
         .with_name(topic_name("missing"))
         .with_partition_indexes(vec![0]);
-    let marker = WritableTxnMarker::default()
-        .with_producer_id(ProducerId(5000))
-        .with_topics(vec![marked]);
-    rows.add(
-        "",
-        1,
-        WriteTxnMarkersRequest::default().with_markers(vec![marker]),
-    );
+    let marker =
+        WritableTxnMarker::default().with_producer_id(ProducerId(5000)).with_topics(vec![marked]);
+    rows.add("", 1, WriteTxnMarkersRequest::default().with_markers(vec![marker]));
     let committed = TxnOffsetCommitRequestTopic::default()
         .with_name(topic())
         .with_partitions(vec![TxnOffsetCommitRequestPartition::default()]);
@@ -308,11 +256,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
         .with_host(text("*"))
         .with_operation(3)
         .with_permission_type(3);
-    rows.add(
-        "",
-        3,
-        CreateAclsRequest::default().with_creations(vec![creation]),
-    );
+    rows.add("", 3, CreateAclsRequest::default().with_creations(vec![creation]));
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(2)
         .with_resource_name_filter(Some(text("missing")))
@@ -321,11 +265,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
         .with_host_filter(None)
         .with_operation(1)
         .with_permission_type(1);
-    rows.add(
-        "",
-        3,
-        DeleteAclsRequest::default().with_filters(vec![filter]),
-    );
+    rows.add("", 3, DeleteAclsRequest::default().with_filters(vec![filter]));
 
     let resources = [
         ("a topic", 2, TOPIC),
@@ -350,44 +290,22 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
             .with_resource_type(kind)
             .with_resource_name(text(name));
         let request = AlterConfigsRequest::default().with_validate_only(true);
-        rows.add(
-            &format!("of {title}"),
-            2,
-            request.with_resources(vec![resource]),
-        );
+        rows.add(&format!("of {title}"), 2, request.with_resources(vec![resource]));
     }
-    let places = AlterReplicaLogDirTopic::default()
-        .with_name(topic())
-        .with_partitions(vec![0]);
-    let dir = AlterReplicaLogDir::default()
-        .with_path(text("/missing"))
-        .with_topics(vec![places]);
-    rows.add(
-        "",
-        2,
-        AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]),
-    );
-    rows.add(
-        "",
-        3,
-        DescribeLogDirsRequest::default().with_topics(Some(Vec::new())),
-    );
-    let more = CreatePartitionsTopic::default()
-        .with_name(topic())
-        .with_count(1)
-        .with_assignments(None);
-    let grow = CreatePartitionsRequest::default()
-        .with_validate_only(true)
-        .with_timeout_ms(10_000);
+    let places = AlterReplicaLogDirTopic::default().with_name(topic()).with_partitions(vec![0]);
+    let dir = AlterReplicaLogDir::default().with_path(text("/missing")).with_topics(vec![places]);
+    rows.add("", 2, AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]));
+    rows.add("", 3, DescribeLogDirsRequest::default().with_topics(Some(Vec::new())));
+    let more =
+        CreatePartitionsTopic::default().with_name(topic()).with_count(1).with_assignments(None);
+    let grow = CreatePartitionsRequest::default().with_validate_only(true).with_timeout_ms(10_000);
     rows.add("", 3, grow.with_topics(vec![more]));
     rows.add(
         "",
         2,
         DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text("missing"))]),
     );
-    let elected = TopicPartitions::default()
-        .with_topic(topic())
-        .with_partitions(vec![0]);
+    let elected = TopicPartitions::default().with_topic(topic()).with_partitions(vec![0]);
     rows.add(
         "",
         2,
@@ -400,11 +318,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
             .with_resource_type(kind)
             .with_resource_name(text(name));
         let request = IncrementalAlterConfigsRequest::default().with_validate_only(true);
-        rows.add(
-            &format!("of {title}"),
-            1,
-            request.with_resources(vec![resource]),
-        );
+        rows.add(&format!("of {title}"), 1, request.with_resources(vec![resource]));
     }
     let moved = ReassignableTopic::default()
         .with_name(topic_name("missing"))
@@ -419,30 +333,20 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     rows.add(
         "",
         0,
-        ListPartitionReassignmentsRequest::default()
-            .with_timeout_ms(10_000)
-            .with_topics(None),
+        ListPartitionReassignmentsRequest::default().with_timeout_ms(10_000).with_topics(None),
     );
     let deleted = OffsetDeleteRequestTopic::default()
         .with_name(topic())
-        .with_partitions(vec![
-            OffsetDeleteRequestPartition::default().with_partition_index(5),
-        ]);
+        .with_partitions(vec![OffsetDeleteRequestPartition::default().with_partition_index(5)]);
     rows.add(
         "",
         0,
-        OffsetDeleteRequest::default()
-            .with_group_id(group())
-            .with_topics(vec![deleted]),
+        OffsetDeleteRequest::default().with_group_id(group()).with_topics(vec![deleted]),
     );
     let quorum = describe_quorum_request::TopicData::default()
         .with_topic_name(topic_name("__cluster_metadata"))
         .with_partitions(vec![describe_quorum_request::PartitionData::default()]);
-    rows.add(
-        "",
-        0,
-        DescribeQuorumRequest::default().with_topics(vec![quorum]),
-    );
+    rows.add("", 0, DescribeQuorumRequest::default().with_topics(vec![quorum]));
     let update = FeatureUpdateKey::default()
         .with_feature(text("missing"))
         .with_max_version_level(1)
@@ -460,24 +364,10 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
         0,
         DescribeClusterRequest::default().with_include_cluster_authorized_operations(true),
     );
-    let producers = TopicRequest::default()
-        .with_name(topic())
-        .with_partition_indexes(vec![0]);
-    rows.add(
-        "",
-        0,
-        DescribeProducersRequest::default().with_topics(vec![producers]),
-    );
-    rows.add(
-        "",
-        0,
-        UnregisterBrokerRequest::default().with_broker_id(BrokerId(99)),
-    );
-    rows.add(
-        "",
-        0,
-        DescribeTransactionsRequest::default().with_transactional_ids(vec![id()]),
-    );
+    let producers = TopicRequest::default().with_name(topic()).with_partition_indexes(vec![0]);
+    rows.add("", 0, DescribeProducersRequest::default().with_topics(vec![producers]));
+    rows.add("", 0, UnregisterBrokerRequest::default().with_broker_id(BrokerId(99)));
+    rows.add("", 0, DescribeTransactionsRequest::default().with_transactional_ids(vec![id()]));
     rows.add("", 0, ListTransactionsRequest::default());
     let heartbeat = |names: Option<Vec<TopicName>>| {
         ConsumerGroupHeartbeatRequest::default()
@@ -488,11 +378,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     };
     rows.add("", 0, heartbeat(None));
     rows.add("with a topic", 0, heartbeat(Some(vec![topic()])));
-    rows.add(
-        "",
-        0,
-        ConsumerGroupDescribeRequest::default().with_group_ids(vec![group()]),
-    );
+    rows.add("", 0, ConsumerGroupDescribeRequest::default().with_group_ids(vec![group()]));
     rows.add("", 0, GetTelemetrySubscriptionsRequest::default());
     let push = PushTelemetryRequest::default()
         .with_client_instance_id(Uuid::from_u128(7))
@@ -504,11 +390,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
             .with_response_partition_limit(100)
             .with_topics(topics)
     };
-    rows.add(
-        "",
-        0,
-        page(vec![pages::TopicRequest::default().with_name(topic())]),
-    );
+    rows.add("", 0, page(vec![pages::TopicRequest::default().with_name(topic())]));
     rows.add("of all topics", 0, page(Vec::new()));
 
     let user = alter_client_quotas_request::EntityData::default()
@@ -541,11 +423,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     rows.add("", 1, heartbeat(None));
     let of_group = heartbeat(Some(vec![topic()])).with_group_id(group());
     rows.add("with a topic", 1, of_group);
-    rows.add(
-        "",
-        1,
-        ShareGroupDescribeRequest::default().with_group_ids(vec![group()]),
-    );
+    rows.add("", 1, ShareGroupDescribeRequest::default().with_group_ids(vec![group()]));
     let partition = share_fetch_request::FetchPartition::default();
     let read = share_fetch_request::FetchTopic::default()
         .with_topic_id(topic_id)
@@ -564,11 +442,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
         .with_share_session_epoch(7);
     rows.add("", 1, acknowledge);
     // The session of the fetch ends with its connection, sooner or later.
-    rows.0
-        .iter_mut()
-        .rev()
-        .take(1)
-        .for_each(|row| row.depends = true);
+    rows.0.iter_mut().rev().take(1).for_each(|row| row.depends = true);
 
     let heartbeat = StreamsGroupHeartbeatRequest {
         group_id: text(GROUP),
@@ -586,12 +460,9 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
         group_ids: vec![text(GROUP)],
         ..StreamsGroupDescribeRequest::default()
     };
-    rows.add_own(
-        ApiKey::StreamsGroupDescribe,
-        1,
-        describe.encode(1).expect("a request"),
-        |body| StreamsGroupDescribeResponse::decode(body, 1),
-    );
+    rows.add_own(ApiKey::StreamsGroupDescribe, 1, describe.encode(1).expect("a request"), |body| {
+        StreamsGroupDescribeResponse::decode(body, 1)
+    });
     let description = StreamsGroupTopologyDescriptionUpdateRequest::default();
     rows.add_own(
         ApiKey::StreamsGroupTopologyDescriptionUpdate,
@@ -609,11 +480,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
             .with_partitions(vec![0]);
     for (title, topics) in [("", Some(vec![described])), ("of all topics", None)] {
         let groups = vec![offsets().with_topics(topics)];
-        rows.add(
-            title,
-            0,
-            DescribeShareGroupOffsetsRequest::default().with_groups(groups),
-        );
+        rows.add(title, 0, DescribeShareGroupOffsetsRequest::default().with_groups(groups));
     }
     let partition =
         alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition::default();
@@ -628,11 +495,7 @@ pub(super) fn of_brokers(topic_id: Uuid) -> Vec<Row> {
     let delete = DeleteShareGroupOffsetsRequest::default().with_group_id(group());
     rows.add("", 0, delete.with_topics(vec![deleted]));
     rows.add("", 0, AddRaftVoterRequest::default().with_cluster_id(None));
-    rows.add(
-        "",
-        0,
-        RemoveRaftVoterRequest::default().with_cluster_id(None),
-    );
+    rows.add("", 0, RemoveRaftVoterRequest::default().with_cluster_id(None));
     let unregister = UnregisterControllerRequest { controller_id: 99 };
     rows.add_own(
         ApiKey::UnregisterController,
@@ -660,21 +523,9 @@ pub(super) fn between_brokers(topic_id: Uuid) -> Vec<Row> {
         initialize_share_group_state_request,
         InitializeStateData
     );
-    state!(
-        ReadShareGroupStateRequest,
-        read_share_group_state_request,
-        ReadStateData
-    );
-    state!(
-        WriteShareGroupStateRequest,
-        write_share_group_state_request,
-        WriteStateData
-    );
-    state!(
-        DeleteShareGroupStateRequest,
-        delete_share_group_state_request,
-        DeleteStateData
-    );
+    state!(ReadShareGroupStateRequest, read_share_group_state_request, ReadStateData);
+    state!(WriteShareGroupStateRequest, write_share_group_state_request, WriteStateData);
+    state!(DeleteShareGroupStateRequest, delete_share_group_state_request, DeleteStateData);
     state!(
         ReadShareGroupStateSummaryRequest,
         read_share_group_state_summary_request,
@@ -693,21 +544,9 @@ pub(super) fn of_controllers() -> Vec<Row> {
         .with_partitions(vec![partition]);
     rows.add("", 12, FetchRequest::default().with_topics(vec![log]));
     rows.add("", 0, VoteRequest::default().with_cluster_id(None));
-    rows.add(
-        "",
-        1,
-        BeginQuorumEpochRequest::default().with_cluster_id(None),
-    );
-    rows.add(
-        "",
-        1,
-        EndQuorumEpochRequest::default().with_cluster_id(None),
-    );
-    rows.add(
-        "",
-        0,
-        ControllerRegistrationRequest::default().with_controller_id(98),
-    );
+    rows.add("", 1, BeginQuorumEpochRequest::default().with_cluster_id(None));
+    rows.add("", 1, EndQuorumEpochRequest::default().with_cluster_id(None));
+    rows.add("", 0, ControllerRegistrationRequest::default().with_controller_id(98));
     rows.add(
         "",
         2,
@@ -721,36 +560,12 @@ pub(super) fn of_controllers() -> Vec<Row> {
         .with_client_host_address(Bytes::from_static(&[127, 0, 0, 1]));
     rows.add("", 0, envelope);
     rows.add("", 0, FetchSnapshotRequest::default());
-    rows.add(
-        "",
-        1,
-        DescribeClusterRequest::default().with_endpoint_type(2),
-    );
-    rows.add(
-        "",
-        0,
-        BrokerRegistrationRequest::default().with_broker_id(BrokerId(99)),
-    );
-    rows.add(
-        "",
-        0,
-        BrokerHeartbeatRequest::default().with_broker_id(BrokerId(99)),
-    );
-    rows.add(
-        "",
-        0,
-        AllocateProducerIdsRequest::default().with_broker_id(BrokerId(99)),
-    );
-    rows.add(
-        "",
-        0,
-        AssignReplicasToDirsRequest::default().with_broker_id(BrokerId(99)),
-    );
-    rows.add(
-        "",
-        0,
-        UpdateRaftVoterRequest::default().with_cluster_id(None),
-    );
+    rows.add("", 1, DescribeClusterRequest::default().with_endpoint_type(2));
+    rows.add("", 0, BrokerRegistrationRequest::default().with_broker_id(BrokerId(99)));
+    rows.add("", 0, BrokerHeartbeatRequest::default().with_broker_id(BrokerId(99)));
+    rows.add("", 0, AllocateProducerIdsRequest::default().with_broker_id(BrokerId(99)));
+    rows.add("", 0, AssignReplicasToDirsRequest::default().with_broker_id(BrokerId(99)));
+    rows.add("", 0, UpdateRaftVoterRequest::default().with_cluster_id(None));
     rows.0
 }
 

@@ -61,10 +61,7 @@ fn a_node_knows_its_own_address_under_another_name() {
         ("127.0.0.2", "127.0.0.3", false),
     ] {
         let listeners = format!("PLAINTEXT://127.0.0.1:0,CONTROLLER://{bound}:{port}");
-        let properties = [
-            ("listeners", &*listeners),
-            (SERVERS, &format!("{named}:{port}")),
-        ];
+        let properties = [("listeners", &*listeners), (SERVERS, &format!("{named}:{port}"))];
         let node = Node::formatted("1", &["--no-initial-controllers"]);
         assert_eq!(node.begins(&properties), is_own, "{bound} {named}");
     }
@@ -74,10 +71,7 @@ fn a_node_knows_its_own_address_under_another_name() {
 #[test]
 fn one_of_several_initial_controllers_does_not_start_alone() {
     let node = Node::formatted("1", &[]);
-    let voter = |voter_id| VoterNode {
-        voter_id,
-        ..VoterNode::default()
-    };
+    let voter = |voter_id| VoterNode { voter_id, ..VoterNode::default() };
     let voters = ControlRecord::Voters(VotersRecord {
         voters: [1, 2, 3].map(voter).into(),
         ..VotersRecord::default()
@@ -146,9 +140,8 @@ impl Node {
         let mut program = Command::new(env!("CARGO_BIN_EXE_sordini"));
         let program = program.env_clear().args(overrides).stdout(Stdio::piped());
         let mut node = program.spawn().expect("the program runs");
-        let mut lines = BufReader::new(node.stdout.take().expect("a pipe"))
-            .lines()
-            .map_while(Result::ok);
+        let mut lines =
+            BufReader::new(node.stdout.take().expect("a pipe")).lines().map_while(Result::ok);
         let news = lines
             .find(|line| line.contains("as an observer") || line.contains("Kafka Server started"));
         node.kill().and_then(|()| node.wait()).expect("it ends");

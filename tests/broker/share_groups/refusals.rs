@@ -50,10 +50,7 @@ fn offsets_of_an_unknown_group_are_not_deleted() {
     let (broker, _member) = two_groups();
     let response = broker.client().call(0, &delete("other", &["t"]));
     assert_eq!(response.error_code, NOT_FOUND.code());
-    assert_eq!(
-        response.error_message.as_deref(),
-        Some("Group other not found.")
-    );
+    assert_eq!(response.error_message.as_deref(), Some("Group other not found."));
     assert_eq!(response.responses, []);
 }
 
@@ -84,23 +81,14 @@ fn a_topic_whose_offsets_are_not_changed_has_a_message() {
     client.create_topic("u", 1);
     let deleted = client.call(0, &delete("g", &["t", "u", "none"])).responses;
     let deleted = deleted.iter();
-    let deleted = deleted.map(|it| {
-        (
-            it.error_code,
-            it.error_message.as_deref(),
-            it.topic_id.is_nil(),
-        )
-    });
+    let deleted =
+        deleted.map(|it| (it.error_code, it.error_message.as_deref(), it.topic_id.is_nil()));
     let unknown = ErrorCode::UnknownTopicOrPartition.code();
     assert_eq!(
         deleted.collect::<Vec<_>>(),
         [
             (0, None, false),
-            (
-                unknown,
-                Some("There is no offset information to delete."),
-                true
-            ),
+            (unknown, Some("There is no offset information to delete."), true),
             (unknown, Some(UNKNOWN_TOPIC), true),
         ]
     );
@@ -108,9 +96,8 @@ fn a_topic_whose_offsets_are_not_changed_has_a_message() {
     let topic = AlterShareGroupOffsetsRequestTopic::default()
         .with_topic_name(topic_name("none"))
         .with_partitions(vec![AlterShareGroupOffsetsRequestPartition::default()]);
-    let alter = AlterShareGroupOffsetsRequest::default()
-        .with_group_id(group())
-        .with_topics(vec![topic]);
+    let alter =
+        AlterShareGroupOffsetsRequest::default().with_group_id(group()).with_topics(vec![topic]);
     let altered = client.call(0, &alter);
     let partition = &altered.responses[0].partitions[0];
     assert_eq!(partition.error_code, unknown);
@@ -120,10 +107,7 @@ fn a_topic_whose_offsets_are_not_changed_has_a_message() {
 #[test]
 fn a_denied_topic_has_neither_an_id_nor_an_offset() {
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let settings = [
-        ("authorizer.class.name", class),
-        ("allow.everyone.if.no.acl.found", "true"),
-    ];
+    let settings = [("authorizer.class.name", class), ("allow.everyone.if.no.acl.found", "true")];
     let broker = queue(1, &settings);
     Member::open(&broker, "a").leave_group();
     // DENY of ALL on the literal topic `t`.
@@ -138,10 +122,8 @@ fn a_denied_topic_has_neither_an_id_nor_an_offset() {
     let mut client = broker.client();
     let created = client.call(3, &CreateAclsRequest::default().with_creations(vec![deny]));
     assert_eq!(created.results[0].error_code, 0);
-    let denied = (
-        ErrorCode::TopicAuthorizationFailed.code(),
-        Some("Topic authorization failed.".into()),
-    );
+    let denied =
+        (ErrorCode::TopicAuthorizationFailed.code(), Some("Topic authorization failed.".into()));
 
     let deleted = client.call(0, &delete("g", &["t"])).responses.remove(0);
     assert_eq!((deleted.error_code, deleted.error_message), denied);
@@ -191,10 +173,7 @@ fn a_classic_member_that_a_group_of_another_type_refuses_has_no_member_id() {
             .with_protocols(vec![protocol]);
         let response = broker.client().call(9, &request);
         let inconsistent = ErrorCode::InconsistentGroupProtocol.code();
-        assert_eq!(
-            (response.error_code, &*response.member_id),
-            (inconsistent, "")
-        );
+        assert_eq!((response.error_code, &*response.member_id), (inconsistent, ""));
     }
 }
 

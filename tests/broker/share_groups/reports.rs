@@ -48,10 +48,7 @@ fn a_response_lists_the_partitions_that_are_new_in_its_session() {
     let mut a = Member::open(&broker, "a");
     let mut listed = |indexes: &[i32]| -> Vec<(i32, i16)> {
         let partitions = a.fetch_with(indexes, |it| it.max_wait_ms = 0);
-        partitions
-            .iter()
-            .map(|it| (it.partition_index, it.error_code))
-            .collect()
+        partitions.iter().map(|it| (it.partition_index, it.error_code)).collect()
     };
     assert_eq!(listed(&[0, 1]), [(0, 0), (1, 0)]);
     assert!(listed(&[0, 1]).is_empty());

@@ -118,10 +118,7 @@ fn a_wrong_secret_is_told_with_the_address_of_the_issuer() {
     let broker = start(&keys.url, &[]);
     let told =
         tool(&broker, &tokens.url, "clientId=app clientSecret=falsch", "").expect_err("no token");
-    let why = format!(
-        "{}: the answer is 401 Unauthorized, invalid_client",
-        tokens.url
-    );
+    let why = format!("{}: the answer is 401 Unauthorized, invalid_client", tokens.url);
     assert!(told.contains(&why) && !told.contains("falsch"), "{told}");
 }
 
@@ -135,10 +132,7 @@ fn an_issuer_that_refuses_connections_does_not_look_like_a_broker_that_has_ended
     let url = format!("http://{}/token", socket.local_addr().expect("it is bound"));
     let told = tool(&start(&keys.url, &[]), &url, ACCOUNT, "").expect_err("no token");
     let why = format!("is refused: cannot get a token from {url}");
-    assert!(
-        told.contains("the login at") && told.contains(&why),
-        "{told}"
-    );
+    assert!(told.contains("the login at") && told.contains(&why), "{told}");
 }
 
 #[test]
@@ -187,10 +181,7 @@ fn nodes_with_a_wrong_secret_say_so_and_do_not_flood_the_issuer() {
     let cluster = cluster(&keys, &tokens, "clientId=app clientSecret=falsch");
     cluster.until_told(&[1], &format!("cannot get a token from {}", tokens.url));
     until(|| 7 <= tokens.asked());
-    assert!(
-        1 <= begun.elapsed().as_secs(),
-        "a second request follows a pause"
-    );
+    assert!(1 <= begun.elapsed().as_secs(), "a second request follows a pause");
     assert!(!cluster.log(1).contains("falsch"));
 }
 
@@ -278,9 +269,7 @@ fn cluster(keys: &Provider, tokens: &Provider, options: &str) -> Nodes {
 /// Returns when all replicas of a new topic have a record.
 fn replicate(cluster: &Nodes, topic: &str, replicas: [i32; 3]) {
     let leader = replicas[0];
-    cluster.until("three brokers serve", leader, |client| {
-        brokers(client) == [1, 2, 3]
-    });
+    cluster.until("three brokers serve", leader, |client| brokers(client) == [1, 2, 3]);
     cluster.client(leader).create_topic_replicated(
         topic,
         &replicas,

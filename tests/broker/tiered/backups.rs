@@ -71,16 +71,12 @@ fn check_restored_metadata(first_configs: &[(&str, &str)]) {
 fn a_backup_that_runs_beside_its_node_deletes_nothing() {
     let real = Cluster::one_with_s3(&[]);
     let mut t = real.create_offloaded(1);
-    real.s3().fail(Fault::HoldResponse, |it| {
-        it.method == Method::PUT && it.key.ends_with(MANIFEST)
-    });
+    real.s3()
+        .fail(Fault::HoldResponse, |it| it.method == Method::PUT && it.key.ends_with(MANIFEST));
     t.write_segments(1);
     until(|| 0 < real.s3().held());
     let mut drill = Cluster::new(1, &[]);
-    copy(
-        &real.nodes.home(1).join("data"),
-        &drill.nodes.home(1).join("data"),
-    );
+    copy(&real.nodes.home(1).join("data"), &drill.nodes.home(1).join("data"));
     real.s3().heal();
     real.offload(&mut t, 2);
     let objects = real.objects();
@@ -107,16 +103,11 @@ fn a_log_whose_only_disk_is_replaced_goes_on_after_its_remote_segments() {
     let objects = cluster.objects();
     cluster.stop(3);
     cluster.nodes.lose_metadata(3);
-    cluster.s3().fail(Fault::HoldRequest, |it| {
-        it.method == Method::GET && !it.key.is_empty()
-    });
+    cluster.s3().fail(Fault::HoldRequest, |it| it.method == Method::GET && !it.key.is_empty());
     cluster.start(3);
     until(|| 0 < cluster.s3().held() || cluster.objects() != objects);
     assert_eq!(cluster.objects(), objects);
-    let response = cluster
-        .nodes
-        .client(3)
-        .produce("t", 0, batch(&["too early"]));
+    let response = cluster.nodes.client(3).produce("t", 0, batch(&["too early"]));
     assert_eq!(
         response.responses[0].partition_responses[0].error_code,
         ErrorCode::NotLeaderOrFollower.code()
@@ -147,11 +138,6 @@ pub(super) fn copy(from: &Path, to: &Path) {
     // A file may go while it is copied.
     until(|| {
         let _ = fs::remove_dir_all(to);
-        Command::new("cp")
-            .arg("-a")
-            .args([from, to])
-            .status()
-            .unwrap()
-            .success()
+        Command::new("cp").arg("-a").args([from, to]).status().unwrap().success()
     });
 }

@@ -91,9 +91,8 @@ impl Cluster {
     pub(super) fn until_bucket_is_tidy(&self) {
         let difference = || {
             let segments = self.remote_segments("t");
-            let finished = segments
-                .iter()
-                .filter(|it| it.is_finished || self.is_whole_but_unfinished(it));
+            let finished =
+                segments.iter().filter(|it| it.is_finished || self.is_whole_but_unfinished(it));
             let keys = finished.flat_map(|it| SUFFIXES.map(|suffix| it.key(suffix)));
             &keys.collect::<BTreeSet<_>>() ^ &self.objects()
         };
@@ -161,9 +160,7 @@ impl Cluster {
         let topic = self.describe(*self.running.first().unwrap(), METADATA_TOPIC);
         assert_eq!(topic.error_code, 0);
         let partitions = topic.partitions.iter();
-        partitions
-            .flat_map(|it| self.metadata_in(it.partition_index))
-            .collect()
+        partitions.flat_map(|it| self.metadata_in(it.partition_index)).collect()
     }
 
     fn metadata_in(&self, index: i32) -> Vec<RemoteLogRecord> {

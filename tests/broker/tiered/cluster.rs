@@ -57,12 +57,8 @@ pub(super) const NOT_TIERED: (&str, &str) = ("remote.storage.enable", "false");
 pub(super) const NO_LOCAL_LIMIT: (&str, &str) = ("local.retention.bytes", "-2");
 pub(super) const LOCAL_LIMIT: (&str, &str) = ("local.retention.bytes", "1");
 
-const TOPIC_CONFIGS: [(&str, &str); 4] = [
-    TIERED,
-    LOCAL_LIMIT,
-    ("internal.segment.bytes", "1000"),
-    ("index.interval.bytes", "300"),
-];
+const TOPIC_CONFIGS: [(&str, &str); 4] =
+    [TIERED, LOCAL_LIMIT, ("internal.segment.bytes", "1000"), ("index.interval.bytes", "300")];
 
 const SETTINGS: [&str; 9] = [
     "remote.log.storage.system.enable=true",
@@ -216,16 +212,14 @@ impl Cluster {
         configs: &[(&str, &str)],
     ) -> Partition {
         let configs = with_defaults(configs);
-        self.client()
-            .create_topic_replicated(topic, replicas, &configs);
+        self.client().create_topic_replicated(topic, replicas, &configs);
         Partition::new(self.bootstrap(), topic, 0)
     }
 
     /// Creates the tiered topic `t` with `N` partitions.
     pub(super) fn create_partitions<const N: usize>(&self) -> [Partition; N] {
         let count = i32::try_from(N).unwrap();
-        self.client()
-            .create_topic_with("t", count, &with_defaults(&[]));
+        self.client().create_topic_with("t", count, &with_defaults(&[]));
         std::array::from_fn(|at| Partition::new(self.bootstrap(), "t", at.try_into().unwrap()))
     }
 
@@ -292,9 +286,7 @@ impl Cluster {
     #[track_caller]
     pub(super) fn elect(&self, replicas: &[i32]) {
         self.reassign(replicas);
-        let topic = TopicPartitions::default()
-            .with_topic(topic_name("t"))
-            .with_partitions(vec![0]);
+        let topic = TopicPartitions::default().with_topic(topic_name("t")).with_partitions(vec![0]);
         let request = ElectLeadersRequest::default().with_topic_partitions(Some(vec![topic]));
         self.client().call(2, &request);
         self.until_leader(replicas[0]);
@@ -313,10 +305,7 @@ impl Cluster {
         for id in &self.running {
             let partitions = || self.describe(*id, "t").partitions.into_iter();
             let isr = || partitions().flat_map(|it| it.isr_nodes).map(|it| it.0);
-            until_equal(
-                || isr().collect(),
-                BTreeSet::from_iter(replicas.iter().copied()),
-            );
+            until_equal(|| isr().collect(), BTreeSet::from_iter(replicas.iter().copied()));
         }
     }
 
@@ -391,10 +380,8 @@ impl Cluster {
 
     /// The value of a metric of the topic `t`. The prefix of Apache Kafka's metrics of topics may be left out.
     pub(super) fn metric(&self, id: i32, name: &str) -> f64 {
-        let (text, series) = (
-            get(self.metrics[&id], "/metrics").unwrap(),
-            format!("{name}{{topic=\"t\""),
-        );
+        let (text, series) =
+            (get(self.metrics[&id], "/metrics").unwrap(), format!("{name}{{topic=\"t\""));
         let value = text.lines().find_map(|line| {
             let line = line.trim_start_matches("kafka_server_brokertopicmetrics_");
             line.strip_prefix(&series)?.rsplit(' ').next()?.parse().ok()

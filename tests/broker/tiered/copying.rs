@@ -78,10 +78,7 @@ fn the_copy_quota_slows_uploads_and_can_be_raised_while_one_waits() {
 #[test]
 fn the_fetch_quota_slows_reads_from_the_bucket() {
     let cluster = Cluster::one(&[
-        &format!(
-            "remote.log.manager.fetch.max.bytes.per.second={}",
-            2 * SEGMENT_BYTES
-        ),
+        &format!("remote.log.manager.fetch.max.bytes.per.second={}", 2 * SEGMENT_BYTES),
         "remote.log.manager.fetch.quota.window.num=2",
     ]);
     let mut t = cluster.create_offloaded(6);
@@ -123,9 +120,8 @@ fn a_move_to_another_log_directory_keeps_the_remote_part_and_the_producers() {
 
     let was_in_second = cluster.nodes.is_in_second(1, "t-0");
     let target = if was_in_second { "data" } else { "more" };
-    let topic = AlterReplicaLogDirTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![0]);
+    let topic =
+        AlterReplicaLogDirTopic::default().with_name(topic_name("t")).with_partitions(vec![0]);
     let path = cluster.nodes.home(1).join(target);
     let dir = AlterReplicaLogDir::default()
         .with_path(path.display().to_string().into())
@@ -174,12 +170,7 @@ fn metrics_show_the_size_against_its_retention() {
     let mut t = cluster.create(&[("retention.bytes", &limit)]);
     // The series begins with the leader's first round.
     cluster.offload(&mut t, 2);
-    let percent = || {
-        cluster.metric(
-            1,
-            "kafka_log_remote_remotelogmanager_retentionsizeinpercent",
-        )
-    };
+    let percent = || cluster.metric(1, "kafka_log_remote_remotelogmanager_retentionsizeinpercent");
     until(|| (25.0..=37.0).contains(&percent()));
 }
 
@@ -201,9 +192,8 @@ fn credentials_are_neither_described_nor_logged() {
         .with_resource_type(BROKER)
         .with_resource_name("1".into())
         .with_configuration_keys(None);
-    let request = DescribeConfigsRequest::default()
-        .with_resources(vec![broker])
-        .with_include_synonyms(true);
+    let request =
+        DescribeConfigsRequest::default().with_resources(vec![broker]).with_include_synonyms(true);
     let described = format!("{:?}", cluster.client().call(4, &request));
     assert!(described.contains("remote.log.storage.system.enable"));
     let log = cluster.nodes.log(1);

@@ -86,9 +86,7 @@ fn steps() -> impl Iterator<Item = (&'static str, Fault)> {
 
 fn hold(cluster: &Cluster, method: Method, suffix: &'static str, fault: Fault) {
     let s3 = cluster.s3();
-    s3.fail(fault, move |it| {
-        it.method == method && it.key.ends_with(suffix)
-    });
+    s3.fail(fault, move |it| it.method == method && it.key.ends_with(suffix));
 }
 
 /// A request that is held never takes effect.

@@ -41,10 +41,8 @@ fn nothing_is_deleted_from_the_metadata_topic_while_it_describes_a_segment() {
 
 #[test]
 fn a_controller_without_an_index_keeps_the_metadata_topic_while_a_topic_is_tiered() {
-    let mut cluster = Cluster::new(
-        3,
-        &["rlmm.config.remote.log.metadata.topic.replication.factor=1"],
-    );
+    let mut cluster =
+        Cluster::new(3, &["rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
     cluster.nodes.has_broker_alone = true;
     let settings: Vec<&str> = cluster.settings.iter().map(String::as_str).collect();
     (1..=BROKER).for_each(|id| cluster.nodes.start_but(id, &settings));
@@ -83,16 +81,11 @@ fn an_election_that_loses_metadata_needs_the_operator_to_give_up_the_brokers_tha
             .leader_id
             .0
     };
-    assert_eq!(
-        leader(),
-        -1,
-        "the broker's default does not hold for this topic"
-    );
+    assert_eq!(leader(), -1, "the broker's default does not hold for this topic");
 
     let mut client = cluster.client();
-    let named = TopicPartitions::default()
-        .with_topic(topic_name(METADATA_TOPIC))
-        .with_partitions(vec![0]);
+    let named =
+        TopicPartitions::default().with_topic(topic_name(METADATA_TOPIC)).with_partitions(vec![0]);
     for targets in [None, Some(vec![named.clone()])] {
         let said = elect(&mut client, targets);
         assert!(said.contains("The brokers [4] may have them"), "{said}");
@@ -123,9 +116,7 @@ fn tiering_goes_on_after_a_forced_election_when_all_replicas_of_the_metadata_are
         until(|| {
             elect(&mut cluster.client(), Some(vec![named.clone()]));
             let partitions = cluster.describe(1, METADATA_TOPIC).partitions;
-            partitions
-                .iter()
-                .any(|it| it.partition_index == index && 0 < it.leader_id.0)
+            partitions.iter().any(|it| it.partition_index == index && 0 < it.leader_id.0)
         });
     }
     cluster.offload(&mut t, 1);
@@ -140,13 +131,7 @@ fn a_look_up_by_time_fails_where_records_have_no_metadata() {
     cluster.start(1);
     cluster.offload(&mut t, 2);
     let look_up = |request: ListOffsetsRequest| {
-        let found = cluster
-            .client()
-            .call(10, &request)
-            .topics
-            .remove(0)
-            .partitions
-            .remove(0);
+        let found = cluster.client().call(10, &request).topics.remove(0).partitions.remove(0);
         (found.error_code, found.offset)
     };
     for offset in [3, 15, 24] {
@@ -164,9 +149,7 @@ fn a_cluster_warns_of_a_metadata_topic_with_one_replica() {
     let mut cluster =
         Cluster::three(&["rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
     cluster.restart(3);
-    cluster
-        .nodes
-        .until_told(&[1, 2, 3], "only one replica of __remote_log_metadata:");
+    cluster.nodes.until_told(&[1, 2, 3], "only one replica of __remote_log_metadata:");
 }
 
 /// Gives partition 0 of the metadata topic these replicas and a minimum ISR of 1.
@@ -179,31 +162,20 @@ fn move_metadata(cluster: &Cluster, replicas: &[i32]) {
         .with_name(topic_name(METADATA_TOPIC))
         .with_partitions(vec![partition]);
     let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-    assert_eq!(
-        cluster.client().call(0, &request).responses[0].partitions[0].error_code,
-        0
-    );
+    assert_eq!(cluster.client().call(0, &request).responses[0].partitions[0].error_code, 0);
     until(|| {
         let partitions = cluster.describe(1, METADATA_TOPIC).partitions;
-        partitions
-            .iter()
-            .any(|it| it.replica_nodes == ids && it.isr_nodes.len() == ids.len())
+        partitions.iter().any(|it| it.replica_nodes == ids && it.isr_nodes.len() == ids.len())
     });
 }
 
 /// The error code of each partition.
 fn delete_records(client: &mut Client) -> Vec<i16> {
-    let all = |index| {
-        DeleteRecordsPartition::default()
-            .with_partition_index(index)
-            .with_offset(-1)
-    };
+    let all = |index| DeleteRecordsPartition::default().with_partition_index(index).with_offset(-1);
     let topic = DeleteRecordsTopic::default()
         .with_name(topic_name(METADATA_TOPIC))
         .with_partitions((0..METADATA_PARTITIONS).map(all).collect());
-    let request = DeleteRecordsRequest::default()
-        .with_topics(vec![topic])
-        .with_timeout_ms(60_000);
+    let request = DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(60_000);
     let partitions = client.call(2, &request).topics.remove(0).partitions;
     partitions.iter().map(|it| it.error_code).collect()
 }
@@ -223,9 +195,8 @@ fn delete_named(client: &mut Client, topic: &str) -> String {
 
 /// Forces elections. Returns the error for the metadata topic, or nothing.
 fn elect(client: &mut Client, targets: Option<Vec<TopicPartitions>>) -> String {
-    let request = ElectLeadersRequest::default()
-        .with_election_type(1)
-        .with_topic_partitions(targets);
+    let request =
+        ElectLeadersRequest::default().with_election_type(1).with_topic_partitions(targets);
     let mut topics = client.call(2, &request).replica_election_results;
     topics.retain(|it| **it.topic == *METADATA_TOPIC);
     let result = &topics[0].partition_result[0];

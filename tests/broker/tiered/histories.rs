@@ -81,30 +81,15 @@ fn a_backup_that_starts_without_its_bucket_takes_writes_and_both_runs_stay_reada
     let said = cluster.expect(
         "verify",
         PROBLEMS,
-        &[
-            "offsets 6 to 23, 18 records in 3 segments",
-            "found 1 problem.",
-        ],
+        &["offsets 6 to 23, 18 records in 3 segments", "found 1 problem."],
     );
     let id = word_after(&said, named);
-    cluster.expect(
-        "rebuild --execute",
-        PROBLEMS,
-        &[named, "There is no metadata to write."],
-    );
+    cluster.expect("rebuild --execute", PROBLEMS, &[named, "There is no metadata to write."]);
     cluster.offload(&mut t, 3);
     cluster.restart(1);
     cluster.check(&mut t, 0);
-    cluster.expect(
-        "rebuild --execute",
-        PROBLEMS,
-        &[named, "There is no metadata to write."],
-    );
-    cluster.expect(
-        "clean --execute",
-        PROBLEMS,
-        &[named, "There is nothing to delete."],
-    );
+    cluster.expect("rebuild --execute", PROBLEMS, &[named, "There is no metadata to write."]);
+    cluster.expect("clean --execute", PROBLEMS, &[named, "There is nothing to delete."]);
     cluster.check(&mut t, 0);
 
     cluster.expect(
@@ -118,11 +103,7 @@ fn a_backup_that_starts_without_its_bucket_takes_writes_and_both_runs_stay_reada
         &["Choose another name"],
     );
     assert_eq!(read(&cluster, "new"), t.written(0, UNCOMMITTED)[..30]);
-    cluster.expect(
-        &format!("restore --topic t --history {id} --as old --execute"),
-        0,
-        &[],
-    );
+    cluster.expect(&format!("restore --topic t --history {id} --as old --execute"), 0, &[]);
     assert_eq!(read(&cluster, "old"), lost);
 
     cluster.expect(
@@ -155,22 +136,14 @@ fn a_segment_of_the_lost_run_does_not_count_as_the_copy_of_a_new_one() {
     t.write_segments(3);
     cluster.record_finished(&lost[1..]);
     // An upload that has begun before would make a true copy.
-    cluster.s3().fail(AWAY, |it| {
-        it.method == Method::PUT && it.key.starts_with("t-")
-    });
+    cluster.s3().fail(AWAY, |it| it.method == Method::PUT && it.key.starts_with("t-"));
     cluster.pass_rounds(1);
     assert_eq!(cluster.local_segments(1, &t), [6, 12, 18, 24]);
-    cluster
-        .nodes
-        .until_told(&[1], "has other records than the log");
+    cluster.nodes.until_told(&[1], "has other records than the log");
     cluster.s3().heal();
 
     let id = word_after(&cluster.expect("verify", PROBLEMS, &[]), "of the history ");
-    cluster.expect(
-        &format!("clean --history {id} --execute"),
-        0,
-        &["Deleted 3 segments."],
-    );
+    cluster.expect(&format!("clean --history {id} --execute"), 0, &["Deleted 3 segments."]);
     cluster.until_offloaded(&t);
     cluster.check(&mut t, 0);
 }
@@ -181,9 +154,7 @@ fn a_log_whose_folder_is_gone_waits_for_a_slow_bucket() {
     let mut t = cluster.create_offloaded(2);
     cluster.stop(1);
     fs::remove_dir_all(cluster.log_dir(1, &t)).unwrap();
-    cluster.s3().fail(Fault::HoldRequest, |it| {
-        it.method == Method::GET && !it.key.is_empty()
-    });
+    cluster.s3().fail(Fault::HoldRequest, |it| it.method == Method::GET && !it.key.is_empty());
     cluster.start(1);
     until(|| 0 < cluster.s3().held());
     let response = cluster.client().produce("t", 0, batch(&["too early"]));
@@ -225,15 +196,9 @@ fn clean_keeps_a_history_that_a_new_log_has_grown_past() {
 
     cluster.spawn("clean --execute").output();
     assert!(objects.is_subset(&cluster.objects()));
-    let id = word_after(
-        &cluster.expect("verify", PROBLEMS, &["offsets 0 to 11"]),
-        "of the history ",
-    );
-    cluster.expect(
-        &format!("restore --topic t --history {id} --as old --execute"),
-        0,
-        &[],
-    );
+    let id =
+        word_after(&cluster.expect("verify", PROBLEMS, &["offsets 0 to 11"]), "of the history ");
+    cluster.expect(&format!("restore --topic t --history {id} --as old --execute"), 0, &[]);
     assert_eq!(read(&cluster, "old"), lost);
     cluster.check(&mut t, 0);
 }

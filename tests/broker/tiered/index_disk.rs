@@ -13,10 +13,7 @@ use super::{
     until,
 };
 
-const SMALL_DISK: &str = concat!(
-    env!("CARGO_MANIFEST_DIR"),
-    "/tests/broker/tiered/small-disk.sh"
-);
+const SMALL_DISK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/broker/tiered/small-disk.sh");
 
 #[test]
 fn a_broker_starts_and_frees_its_logs_while_the_disk_of_the_index_is_full() {
@@ -33,10 +30,8 @@ fn a_broker_starts_and_frees_its_logs_while_the_disk_of_the_index_is_full() {
     fs::create_dir(cluster.nodes.home(1).join("data")).unwrap();
     symlink(&mount, cluster.index_dir(1)).unwrap();
     cluster.nodes.program = SMALL_DISK.into();
-    cluster.nodes.environment = vec![
-        ("PROGRAM", env!("CARGO_BIN_EXE_sordini")),
-        ("MOUNT", mount.clone().leak()),
-    ];
+    cluster.nodes.environment =
+        vec![("PROGRAM", env!("CARGO_BIN_EXE_sordini")), ("MOUNT", mount.clone().leak())];
     let mut cluster = cluster.started();
     let pid = fs::read_to_string(format!("{mount}.pid")).unwrap();
     let disk = PathBuf::from(format!("/proc/{}/root{mount}", pid.trim()));
@@ -72,9 +67,7 @@ fn a_broker_starts_although_no_index_can_be_created() {
     cluster.check(&mut t, 0);
 
     fs::remove_file(cluster.index_dir(1)).unwrap();
-    cluster
-        .nodes
-        .until_told(&[1], "the index of remote segments is on a disk again");
+    cluster.nodes.until_told(&[1], "the index of remote segments is on a disk again");
     cluster.offload(&mut t, 1);
     cluster.check(&mut t, 0);
 }

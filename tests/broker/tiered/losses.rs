@@ -215,10 +215,7 @@ fn a_lost_metadata_topic_deletes_no_object() {
     let address = cluster.bootstrap()[&1];
     let consume = format!("consume -b {address} --topic t --from-beginning");
     let (_, said, code) = run(&consume.split(' ').collect::<Vec<_>>(), "");
-    assert!(
-        code == 1 && said.contains("t-0 starts at offset 0"),
-        "{said}"
-    );
+    assert!(code == 1 && said.contains("t-0 starts at offset 0"), "{said}");
 }
 
 #[test]
@@ -240,9 +237,7 @@ fn a_log_that_loses_its_metadata_and_its_epochs_keeps_its_start_and_its_objects(
 fn a_log_that_loses_its_metadata_and_gets_the_wrong_store_keeps_its_start() {
     let mut cluster = Cluster::one(&[]);
     let mut t = cluster.create_offloaded(3);
-    cluster
-        .settings
-        .push("rsm.config.key.prefix=wrong/".to_owned());
+    cluster.settings.push("rsm.config.key.prefix=wrong/".to_owned());
     cluster.stop(1);
     cluster.lose_remote_metadata(1);
     cluster.start(1);
@@ -259,11 +254,7 @@ fn a_segment_that_is_damaged_on_the_leader_is_copied_from_a_follower() {
     flip_bit(&cluster.log_dir(1, &t), 0, 800);
     flip_bit(&cluster.log_dir(1, &t), 6, 558 + 15);
     cluster.stop(2);
-    until(|| {
-        cluster
-            .alter(TOPIC, "t", &[(NO_COPIES.0, "false"), LOCAL_LIMIT])
-            .is_ok()
-    });
+    until(|| cluster.alter(TOPIC, "t", &[(NO_COPIES.0, "false"), LOCAL_LIMIT]).is_ok());
     cluster.pass_rounds(1);
     assert_eq!(cluster.local_segments(1, &t), [0, 6, 12]);
 
@@ -277,42 +268,28 @@ fn a_segment_that_is_damaged_on_the_leader_is_copied_from_a_follower() {
 fn each_field_and_index_of_a_local_segment_is_repaired_from_a_replica_or_from_the_bucket() {
     let fields = [7, 11, 15, 16, 20, 22, 26, 34, 42, 50, 52, 56, 60, 200];
     // Both of two replicas are damaged in the same places.
-    for (replicas, victims) in [
-        (&[1][..], &[1][..]),
-        (&[1, 2], &[1]),
-        (&[1, 2], &[2]),
-        (&[1, 2], &[1, 2]),
-    ] {
+    for (replicas, victims) in
+        [(&[1][..], &[1][..]), (&[1, 2], &[1]), (&[1, 2], &[2]), (&[1, 2], &[1, 2])]
+    {
         let cluster = Cluster::three(&[]);
         let mut t = cluster.create_on("t", replicas, &[NO_LOCAL_LIMIT]);
         t.write_segments(15);
         cluster.until_bucket_has(&Vec::from_iter((0..15).map(|it| 6 * it)));
-        let targets = fields
-            .map(|it| ("log", 558 + it))
-            .into_iter()
-            .chain([("timeindex", 7)]);
+        let targets = fields.map(|it| ("log", 558 + it)).into_iter().chain([("timeindex", 7)]);
         let mut originals = Vec::new();
         for ((suffix, position), base_offset) in targets.zip((0..).step_by(6)) {
-            for path in victims.iter().map(|id| {
-                cluster
-                    .log_dir(*id, &t)
-                    .join(format!("{base_offset:020}.{suffix}"))
-            }) {
+            for path in victims
+                .iter()
+                .map(|id| cluster.log_dir(*id, &t).join(format!("{base_offset:020}.{suffix}")))
+            {
                 let bytes = fs::read(&path).unwrap();
                 let file = fs::File::options().write(true).open(&path).unwrap();
-                file.write_all_at(&[bytes[position] ^ 1], position as u64)
-                    .unwrap();
+                file.write_all_at(&[bytes[position] ^ 1], position as u64).unwrap();
                 originals.push((path, bytes));
             }
         }
         let address = cluster.nodes.addresses(1)[0].to_string();
-        until(|| {
-            run(
-                &["scrub", "--bootstrap-server", &address, "--topic", "t"],
-                "",
-            )
-            .2 == 0
-        });
+        until(|| run(&["scrub", "--bootstrap-server", &address, "--topic", "t"], "").2 == 0);
         for (path, bytes) in originals {
             assert!(fs::read(&path).unwrap() == bytes, "{path:?}");
         }
@@ -329,20 +306,14 @@ fn a_segment_that_no_replica_has_whole_does_not_stop_the_copies() {
     cluster.configure(&[(NO_COPIES.0, "false"), LOCAL_LIMIT]);
     cluster.until_offloaded(&t);
     cluster.nodes.until_told(&[1], "damaged on every replica");
-    assert_eq!(
-        [0, 4, 6].map(|at| t.error_at(at)),
-        [None, Some(ErrorCode::CorruptMessage), None]
-    );
+    assert_eq!([0, 4, 6].map(|at| t.error_at(at)), [None, Some(ErrorCode::CorruptMessage), None]);
 }
 
 #[test]
 fn a_replica_with_another_store_keeps_its_segments() {
     let mut cluster = Cluster::three(&[]);
     let other = tempfile::tempdir().unwrap();
-    cluster.settings.push(format!(
-        "rsm.config.storage.root={}",
-        other.path().display()
-    ));
+    cluster.settings.push(format!("rsm.config.storage.root={}", other.path().display()));
     cluster.restart(2);
     cluster.until_in_sync();
     let mut t = cluster.create_on("t", &[1, 2], &[]);
@@ -350,9 +321,7 @@ fn a_replica_with_another_store_keeps_its_segments() {
     until_equal(|| cluster.local_segments(1, &t), vec![12]);
     cluster.pass_rounds(2);
     assert_eq!(cluster.local_segments(2, &t), [0, 6, 12]);
-    cluster
-        .nodes
-        .until_told(&[2], "All brokers need the same rsm.config.storage.*");
+    cluster.nodes.until_told(&[2], "All brokers need the same rsm.config.storage.*");
 }
 
 fn flip_bit(log_dir: &Path, base_offset: i64, position: usize) {

@@ -82,9 +82,7 @@ fn a_broker_starts_without_its_bucket_and_keeps_even_expired_segments() {
 #[test]
 fn a_broker_with_an_archive_class_starts_and_copies_nothing() {
     let cluster = Cluster::one_with_s3(&["rsm.config.storage.s3.storage.class=GLACIER"]);
-    cluster
-        .nodes
-        .until_told(&[1], "GLACIER cannot be read without a restore");
+    cluster.nodes.until_told(&[1], "GLACIER cannot be read without a restore");
     let mut t = cluster.create(&[]);
     t.write_segments(2);
     until(|| 1.0 < cluster.metric(1, "remotecopyerrors_total"));
@@ -145,9 +143,7 @@ fn a_hanging_read_delays_no_local_partition_no_deadline_and_no_stop() {
     ]);
     let mut t = cluster.create_offloaded(1);
     let mut local = cluster.create_on("local", &[1], &[]);
-    cluster
-        .s3()
-        .fail(Fault::HoldRequest, |it| !it.key.is_empty());
+    cluster.s3().fail(Fault::HoldRequest, |it| !it.key.is_empty());
     let mut request = t.fetch_request(0).with_max_wait_ms(3_600_000);
     request.topics.extend(local.fetch_request(0).topics);
     let mut client = cluster.client();

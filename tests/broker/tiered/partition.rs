@@ -125,9 +125,7 @@ impl Partition {
 
     /// Writes one batch as an idempotent producer, and returns it.
     pub(super) fn write(&mut self) -> Bytes {
-        let mut producer = self
-            .producer
-            .unwrap_or_else(|| init(&mut self.leader, None));
+        let mut producer = self.producer.unwrap_or_else(|| init(&mut self.leader, None));
         let batch = self.append(producer.next_batch(), None);
         self.producer = Some(producer);
         batch
@@ -206,9 +204,8 @@ impl Partition {
     pub(super) fn produce(&mut self, batch: Bytes, transaction: Option<TransactionalId>) -> i64 {
         let request =
             produce_request(self.topic, self.index, batch).with_transactional_id(transaction);
-        let response = self.call(12, &request, |it| {
-            it.responses[0].partition_responses[0].error_code
-        });
+        let response =
+            self.call(12, &request, |it| it.responses[0].partition_responses[0].error_code);
         response.responses[0].partition_responses[0].base_offset
     }
 
@@ -285,21 +282,17 @@ impl Partition {
         let topic = ListOffsetsTopic::default()
             .with_name(topic_name(self.topic))
             .with_partitions(vec![partition]);
-        ListOffsetsRequest::default()
-            .with_replica_id((-1).into())
-            .with_topics(vec![topic])
+        ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic])
     }
 
     pub(super) fn delete_records(&mut self, offset: i64) {
-        let partition = DeleteRecordsPartition::default()
-            .with_partition_index(self.index)
-            .with_offset(offset);
+        let partition =
+            DeleteRecordsPartition::default().with_partition_index(self.index).with_offset(offset);
         let topic = DeleteRecordsTopic::default()
             .with_name(topic_name(self.topic))
             .with_partitions(vec![partition]);
-        let request = DeleteRecordsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(10_000);
+        let request =
+            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
         self.call(2, &request, |it| it.topics[0].partitions[0].error_code);
     }
 }
@@ -316,11 +309,7 @@ fn init(link: &mut Link, name: Option<TransactionalId>) -> Producer {
         .with_transactional_id(name)
         .with_transaction_timeout_ms(600_000);
     let response = link.call(4, &request, |it| it.error_code);
-    Producer {
-        id: response.producer_id.0,
-        epoch: response.producer_epoch,
-        sequence: 0,
-    }
+    Producer { id: response.producer_id.0, epoch: response.producer_epoch, sequence: 0 }
 }
 
 /// The records that a consumer shows of a response, and the offset of its next fetch.

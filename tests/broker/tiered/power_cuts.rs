@@ -38,9 +38,7 @@ fn the_record_of_a_copy_survives_a_power_cut_of_all_after_which_its_leader_stays
     let mut cluster = watched(Cluster::new(3, &[one_partition])).started();
     let mut t = cluster.create_on("t", &[1, 2, 3], &[("flush.messages", "1")]);
     cluster.offload(&mut t, 3);
-    let leader = cluster.describe(1, METADATA_TOPIC).partitions[0]
-        .leader_id
-        .0;
+    let leader = cluster.describe(1, METADATA_TOPIC).partitions[0].leader_id.0;
     cut_power(&mut cluster);
     for id in (1..=3).filter(|id| *id != leader) {
         cluster.start(id);
@@ -53,24 +51,18 @@ fn the_record_of_a_copy_survives_a_power_cut_of_all_after_which_its_leader_stays
 fn a_cluster_warns_of_a_metadata_topic_that_is_not_synced() {
     let mut cluster = Cluster::new(3, &[]);
     start_with_kafkas_topic(&mut cluster, 3);
-    cluster
-        .nodes
-        .until_told(&[3], "__remote_log_metadata lacks flush.messages=1");
+    cluster.nodes.until_told(&[3], "__remote_log_metadata lacks flush.messages=1");
 }
 
 /// Has the cluster's nodes note their syncs.
 fn watched(mut cluster: Cluster) -> Cluster {
     let library = cluster.nodes.home(1).join("syncs.so");
-    let compiled = Command::new("cc")
-        .args(["-shared", "-fPIC", "-O1", SOURCE, "-o"])
-        .arg(&library)
-        .status();
+    let compiled =
+        Command::new("cc").args(["-shared", "-fPIC", "-O1", SOURCE, "-o"]).arg(&library).status();
     assert!(compiled.is_ok_and(|it| it.success()), "{SOURCE} compiles");
     let leaked = |path: PathBuf| &*path.display().to_string().leak();
-    cluster.nodes.environment = vec![
-        ("LD_PRELOAD", leaked(library)),
-        ("SYNCS", leaked(notes(&cluster))),
-    ];
+    cluster.nodes.environment =
+        vec![("LD_PRELOAD", leaked(library)), ("SYNCS", leaked(notes(&cluster)))];
     cluster
 }
 
@@ -80,18 +72,12 @@ fn notes(cluster: &Cluster) -> PathBuf {
 
 fn start_with_kafkas_topic(cluster: &mut Cluster, node_count: i32) {
     let ids: Vec<i32> = (1..=node_count).collect();
-    cluster
-        .settings
-        .push("remote.log.storage.system.enable=false".to_owned());
+    cluster.settings.push("remote.log.storage.system.enable=false".to_owned());
     ids.iter().for_each(|id| cluster.start(*id));
     until_equal(|| brokers(&mut cluster.client()), ids.clone());
     match node_count {
-        1 => cluster
-            .client()
-            .create_topic_with(METADATA_TOPIC, METADATA_PARTITIONS, &KAFKAS),
-        _ => cluster
-            .client()
-            .create_topic_replicated(METADATA_TOPIC, &ids, &KAFKAS),
+        1 => cluster.client().create_topic_with(METADATA_TOPIC, METADATA_PARTITIONS, &KAFKAS),
+        _ => cluster.client().create_topic_replicated(METADATA_TOPIC, &ids, &KAFKAS),
     }
     cluster.settings.pop();
     cluster.restart(node_count);
@@ -112,10 +98,8 @@ fn cut_power(cluster: &mut Cluster) {
         for log in logs.filter_map(|path| File::options().write(true).open(path).ok()) {
             let about = log.metadata().unwrap();
             let inode = format!("{} ", about.ino());
-            let synced = notes
-                .lines()
-                .rev()
-                .find_map(|line| line.strip_prefix(&inode)?.parse().ok());
+            let synced =
+                notes.lines().rev().find_map(|line| line.strip_prefix(&inode)?.parse().ok());
             log.set_len(synced.unwrap_or(0).min(about.len())).unwrap();
         }
     }

@@ -201,16 +201,9 @@ fn a_response_with_several_remote_partitions_obeys_both_size_limits() {
     // A response is full only when two of the reads have finished.
     let response_size = || {
         let response = client.call(12, &request);
-        let sizes: Vec<u64> = response.responses[0]
-            .partitions
-            .iter()
-            .map(size_of)
-            .collect();
+        let sizes: Vec<u64> = response.responses[0].partitions.iter().map(size_of).collect();
         let total = sizes.iter().sum();
-        assert!(
-            total <= 1000 && sizes.iter().all(|it| *it <= 600),
-            "{sizes:?}"
-        );
+        assert!(total <= 1000 && sizes.iter().all(|it| *it <= 600), "{sizes:?}");
         total
     };
     until_equal(response_size, 3 * BATCH_BYTES);
@@ -320,20 +313,14 @@ fn look_ups_by_time_run_side_by_side_within_the_limit_of_the_readers() {
     partitions.iter().for_each(|it| cluster.until_offloaded(it));
     // Empties the cache.
     cluster.restart(1);
-    let mut request = partitions[0]
-        .list_offsets_request(0)
-        .with_timeout_ms(600_000);
+    let mut request = partitions[0].list_offsets_request(0).with_timeout_ms(600_000);
     request.topics[0].partitions.clear();
     for partition in &mut partitions {
         assert_eq!(partition.offset(EARLIEST), 0);
         let mut one = partition.list_offsets_request(partition.time_of(partition.index.into()));
-        request.topics[0]
-            .partitions
-            .append(&mut one.topics[0].partitions);
+        request.topics[0].partitions.append(&mut one.topics[0].partitions);
     }
-    cluster.s3().fail(Fault::HoldRequest, |it| {
-        it.method == Method::GET && !it.key.is_empty()
-    });
+    cluster.s3().fail(Fault::HoldRequest, |it| it.method == Method::GET && !it.key.is_empty());
     let mut client = cluster.client();
     client.send(10, &request);
     until_equal(|| cluster.s3().held(), READERS);
@@ -341,17 +328,8 @@ fn look_ups_by_time_run_side_by_side_within_the_limit_of_the_readers() {
     assert_eq!(cluster.s3().held(), READERS);
 
     cluster.s3().heal();
-    let found = client
-        .receive::<ListOffsetsRequest>(10)
-        .topics
-        .remove(0)
-        .partitions;
-    let found: Vec<_> = found
-        .iter()
-        .map(|it| (it.partition_index, it.error_code, it.offset))
-        .collect();
-    assert_eq!(
-        found,
-        Vec::from_iter((0..10).map(|index| (index, 0, i64::from(index))))
-    );
+    let found = client.receive::<ListOffsetsRequest>(10).topics.remove(0).partitions;
+    let found: Vec<_> =
+        found.iter().map(|it| (it.partition_index, it.error_code, it.offset)).collect();
+    assert_eq!(found, Vec::from_iter((0..10).map(|index| (index, 0, i64::from(index)))));
 }

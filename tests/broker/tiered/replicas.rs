@@ -44,10 +44,7 @@ fn check_empty_replicas(setting: &str, local_start: i64) {
     t.replace_producer();
     t.write_segments(4);
     t.delete_records(1);
-    until_equal(
-        || [t.offset(EARLIEST_LOCAL), t.offset(LATEST_TIERED)],
-        [18, 23],
-    );
+    until_equal(|| [t.offset(EARLIEST_LOCAL), t.offset(LATEST_TIERED)], [18, 23]);
 
     cluster.reassign(&[1, 2, 3]);
     cluster.stop(3);
@@ -118,9 +115,7 @@ fn a_former_leaders_upload_that_ends_late_leaves_no_object() {
     until(|| 0 < cluster.s3().held());
     let late = cluster.remote_segments("t").remove(0);
     let key = late.key(MANIFEST);
-    cluster.s3().fail(Fault::HoldRequest, move |it| {
-        it.method == Method::PUT && it.key == key
-    });
+    cluster.s3().fail(Fault::HoldRequest, move |it| it.method == Method::PUT && it.key == key);
 
     cluster.elect(&[2, 1]);
     cluster.until_offloaded(&t);
@@ -143,17 +138,12 @@ fn a_copy_whose_last_record_commits_after_the_leader_has_given_up_stays() {
     let cluster = cluster.started();
     let metadata = cluster.describe(1, METADATA_TOPIC).partitions.remove(0);
     let leader = metadata.leader_id.0;
-    let follower = metadata
-        .replica_nodes
-        .iter()
-        .find(|it| it.0 != leader)
-        .unwrap()
-        .0;
+    let follower = metadata.replica_nodes.iter().find(|it| it.0 != leader).unwrap().0;
     cluster.nodes.until_witnessed(follower);
     let mut t = cluster.create_on("t", &[leader], &[]);
-    cluster.s3().fail(Fault::HoldResponse, |it| {
-        it.method == Method::PUT && it.key.ends_with(MANIFEST)
-    });
+    cluster
+        .s3()
+        .fail(Fault::HoldResponse, |it| it.method == Method::PUT && it.key.ends_with(MANIFEST));
     t.write_segments(1);
     until(|| 0 < cluster.s3().held());
     let copy = cluster.remote_segments("t").remove(0);
@@ -287,9 +277,7 @@ fn a_topic_that_becomes_tiered_while_its_only_replica_is_down_keeps_its_start() 
     until(|| cluster.alter(TOPIC, "t", &[TIERED]).is_ok());
     cluster.start(3);
     cluster.until_bucket_has(&[12]);
-    cluster
-        .nodes
-        .until_told(&[3], "the log starts at its first segment");
+    cluster.nodes.until_told(&[3], "the log starts at its first segment");
     cluster.check(&mut t, 12);
 }
 
@@ -331,15 +319,11 @@ fn the_metadata_topic_is_replicated_never_expires_and_keeps_its_partition_count(
 #[test]
 fn a_round_goes_on_within_two_seconds_of_the_metadata_leaders_freeze() {
     check_goes_on(|| {
-        let mut cluster = Cluster::new(
-            3,
-            &["rlmm.config.remote.log.metadata.topic.num.partitions=1"],
-        );
+        let mut cluster =
+            Cluster::new(3, &["rlmm.config.remote.log.metadata.topic.num.partitions=1"]);
         cluster.nodes.has_default_timeouts = true;
         let cluster = cluster.started();
-        let victim = cluster.describe(1, METADATA_TOPIC).partitions[0]
-            .leader_id
-            .0;
+        let victim = cluster.describe(1, METADATA_TOPIC).partitions[0].leader_id.0;
         cluster.nodes.until_witnessed(victim);
         let mut t = cluster.create_on("t", &[1 + victim % 3], &[]);
         cluster.offload(&mut t, 1);

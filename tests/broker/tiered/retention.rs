@@ -19,10 +19,7 @@ fn old_records_leave_the_disk_and_older_ones_the_bucket() {
         t.write_until(end);
     }
     cluster.until_bucket_has(&[0, 6, 12, 18, 24, 30]);
-    cluster.configure(&[
-        ("local.retention.ms", &local_ms),
-        ("retention.ms", &whole_ms),
-    ]);
+    cluster.configure(&[("local.retention.ms", &local_ms), ("retention.ms", &whole_ms)]);
     cluster.until_bucket_has(&[12, 18, 24, 30]);
     cluster.pass_rounds(1);
     assert_eq!(cluster.local_segments(1, &t), [24, 30, 36]);
@@ -134,10 +131,7 @@ fn turning_tiering_off_deletes_the_objects_and_it_can_be_turned_on_again() {
     cluster.until_bucket_has(&[0, 6, 12]);
     until_equal(|| t.offset(EARLIEST_LOCAL), 12);
     let refusal = cluster.alter(TOPIC, "t", &[NOT_TIERED]).unwrap_err();
-    assert!(
-        refusal.contains("remote.log.delete.on.disable"),
-        "{refusal}"
-    );
+    assert!(refusal.contains("remote.log.delete.on.disable"), "{refusal}");
 
     cluster.configure(&[NOT_TIERED, ("remote.log.delete.on.disable", "true")]);
     until_equal(|| t.offset(EARLIEST), 12);

@@ -79,11 +79,7 @@ impl S3 {
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
             }
         });
-        S3 {
-            address,
-            state,
-            _runtime: runtime,
-        }
+        S3 { address, state, _runtime: runtime }
     }
 
     /// Gives the chosen requests a fault from now on. Requests for the objects of a witness have none.
@@ -122,10 +118,7 @@ impl State {
         let Some(key) = head.uri.path()[1..].strip_prefix(BUCKET) else {
             return Ok(error(404, "NoSuchBucket"));
         };
-        let request = Request {
-            method: head.method,
-            key: key.trim_start_matches('/').to_owned(),
-        };
+        let request = Request { method: head.method, key: key.trim_start_matches('/').to_owned() };
         if !head.headers.contains_key("cache-control") {
             self.requests.lock().unwrap().push(request.clone());
         }

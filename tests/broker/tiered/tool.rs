@@ -50,11 +50,7 @@ pub(super) struct Running {
 fn verify_names_missing_damaged_and_unknown_objects_and_changes_nothing() {
     let cluster = Cluster::one(&[]);
     cluster.create_offloaded(4);
-    cluster.expect(
-        "verify --read-records",
-        0,
-        &["Checked 4 segments, and found 0 problems."],
-    );
+    cluster.expect("verify --read-records", 0, &["Checked 4 segments, and found 0 problems."]);
 
     let segments = cluster.remote_segments("t");
     let keys = [LOG, INDEXES, MANIFEST, LOG].iter().zip(&segments);
@@ -68,32 +64,15 @@ fn verify_names_missing_damaged_and_unknown_objects_and_changes_nothing() {
     plant(cluster.bucket.path(), &old_segment(0, 0..6));
     let (before, records) = (contents(cluster.bucket.path()), cluster.metadata().len());
 
-    let missing = format!(
-        "DAMAGED t-0, offsets 0 to 5: the object {} is missing",
-        keys[0]
-    );
+    let missing = format!("DAMAGED t-0, offsets 0 to 5: the object {} is missing", keys[0]);
     let unknown = format!("UNKNOWN t-0: no metadata describes {unknown}.*");
-    let foreign = format!(
-        "NOTE t with the id {}: 1 segment in the bucket",
-        encode_uuid(OLD_ID)
-    );
+    let foreign = format!("NOTE t with the id {}: 1 segment in the bucket", encode_uuid(OLD_ID));
     cluster.expect(
         "verify",
         PROBLEMS,
-        &[
-            &missing,
-            &keys[1],
-            &keys[2],
-            &unknown,
-            &foreign,
-            "found 4 problems",
-        ],
+        &[&missing, &keys[1], &keys[2], &unknown, &foreign, "found 4 problems"],
     );
-    cluster.expect(
-        "verify --topic t --read-records",
-        PROBLEMS,
-        &[&keys[3], "found 5 problems"],
-    );
+    cluster.expect("verify --topic t --read-records", PROBLEMS, &[&keys[3], "found 5 problems"]);
     cluster.expect(
         "verify --topic typo",
         FAILED,
@@ -108,9 +87,7 @@ fn verify_raises_no_alarm_about_a_segment_that_is_deleted_while_it_runs() {
     let cluster = Cluster::one_with_s3(&[]);
     let mut t = cluster.create_offloaded(2);
     let manifest = cluster.remote_segments("t")[0].key(MANIFEST);
-    cluster.s3().fail(Fault::HoldRequest, move |it| {
-        it.method == Method::GET && it.key == manifest
-    });
+    cluster.s3().fail(Fault::HoldRequest, move |it| it.method == Method::GET && it.key == manifest);
     let verify = cluster.spawn("verify");
     until_equal(|| cluster.s3().held(), 1);
     t.delete_records(6);
@@ -135,19 +112,12 @@ fn lost_metadata_is_rebuilt_and_clean_keeps_its_objects_until_then() {
     cluster.expect(
         "verify",
         PROBLEMS,
-        &[
-            "GAP t-0: no segment in the metadata has the offsets 0 to",
-            "UNKNOWN t-0",
-        ],
+        &["GAP t-0: no segment in the metadata has the offsets 0 to", "UNKNOWN t-0"],
     );
     cluster.expect(
         "clean --execute",
         PROBLEMS,
-        &[
-            "KEEP t-",
-            "Run `sordini tiered rebuild`",
-            "There is nothing to delete.",
-        ],
+        &["KEEP t-", "Run `sordini tiered rebuild`", "There is nothing to delete."],
     );
     cluster.expect("rebuild", 0, &["t-0: ", "Nothing was changed."]);
     assert_eq!(cluster.metadata(), []);
@@ -168,23 +138,14 @@ fn rebuild_skips_deleted_expired_and_damaged_segments() {
     fs::remove_file(cluster.path_of(&segments[2].key(INDEXES))).unwrap();
     let deleted = cluster.segment("t", 0, 12..18);
     plant(cluster.bucket.path(), &deleted);
-    cluster.append_metadata(
-        &deleted,
-        &[metadata::updated(&deleted, State::DeleteFinished, 1, 0)],
-    );
+    cluster.append_metadata(&deleted, &[metadata::updated(&deleted, State::DeleteFinished, 1, 0)]);
 
     cluster.expect(
         "rebuild --execute",
         PROBLEMS,
-        &[
-            "t-0: 2 segments, offsets 6 to 23",
-            &segments[2].key(INDEXES),
-        ],
+        &["t-0: 2 segments, offsets 6 to 23", &segments[2].key(INDEXES)],
     );
-    assert_eq!(
-        cluster.remote_segments("t"),
-        [1, 3].map(|at| segments[at].clone())
-    );
+    assert_eq!(cluster.remote_segments("t"), [1, 3].map(|at| segments[at].clone()));
 }
 
 #[test]
@@ -196,11 +157,7 @@ fn rebuild_finishes_a_whole_copy_whose_offsets_have_left_the_disk() {
     cluster.restart_without_metadata();
     let started: Vec<Bytes> = started.iter().map(RemoteLogRecord::encode).collect();
     cluster.append_metadata(&cluster.segment("t", 0, 0..6), &started);
-    cluster.expect(
-        "verify",
-        PROBLEMS,
-        &["GAP t-0", "2 segments whose copy is not finished"],
-    );
+    cluster.expect("verify", PROBLEMS, &["GAP t-0", "2 segments whose copy is not finished"]);
     cluster.expect("rebuild --execute", 0, &["the copy of 2 was not finished"]);
     cluster.check(&mut t, 0);
 }
@@ -209,17 +166,11 @@ fn rebuild_finishes_a_whole_copy_whose_offsets_have_left_the_disk() {
 fn objects_under_an_earlier_prefix_get_custom_metadata() {
     let mut cluster = Cluster::one(&["rsm.config.key.prefix=earlier/"]);
     let mut t = cluster.create_offloaded(2);
-    cluster
-        .settings
-        .push("rsm.config.key.prefix=now-".to_owned());
+    cluster.settings.push("rsm.config.key.prefix=now-".to_owned());
     cluster.restart(1);
     cluster.offload(&mut t, 1);
     cluster.restart_without_metadata();
-    cluster.expect(
-        "rebuild --key-prefix earlier/ --execute",
-        0,
-        &["t-0: 2 segments"],
-    );
+    cluster.expect("rebuild --key-prefix earlier/ --execute", 0, &["t-0: 2 segments"]);
     cluster.expect("rebuild --execute", 0, &["t-0: 1 segment,"]);
     assert_eq!(t.read(0, UNCOMMITTED), t.written(0, UNCOMMITTED));
     cluster.expect("verify --read-records", 0, &["Checked 3 segments"]);
@@ -231,17 +182,11 @@ fn clean_deletes_only_second_copies_and_failed_uploads_and_the_rest_only_by_name
     let cluster = Cluster::one(&[]);
     let mut t = cluster.create_offloaded(3);
     let (root, owned) = (cluster.bucket.path(), cluster.objects());
-    let [
-        (_, second),
-        (_, spare),
-        (_, empty),
-        (unfinished_segment, unfinished),
-    ] = [0, 1, 2, 2].map(|at| cluster.duplicate(at));
-    for key in [
-        format!("{empty}{LOG}"),
-        format!("{empty}{MANIFEST}"),
-        format!("{unfinished}{MANIFEST}"),
-    ] {
+    let [(_, second), (_, spare), (_, empty), (unfinished_segment, unfinished)] =
+        [0, 1, 2, 2].map(|at| cluster.duplicate(at));
+    for key in
+        [format!("{empty}{LOG}"), format!("{empty}{MANIFEST}"), format!("{unfinished}{MANIFEST}")]
+    {
         fs::remove_file(cluster.path_of(&key)).unwrap();
     }
     // The only other copy of the spare's offsets.
@@ -261,10 +206,12 @@ fn clean_deletes_only_second_copies_and_failed_uploads_and_the_rest_only_by_name
         format!("KEEP {spare}"),
         format!("KEEP {unfinished}"),
     ];
-    let lines = Vec::from_iter(lines.iter().map(String::as_str).chain([
-        "offsets 0 to 3, 4 records",
-        "Add --execute to delete 2 segments.",
-    ]));
+    let lines = Vec::from_iter(
+        lines
+            .iter()
+            .map(String::as_str)
+            .chain(["offsets 0 to 3, 4 records", "Add --execute to delete 2 segments."]),
+    );
     cluster.expect("clean", PROBLEMS, &lines);
     let own_id = encode_uuid(cluster.describe(1, "t").topic_id);
     cluster.expect(
@@ -296,11 +243,7 @@ fn clean_records_the_deletion_of_a_segment_whose_topic_is_unknown() {
     let segment = old_segment(0, 0..6);
     plant(cluster.bucket.path(), &segment);
     cluster.record_finished(&[segment]);
-    cluster.expect(
-        "verify",
-        0,
-        &["1 segment in the metadata, and the cluster has no such topic"],
-    );
+    cluster.expect("verify", 0, &["1 segment in the metadata, and the cluster has no such topic"]);
     cluster.expect(
         "clean --execute",
         PROBLEMS,
@@ -311,10 +254,7 @@ fn clean_records_the_deletion_of_a_segment_whose_topic_is_unknown() {
         0,
         &["Deleted 1 segment."],
     );
-    assert_eq!(
-        (cluster.objects().len(), cluster.remote_segments("t").len()),
-        (0, 0)
-    );
+    assert_eq!((cluster.objects().len(), cluster.remote_segments("t").len()), (0, 0));
 }
 
 #[test]
@@ -323,9 +263,7 @@ fn clean_decides_again_before_it_deletes() {
     cluster.create_offloaded(1);
     let (segment, stem) = cluster.duplicate(0);
     let (objects, manifest) = (cluster.objects(), stem + MANIFEST);
-    cluster
-        .s3()
-        .fail(Fault::HoldRequest, move |it| it.key == manifest);
+    cluster.s3().fail(Fault::HoldRequest, move |it| it.key == manifest);
     let clean = cluster.spawn("clean --execute");
     until_equal(|| cluster.s3().held(), 1);
     cluster.record_finished(&[segment]);
@@ -373,10 +311,7 @@ fn restore_needs_only_the_batches_of_a_segment() {
     t.commit(committed);
     t.write_until(30);
     cluster.until_offloaded(&t);
-    let (end, segments) = (
-        cluster.local_segments(1, &t)[0],
-        cluster.remote_segments("t"),
-    );
+    let (end, segments) = (cluster.local_segments(1, &t)[0], cluster.remote_segments("t"));
 
     for ((name, suffix, damage), step) in damages.into_iter().zip([1, 2].into_iter().cycle()) {
         let source = tempfile::tempdir().unwrap();
@@ -404,12 +339,8 @@ fn restore_exits_with_3_if_it_leaves_out_records_at_either_end() {
         let source = tempfile::tempdir().unwrap();
         super::backups::copy(cluster.bucket.path(), source.path());
         for suffix in suffixes {
-            fs::remove_file(
-                source
-                    .path()
-                    .join(cluster.remote_segments("t")[at].key(suffix)),
-            )
-            .unwrap();
+            fs::remove_file(source.path().join(cluster.remote_segments("t")[at].key(suffix)))
+                .unwrap();
         }
         let (_file, restore) = restore_from(source.path(), "--topic t --as copy");
         cluster.expect(&restore, PROBLEMS, &["SKIPPED copy-0"]);
@@ -421,9 +352,9 @@ fn the_copies_of_a_restore_go_with_its_topic() {
     let cluster = Cluster::one_with_s3(&[]);
     cluster.create_offloaded(3);
     let objects = cluster.objects();
-    cluster.s3().fail(Fault::HoldResponse, |it| {
-        it.key.starts_with("copy-") && it.key.contains("00012-")
-    });
+    cluster
+        .s3()
+        .fail(Fault::HoldResponse, |it| it.key.starts_with("copy-") && it.key.contains("00012-"));
     let restore = cluster.spawn("restore --topic t --as copy --concurrency 1 --execute");
     until(|| 0 < cluster.s3().held());
     drop(restore);
@@ -461,17 +392,9 @@ fn a_restored_topic_has_its_offsets_hides_aborted_records_and_takes_new_ones() {
     let (_file, restore) = restore_from(old.bucket.path(), "--topic t --replication-factor 3");
     let abort = format!("ABORT t-0: 1 open transaction at offset {end}");
     let row = format!("\n0         6            {:<10} ", end + 1);
-    new.expect(
-        &restore,
-        0,
-        &[&row, &abort, "the groups' offsets", "Nothing was changed."],
-    );
+    new.expect(&restore, 0, &[&row, &abort, "the groups' offsets", "Nothing was changed."]);
     assert_ne!(new.describe(1, "t").error_code, 0);
-    new.expect(
-        &format!("{restore} --execute"),
-        0,
-        &["Restored the topic t."],
-    );
+    new.expect(&format!("{restore} --execute"), 0, &["Restored the topic t."]);
     new.expect(&format!("{restore} --execute"), 0, &["restored already"]);
     assert_eq!(contents(old.bucket.path()), source);
 
@@ -501,24 +424,16 @@ fn a_restored_topic_has_its_offsets_hides_aborted_records_and_takes_new_ones() {
 fn an_interrupted_restore_refuses_writes_and_goes_on_with_a_source_that_has_changed() {
     let cluster = Cluster::one_with_s3(&[]);
     let mut t = cluster.create_offloaded(3);
-    cluster.expect(
-        "restore --topic t --execute",
-        FAILED,
-        &["has a topic t already"],
-    );
+    cluster.expect("restore --topic t --execute", FAILED, &["has a topic t already"]);
     let is_last_manifest =
         |key: &str| key.starts_with("copy-") && key.contains("00012-") && key.ends_with(MANIFEST);
-    cluster
-        .s3()
-        .fail(Fault::HoldResponse, move |it| is_last_manifest(&it.key));
+    cluster.s3().fail(Fault::HoldResponse, move |it| is_last_manifest(&it.key));
     let restore = cluster.spawn("restore --topic t --as copy --concurrency 1 --execute");
     until(|| cluster.objects().iter().any(|key| is_last_manifest(key)));
     drop(restore);
     cluster.s3().heal();
 
-    let response = cluster
-        .client()
-        .call(12, &produce_request("copy", 0, batch(0, 0)));
+    let response = cluster.client().call(12, &produce_request("copy", 0, batch(0, 0)));
     let code = response.responses[0].partition_responses[0].error_code;
     assert_eq!(code, ErrorCode::MessageTooLarge.code());
     cluster.expect("verify", PROBLEMS, &["RESTORING copy", "found 1 problem."]);
@@ -527,20 +442,12 @@ fn an_interrupted_restore_refuses_writes_and_goes_on_with_a_source_that_has_chan
         PROBLEMS,
         &["being restored", "There is no metadata to write."],
     );
-    cluster.expect(
-        "clean --execute",
-        PROBLEMS,
-        &["being restored", "There is nothing to delete."],
-    );
+    cluster.expect("clean --execute", PROBLEMS, &["being restored", "There is nothing to delete."]);
 
     t.delete_records(6);
     cluster.offload(&mut t, 1);
     cluster.until_bucket_has_segments_of_t(3);
-    cluster.expect(
-        "restore --topic t --as copy --execute",
-        0,
-        &["Restored the topic copy."],
-    );
+    cluster.expect("restore --topic t --as copy --execute", 0, &["Restored the topic copy."]);
     let puts = cluster.s3().keys_of(&Method::PUT).into_iter();
     let puts = puts.filter(|key| key.starts_with("copy-") && key.contains("00006-"));
     assert_eq!(puts.count(), SUFFIXES.len(), "a finished copy is kept");
@@ -564,23 +471,13 @@ fn a_restore_that_is_interrupted_after_its_metadata_is_completed() {
             && it.key.ends_with(INDEXES)
             && (0..METADATA_PARTITIONS).any(has_metadata)
     };
-    cluster
-        .s3()
-        .fail(Fault::Refuse(403, "AccessDenied"), is_read_by_leader);
+    cluster.s3().fail(Fault::Refuse(403, "AccessDenied"), is_read_by_leader);
     let restore = cluster.spawn("restore --topic t --as copy --execute");
     until_equal(|| cluster.remote_segments("copy").len(), 2);
     drop(restore);
     cluster.s3().heal();
-    cluster.expect(
-        "restore --topic t --as copy",
-        0,
-        &["Add --execute to complete"],
-    );
-    cluster.expect(
-        "restore --topic t --as copy --execute",
-        0,
-        &["Restored the topic copy."],
-    );
+    cluster.expect("restore --topic t --as copy", 0, &["Add --execute to complete"]);
+    cluster.expect("restore --topic t --as copy --execute", 0, &["Restored the topic copy."]);
     let mut copy = cluster.successor(&t, "copy", 12, 12);
     copy.write();
     cluster.check(&mut copy, 0);
@@ -600,10 +497,8 @@ fn restore_takes_the_history_that_won_and_passes_over_gaps_and_damage() {
     plant(root, &other);
 
     cluster.expect("restore --topic t", FAILED, &["Choose one with --topic-id"]);
-    let restore = format!(
-        "restore --topic t --topic-id {} --partitions 2 --execute",
-        encode_uuid(OLD_ID)
-    );
+    let restore =
+        format!("restore --topic t --topic-id {} --partitions 2 --execute", encode_uuid(OLD_ID));
     cluster.expect(&restore, FAILED, &[&damaged, "--read-records"]);
     cluster.expect(
         &format!("{restore} --read-records"),
@@ -619,10 +514,7 @@ fn restore_takes_the_history_that_won_and_passes_over_gaps_and_damage() {
         .chain(20..22)
         .map(|offset| (offset, format!("epoch {}", if offset < 8 { 0 } else { 2 })));
     assert_eq!(read, Vec::from_iter(expected));
-    assert_eq!(
-        Partition::new(cluster.bootstrap(), "t", 1).offset(LATEST),
-        0
-    );
+    assert_eq!(Partition::new(cluster.bootstrap(), "t", 1).offset(LATEST), 0);
     cluster.expect("verify --read-records", 0, &[]);
 }
 
@@ -631,18 +523,10 @@ fn restore_refuses_a_topic_with_records_of_its_own() {
     let cluster = Cluster::one(&[]);
     plant(cluster.bucket.path(), &old_segment(0, 0..6));
     let mut t = cluster.create(&[]);
-    cluster.expect(
-        "restore --topic t --execute",
-        FAILED,
-        &["has a topic t already"],
-    );
+    cluster.expect("restore --topic t --execute", FAILED, &["has a topic t already"]);
     t.write();
     cluster.configure(&[("max.message.bytes", "0")]);
-    cluster.expect(
-        "restore --topic t --execute",
-        FAILED,
-        &["has a topic t already"],
-    );
+    cluster.expect("restore --topic t --execute", FAILED, &["has a topic t already"]);
     assert_eq!(cluster.objects().len(), SUFFIXES.len());
 }
 
@@ -651,10 +535,7 @@ fn restore_refuses_a_topic_with_records_of_its_own() {
 fn the_objects_of_aivens_plug_in_are_restored_and_rebuilt() {
     let aiven = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/tiered/tests/bucket/aiven");
     let cluster = Cluster::one(&[]);
-    for (topic, rebuilt) in [
-        ("plain", "rebuilt-plain"),
-        ("compressed", "rebuilt-compressed"),
-    ] {
+    for (topic, rebuilt) in [("plain", "rebuilt-plain"), ("compressed", "rebuilt-compressed")] {
         let (_file, restore) = restore_from(&aiven, &format!("--topic {topic} --execute"));
         cluster.expect(&restore, 0, &["Restored"]);
 
@@ -683,10 +564,7 @@ fn the_objects_of_aivens_plug_in_are_restored_and_rebuilt() {
 
     let source = tempfile::tempdir().unwrap();
     super::backups::copy(&aiven, source.path());
-    for key in files_under(source.path())
-        .iter()
-        .filter(|it| it.ends_with(INDEXES))
-    {
+    for key in files_under(source.path()).iter().filter(|it| it.ends_with(INDEXES)) {
         fs::remove_file(source.path().join(key)).unwrap();
     }
     let (_file, restore) =
@@ -706,9 +584,7 @@ impl Cluster {
 
     pub(super) fn spawn(&self, command: &str) -> Running {
         let mut config = NamedTempFile::new().unwrap();
-        config
-            .write_all(self.settings.join("\n").as_bytes())
-            .unwrap();
+        config.write_all(self.settings.join("\n").as_bytes()).unwrap();
         let address = self.bootstrap()[self.running.first().unwrap()].to_string();
         let child = Command::new(env!("CARGO_BIN_EXE_sordini"))
             .env_clear()
@@ -719,10 +595,7 @@ impl Cluster {
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn();
-        Running {
-            child: Some(child.unwrap()),
-            _config: config,
-        }
+        Running { child: Some(child.unwrap()), _config: config }
     }
 
     /// Restarts the only node without the records of the metadata topic.
@@ -750,9 +623,7 @@ impl Cluster {
             let manifest: Value =
                 serde_json::from_slice(&fs::read(self.path_of(key)).unwrap()).unwrap();
             let it = &manifest["remoteLogSegmentMetadata"];
-            let (id, number) = (&it["remoteLogSegmentId"], |name: &str| {
-                it[name].as_i64().unwrap()
-            });
+            let (id, number) = (&it["remoteLogSegmentId"], |name: &str| it[name].as_i64().unwrap());
             let uuid = |text: &Value| decode_uuid(text.as_str().unwrap()).unwrap();
             let mut segment = old_segment(0, number("startOffset")..number("endOffset") + 1);
             (segment.id, segment.partition.topic_id) =
@@ -769,10 +640,7 @@ impl Cluster {
 
     pub(super) fn record_finished(&self, segments: &[Segment]) {
         let values = segments.iter().flat_map(|it| {
-            [
-                metadata::started(it),
-                metadata::updated(it, State::CopyFinished, 1, 0),
-            ]
+            [metadata::started(it), metadata::updated(it, State::CopyFinished, 1, 0)]
         });
         self.append_metadata(&segments[0], &Vec::from_iter(values));
     }
@@ -785,20 +653,11 @@ impl Cluster {
         for suffix in SUFFIXES {
             let mut content = fs::read(self.path_of(&format!("{name}{suffix}"))).unwrap();
             if suffix == MANIFEST {
-                content = String::from_utf8(content)
-                    .unwrap()
-                    .replace(old, &encode_uuid(id))
-                    .into();
+                content = String::from_utf8(content).unwrap().replace(old, &encode_uuid(id)).into();
             }
             fs::write(self.path_of(&format!("{stem}{suffix}")), content).unwrap();
         }
-        (
-            self.segments_in_bucket("t")
-                .into_iter()
-                .find(|it| it.id == id)
-                .unwrap(),
-            stem,
-        )
+        (self.segments_in_bucket("t").into_iter().find(|it| it.id == id).unwrap(), stem)
     }
 
     /// As [`old_segment`], for a topic of the cluster.
@@ -825,12 +684,7 @@ impl Cluster {
     }
 
     fn until_bucket_has_segments_of_t(&self, count: usize) {
-        let objects = || {
-            self.objects()
-                .iter()
-                .filter(|key| key.starts_with("t-"))
-                .count()
-        };
+        let objects = || self.objects().iter().filter(|key| key.starts_with("t-")).count();
         until_equal(objects, count * SUFFIXES.len());
     }
 }
@@ -849,10 +703,7 @@ impl Running {
     /// The exit code, and all that the command has printed.
     pub(super) fn output(mut self) -> (Option<i32>, String) {
         let output = self.child.take().unwrap().wait_with_output().unwrap();
-        (
-            output.status.code(),
-            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
-        )
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
     }
 }
 
@@ -870,20 +721,14 @@ impl Drop for Running {
 fn restore_from(root: &Path, options: &str) -> (NamedTempFile, String) {
     let mut file = NamedTempFile::new().unwrap();
     write!(file, "rsm.config.storage.root={}", root.display()).unwrap();
-    let command = format!(
-        "restore --source-config {} {options}",
-        file.path().display()
-    );
+    let command = format!("restore --source-config {} {options}", file.path().display());
     (file, command)
 }
 
 /// A segment of the topic `t` with [`OLD_ID`], which has one [`batch`] for each offset.
 fn old_segment(epoch: i32, offsets: Range<i64>) -> Segment {
     Segment {
-        partition: PartitionId {
-            topic_id: OLD_ID,
-            index: 0,
-        },
+        partition: PartitionId { topic_id: OLD_ID, index: 0 },
         topic: "t".to_owned(),
         id: Uuid::new_v4(),
         start_offset: offsets.start,
@@ -892,9 +737,7 @@ fn old_segment(epoch: i32, offsets: Range<i64>) -> Segment {
         max_timestamp_ms: now(),
         event_timestamp_ms: 0,
         epochs: vec![(epoch, offsets.start)],
-        size_bytes: offsets
-            .map(|offset| batch(epoch, offset).len() as u64)
-            .sum(),
+        size_bytes: offsets.map(|offset| batch(epoch, offset).len() as u64).sum(),
         custom_metadata: None,
         txn_index_empty: true,
         state: State::CopyFinished,
@@ -910,13 +753,9 @@ fn batch(epoch: i32, offset: i64) -> Bytes {
 /// Writes the objects of an [`old_segment`] as the plug-in does, and returns their key without a suffix.
 fn plant(root: &Path, segment: &Segment) -> String {
     let (epoch, start) = segment.epochs[0];
-    let log: Vec<u8> = (start..segment.next_offset())
-        .flat_map(|offset| batch(epoch, offset))
-        .collect();
-    let (snapshot, epochs) = (
-        Producers::default().encode(),
-        format!("0\n1\n{epoch} {start}\n"),
-    );
+    let log: Vec<u8> =
+        (start..segment.next_offset()).flat_map(|offset| batch(epoch, offset)).collect();
+    let (snapshot, epochs) = (Producers::default().encode(), format!("0\n1\n{epoch} {start}\n"));
     let extent = |position: usize, size: usize| json!({"position": position, "size": size});
     let manifest = json!({
         "version": "1",
@@ -939,18 +778,10 @@ fn plant(root: &Path, segment: &Segment) -> String {
             "segmentLeaderEpochs": {epoch.to_string(): start},
         },
     });
-    let dir = format!(
-        "{}-{}/0",
-        segment.topic,
-        encode_uuid(segment.partition.topic_id)
-    );
+    let dir = format!("{}-{}/0", segment.topic, encode_uuid(segment.partition.topic_id));
     let stem = format!("{dir}/{start:020}-{}", encode_uuid(segment.id));
     fs::create_dir_all(root.join(dir)).unwrap();
-    let objects = [
-        log,
-        [snapshot, epochs.into()].concat(),
-        manifest.to_string().into(),
-    ];
+    let objects = [log, [snapshot, epochs.into()].concat(), manifest.to_string().into()];
     for (suffix, content) in SUFFIXES.iter().zip(objects) {
         fs::write(root.join(stem.clone() + suffix), content).unwrap();
     }

@@ -25,11 +25,7 @@ fn a_tiered_topic_comes_back_with_its_remote_segments() {
     let objects = cluster.objects();
     cluster.spawn("clean --execute").output();
     assert_eq!(cluster.objects(), objects);
-    cluster.expect(
-        "verify",
-        0,
-        &["of a deleted topic that can still be undeleted"],
-    );
+    cluster.expect("verify", 0, &["of a deleted topic that can still be undeleted"]);
     let id = &objects.first().unwrap()["t-".len()..][..22];
     cluster.expect(
         &format!("clean --topic-id {id} --execute"),
@@ -52,10 +48,7 @@ fn segments_go_when_the_time_is_over_although_a_snapshot_has_replaced_the_deleti
     cluster.restart(1);
     cluster.pass_rounds(1);
     assert!(cluster.objects().is_superset(&objects));
-    assert_eq!(
-        cluster.alter(BROKER, "", &[("sordini.deleted.topic.retention.ms", "0")]),
-        Ok(())
-    );
+    assert_eq!(cluster.alter(BROKER, "", &[("sordini.deleted.topic.retention.ms", "0")]), Ok(()));
     cluster.until_bucket_has(&[]);
 }
 
@@ -66,10 +59,7 @@ fn without_the_setting_segments_go_at_once_and_the_topic_is_refused() {
     cluster.configure(&[("file.delete.delay.ms", "3600000")]);
     cluster.delete_topic("t");
     cluster.until_bucket_has(&[]);
-    assert_refused(
-        cluster.nodes.addresses(1)[0],
-        "its remote segments were not kept",
-    );
+    assert_refused(cluster.nodes.addresses(1)[0], "its remote segments were not kept");
 }
 
 #[test]
@@ -89,23 +79,11 @@ fn a_topic_is_refused_if_a_broker_with_a_shorter_retention_has_deleted_its_segme
         let (address, id) = (cluster.nodes.addresses(1)[0].to_string(), id.to_string());
         let setting = "sordini.deleted.topic.retention.ms=0";
         let (_, err, code) = run(
-            &[
-                "configs",
-                "-b",
-                &address,
-                "--broker",
-                &id,
-                "--alter",
-                "--add-config",
-                setting,
-            ],
+            &["configs", "-b", &address, "--broker", &id, "--alter", "--add-config", setting],
             "",
         );
         assert_eq!(code, 0, "{err}");
     }
     cluster.until_bucket_has(&[]);
-    assert_refused(
-        cluster.nodes.addresses(1)[0],
-        "its remote segment with offset 0 was deleted",
-    );
+    assert_refused(cluster.nodes.addresses(1)[0], "its remote segment with offset 0 was deleted");
 }

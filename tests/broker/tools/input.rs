@@ -30,10 +30,8 @@ fn a_line_without_an_end_is_a_record_that_is_too_large() {
 #[test]
 fn max_request_size_limits_a_line() {
     let broker = TestBroker::start();
-    let line = format!(
-        "produce --topic t -b {} --command-property max.request.size=5",
-        broker.address
-    );
+    let line =
+        format!("produce --topic t -b {} --command-property max.request.size=5", broker.address);
     let (_, err, code) = run(&line.split(' ').collect::<Vec<_>>(), "12345\n123456\n");
     let said = "Record too large: line 2 has more than 5 bytes";
     assert!(err.starts_with(said) && code == 1, "{err}");

@@ -9,10 +9,7 @@ const ESCAPED: &str = r"\nFORGED\u001b[2J\t\u202e";
 #[test]
 fn control_characters_in_names_are_escaped() {
     let class = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
-    let authorizer = [
-        ("authorizer.class.name", class),
-        ("super.users", "User:ANONYMOUS"),
-    ];
+    let authorizer = [("authorizer.class.name", class), ("super.users", "User:ANONYMOUS")];
     let broker = TestBroker::start_with(&[&SETTINGS[..], &authorizer].concat());
     broker.client().create_topic("t", 1);
     for command in [

@@ -146,10 +146,7 @@ fn transactions_are_committed_at_each_level_of_the_feature() {
         broker.client().create_topic("t", 1);
         // Even a tool that starts late and catches up needs more than a millisecond for 20 MB.
         let write = "--num-records 100 --throughput 1000 --record-size 200000";
-        output(
-            &broker,
-            &format!("{PRODUCER} {write} --transaction-duration-ms 1"),
-        );
+        output(&broker, &format!("{PRODUCER} {write} --transaction-duration-ms 1"));
         let batches = batches(&broker, 0);
         assert!(batches.iter().all(|it| it.header().is_transactional()));
         let last = batches.last().expect("a batch").header();
@@ -157,10 +154,7 @@ fn transactions_are_committed_at_each_level_of_the_feature() {
         assert_eq!(0 < last.producer_epoch, level == 2);
         let read = "--num-records 100 --command-property isolation.level=read_committed";
         let out = output(&broker, &format!("{CONSUMER} {read} --timeout 60000"));
-        assert!(
-            out.contains(", 19.0735, ") && !out.contains("WARN"),
-            "{out}"
-        );
+        assert!(out.contains(", 19.0735, ") && !out.contains("WARN"), "{out}");
     }
 }
 
@@ -204,10 +198,7 @@ fn both_tools_go_on_through_a_change_of_leader() {
 fn both_tools_authenticate_over_tls() {
     let jaas = "org.apache.kafka.common.security.plain.PlainLoginModule required user_a=\"b\";";
     let listeners = [
-        (
-            "listeners",
-            "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0",
-        ),
+        ("listeners", "PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0"),
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.sasl_ssl.plain.sasl.jaas.config", jaas),
         ("ssl.keystore.location", &store("server-all.pem")),
@@ -233,14 +224,10 @@ fn payloads_are_the_lines_of_a_file_however_it_was_saved() {
     let broker = TestBroker::start();
     broker.client().create_topic("t", 1);
     let file = broker.dir.path().join("payloads");
-    let line = format!(
-        "{PRODUCER} --num-records 50 --throughput -1 --payload-file {}",
-        file.display()
-    );
-    for (text, more) in [
-        ("\u{feff}one\r\nzwö\r\n", ""),
-        ("one;;zwö", " --payload-delimiter ;+"),
-    ] {
+    let line =
+        format!("{PRODUCER} --num-records 50 --throughput -1 --payload-file {}", file.display());
+    for (text, more) in [("\u{feff}one\r\nzwö\r\n", ""), ("one;;zwö", " --payload-delimiter ;+")]
+    {
         std::fs::write(&file, text).expect("a file");
         let out = output(&broker, &format!("{line}{more}"));
         assert!(out.contains("\nNumber of records read: 2\n50 rec"), "{out}");

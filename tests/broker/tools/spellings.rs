@@ -10,15 +10,8 @@ fn a_server_may_have_a_protocol_and_no_host() {
     broker.client().create_topic("orders", 1);
     for host in ["PLAINTEXT://127.0.0.1", "SASL_SSL://", "", "[127.0.0.1]"] {
         let server = format!("--bootstrap-server {host}:{}", broker.address.port());
-        assert_eq!(
-            run(&format!("topics {server} --list")),
-            (0, "orders\n".into())
-        );
-        for tool in [
-            "cluster cluster-id",
-            "produce --topic orders",
-            "groups --list",
-        ] {
+        assert_eq!(run(&format!("topics {server} --list")), (0, "orders\n".into()));
+        for tool in ["cluster cluster-id", "produce --topic orders", "groups --list"] {
             assert_eq!(run(&format!("{tool} {server}")).0, 0, "{tool} {server}");
         }
     }
@@ -27,12 +20,7 @@ fn a_server_may_have_a_protocol_and_no_host() {
 #[test]
 fn options_are_spelled_in_all_ways_of_kafkas_parser() {
     let broker = TestBroker::start();
-    let topics = |rest: &str| {
-        run(&format!(
-            "topics -bootstrap-server {} {rest}",
-            broker.address
-        ))
-    };
+    let topics = |rest: &str| run(&format!("topics -bootstrap-server {} {rest}", broker.address));
     for line in [
         "-create -topic a",
         "--create -topic=b",
@@ -45,11 +33,8 @@ fn options_are_spelled_in_all_ways_of_kafkas_parser() {
     let (code, printed) = topics("--create --topic f --if-not-exists true");
     assert!(code == 0 && printed.contains("ignored"), "{printed}");
     // Kafka's parser would delete the topic for the first two, and create one called `--wait` for the last.
-    for line in [
-        "--delete=false --topic a",
-        "--delete False --topic a",
-        "--create --topic --wait",
-    ] {
+    for line in ["--delete=false --topic a", "--delete False --topic a", "--create --topic --wait"]
+    {
         assert_eq!(topics(line).0, 1, "{line}");
     }
     assert_eq!(topics("-list"), (0, "-x\na\nb\nd\ne\nf\n".into()));
@@ -85,10 +70,7 @@ fn the_connection_may_stand_before_or_after_a_subcommand() {
 #[test]
 fn api_versions_succeeds_although_a_broker_cannot_be_reached() {
     let broker = TestBroker::start_with(&[("advertised.listeners", "PLAINTEXT://127.0.0.1:1")]);
-    let (code, printed) = run(&format!(
-        "api-versions --bootstrap-server {}",
-        broker.address
-    ));
+    let (code, printed) = run(&format!("api-versions --bootstrap-server {}", broker.address));
     let line = "127.0.0.1:1 (id: 1 rack: null isFenced: false) -> ERROR: ";
     assert!(code == 0 && printed.starts_with(line), "{printed}");
     assert_eq!(run("api-versions --bootstrap-server 127.0.0.1:1").0, 1);

@@ -84,9 +84,8 @@ fn a_hanging_transaction_is_found_on_a_follower_and_its_abort_releases_consumers
 
 /// The producer id and epoch of a new transactional id. Its coordinator is waited for.
 fn init(client: &mut Client, name: &'static str) -> (i64, i16) {
-    let find = FindCoordinatorRequest::default()
-        .with_key_type(1)
-        .with_coordinator_keys(vec![name.into()]);
+    let find =
+        FindCoordinatorRequest::default().with_key_type(1).with_coordinator_keys(vec![name.into()]);
     let init = InitProducerIdRequest::default()
         .with_transactional_id(Some(TransactionalId(name.into())))
         .with_transaction_timeout_ms(900_000);

@@ -26,10 +26,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     fn new(settings: &'static [&'static str]) -> Self {
-        let mut cluster = Self {
-            nodes: Nodes::new(),
-            settings,
-        };
+        let mut cluster = Self { nodes: Nodes::new(), settings };
         cluster.start(&[1, 2, 3], 3);
         cluster
     }
@@ -49,19 +46,16 @@ impl Cluster {
 
     /// Returns when `count` brokers serve.
     fn start(&mut self, ids: &[i32], count: usize) {
-        ids.iter()
-            .for_each(|id| self.nodes.start_but(*id, self.settings));
+        ids.iter().for_each(|id| self.nodes.start_but(*id, self.settings));
         for id in ids {
-            self.nodes
-                .until("the brokers serve", *id, |it| brokers(it).len() == count);
+            self.nodes.until("the brokers serve", *id, |it| brokers(it).len() == count);
         }
     }
 
     /// Returns when the node `witness` has seen it go.
     fn stop(&mut self, id: i32, witness: i32) {
         self.nodes.stop(id);
-        self.nodes
-            .until("it is fenced", witness, |it| !brokers(it).contains(&id));
+        self.nodes.until("it is fenced", witness, |it| !brokers(it).contains(&id));
     }
 
     pub(super) fn address(&self, id: i32) -> SocketAddr {
@@ -73,11 +67,7 @@ impl Cluster {
         delete(self.address(ids[0]), "t");
         for id in ids {
             let dir = self.nodes.home(*id).join(METADATA);
-            until(|| {
-                entries(&dir, "t-")
-                    .iter()
-                    .all(|it| it.extension().is_some() || it.is_file())
-            });
+            until(|| entries(&dir, "t-").iter().all(|it| it.extension().is_some() || it.is_file()));
         }
     }
 
@@ -114,10 +104,8 @@ fn any_broker_serves_it_after_all_have_restarted_and_the_log_names_the_client() 
     cluster.delete(&[other, 1, 2, 3]);
     let log = cluster.nodes.log(active);
     assert!(!log.contains("no effect here"), "{log}");
-    let line = log
-        .lines()
-        .find(|it| it.contains("a client has deleted a topic"))
-        .expect("it is logged");
+    let line =
+        log.lines().find(|it| it.contains("a client has deleted a topic")).expect("it is logged");
     for part in [
         "topic=\"t\"",
         "principal=User:ANONYMOUS",
@@ -134,10 +122,7 @@ fn any_broker_serves_it_after_all_have_restarted_and_the_log_names_the_client() 
     until(|| topics(cluster.address(other), "--undelete --topic t").is_ok());
     cluster.write(other, "d");
     cluster.check(1, &["b", "c", "d"]);
-    assert_eq!(
-        read(&mut cluster.nodes.client(cluster.leader(1)), 0, 0),
-        [""; 0]
-    );
+    assert_eq!(read(&mut cluster.nodes.client(cluster.leader(1)), 0, 0), [""; 0]);
 }
 
 #[test]
@@ -202,10 +187,7 @@ fn a_copy_that_was_out_of_sync_is_not_used() {
     cluster.stop(1, 3);
     let folder = &entries(&cluster.nodes.home(2).join(METADATA), "t-0.")[0];
     std::fs::remove_dir_all(folder).expect("it is there");
-    assert_refused(
-        cluster.address(3),
-        "broker 1 is not available, the copy on broker 2 is gone.",
-    );
+    assert_refused(cluster.address(3), "broker 1 is not available, the copy on broker 2 is gone.");
     cluster.start(&[1], 3);
     undelete(cluster.address(1), "t");
     cluster.check(0, &["a", "b", "c", "missed"]);
@@ -223,9 +205,7 @@ fn the_copy_of_an_earlier_deletion_is_not_used() {
     for id in [1, 2] {
         cluster.nodes.kill(id);
         let notes = entries(&cluster.nodes.home(id).join(METADATA), ".sordini_note_");
-        notes
-            .iter()
-            .for_each(|it| std::fs::remove_file(it).expect("it is there"));
+        notes.iter().for_each(|it| std::fs::remove_file(it).expect("it is there"));
     }
     cluster.start(&[1, 2, 3], 3);
     until_equal(|| listed(cluster.address(3)).len(), 0);
@@ -239,19 +219,11 @@ fn a_compacted_log_that_lacks_a_segment_comes_back_only_as_a_partial_one() {
     client.create_topic_replicated(
         "t",
         &[1],
-        &[
-            ("cleanup.policy", "compact"),
-            ("internal.segment.bytes", "100"),
-        ],
+        &[("cleanup.policy", "compact"), ("internal.segment.bytes", "100")],
     );
     for key in ["a", "b", "c"] {
         let mut batch = Builder::new();
-        batch.push(
-            1_700_000_000_000,
-            Some(key.as_bytes()),
-            Some(key.as_bytes()),
-            &[],
-        );
+        batch.push(1_700_000_000_000, Some(key.as_bytes()), Some(key.as_bytes()), &[]);
         let batch = batch.build().expect("a record").bytes().clone();
         until(|| {
             client.produce("t", 0, batch.clone()).responses[0].partition_responses[0].error_code
@@ -261,10 +233,7 @@ fn a_compacted_log_that_lacks_a_segment_comes_back_only_as_a_partial_one() {
     cluster.delete(&[1]);
     let folder = &entries(&cluster.nodes.home(1).join(METADATA), "t-0.")[0];
     std::fs::remove_file(folder.join(format!("{:020}.log", 1))).expect("it is there");
-    assert_refused(
-        address,
-        "the copy on broker 1 has lost records since the deletion",
-    );
+    assert_refused(address, "the copy on broker 1 has lost records since the deletion");
 
     let output = undelete(address, "t --partial");
     assert!(
@@ -273,10 +242,7 @@ fn a_compacted_log_that_lacks_a_segment_comes_back_only_as_a_partial_one() {
         ),
         "{output}"
     );
-    assert_eq!(
-        [0, 1].map(|offset| read(&mut client, 0, offset)),
-        [["a"], ["c"]]
-    );
+    assert_eq!([0, 1].map(|offset| read(&mut client, 0, offset)), [["a"], ["c"]]);
 }
 
 #[test]
@@ -292,10 +258,7 @@ fn a_partial_undelete_takes_a_copy_that_was_out_of_sync() {
     }
     assert_refused(cluster.address(1), "--partial");
     let output = undelete(cluster.address(1), "t --partial");
-    assert!(
-        output.contains("from offset 0 to 4. Broker 3 has"),
-        "{output}"
-    );
+    assert!(output.contains("from offset 0 to 4. Broker 3 has"), "{output}");
     cluster.write(1, "later");
     cluster.check(0, &["a", "b", "c", "later"]);
 }
@@ -310,47 +273,26 @@ fn no_replica_comes_back_on_a_broker_that_is_unregistered() {
     cluster.delete(&[1, 3]);
     delete(address, "u");
     cluster.stop(3, 1);
-    let (_, error, code) = run(
-        &[
-            "cluster",
-            "unregister",
-            "-b",
-            &address.to_string(),
-            "--id",
-            "3",
-        ],
-        "",
-    );
+    let (_, error, code) =
+        run(&["cluster", "unregister", "-b", &address.to_string(), "--id", "3"], "");
     assert_eq!(code, 0, "{error}");
     let replicas = |topic: &str| {
         let described = topics(address, &format!("--describe --topic {topic}")).expect("it exists");
-        let lists = described
-            .split("Replicas: ")
-            .skip(1)
-            .filter_map(|it| it.split_whitespace().next());
+        let lists =
+            described.split("Replicas: ").skip(1).filter_map(|it| it.split_whitespace().next());
         Vec::from_iter(lists.map(str::to_owned))
     };
 
     let output = undelete(address, "t");
     assert_eq!(replicas("t"), ["1,2"], "{output}");
     until(|| are_in_sync(&mut cluster.nodes.client(1)));
-    assert_eq!(
-        cluster.nodes.log_of(2, "t-0"),
-        cluster.nodes.log_of(1, "t-0")
-    );
+    assert_eq!(cluster.nodes.log_of(2, "t-0"), cluster.nodes.log_of(1, "t-0"));
 
     let output = undelete(address, "u --partial");
-    assert!(
-        output.contains("Partition 1: no copy can be read, so it begins empty."),
-        "{output}"
-    );
+    assert!(output.contains("Partition 1: no copy can be read, so it begins empty."), "{output}");
     assert_eq!(replicas("u"), ["1", "2"]);
     until(|| {
-        cluster
-            .nodes
-            .client(2)
-            .produce("u", 1, crate::common::batch(&["new"]))
-            .responses[0]
+        cluster.nodes.client(2).produce("u", 1, crate::common::batch(&["new"])).responses[0]
             .partition_responses[0]
             .error_code
             == 0

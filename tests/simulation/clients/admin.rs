@@ -41,9 +41,7 @@ impl Client {
         let mut request = common::Client::new_topic(name, partitions, configs);
         request.topics[0].replication_factor = replicas.try_into().unwrap();
         let code = self.call_any(7, &request).await?.topics[0].error_code;
-        [0, ErrorCode::TopicAlreadyExists.code()]
-            .contains(&code)
-            .then_some(())
+        [0, ErrorCode::TopicAlreadyExists.code()].contains(&code).then_some(())
     }
 
     pub(crate) async fn delete_topic(&mut self, name: &str) -> Option<()> {
@@ -59,17 +57,11 @@ impl Client {
         key: &'static str,
         value: usize,
     ) -> Option<()> {
-        self.configure((TOPIC_RESOURCE, topic), key, &value.to_string())
-            .await
+        self.configure((TOPIC_RESOURCE, topic), key, &value.to_string()).await
     }
 
     pub(crate) async fn share_from_the_start(&mut self, group: &'static str) -> Option<()> {
-        self.configure(
-            (GROUP_RESOURCE, group),
-            "share.auto.offset.reset",
-            "earliest",
-        )
-        .await
+        self.configure((GROUP_RESOURCE, group), "share.auto.offset.reset", "earliest").await
     }
 
     async fn configure(
@@ -108,21 +100,12 @@ impl Client {
     ) -> Option<()> {
         let (topic, index) = split(partition);
         let replicas = replicas.map(|it| it.into_iter().map(BrokerId).collect());
-        let moved = ReassignablePartition::default()
-            .with_partition_index(index)
-            .with_replicas(replicas);
-        let topic = ReassignableTopic::default()
-            .with_name(topic_name(topic))
-            .with_partitions(vec![moved]);
+        let moved =
+            ReassignablePartition::default().with_partition_index(index).with_replicas(replicas);
+        let topic =
+            ReassignableTopic::default().with_name(topic_name(topic)).with_partitions(vec![moved]);
         let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
-        succeeded(
-            self.call_any(0, &request)
-                .await?
-                .responses
-                .first()?
-                .partitions[0]
-                .error_code,
-        )
+        succeeded(self.call_any(0, &request).await?.responses.first()?.partitions[0].error_code)
     }
 
     pub(crate) async fn scrub(
@@ -150,9 +133,7 @@ impl Client {
         let topic = AlterReplicaLogDirTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![index]);
-        let dir = AlterReplicaLogDir::default()
-            .with_path(dir.into())
-            .with_topics(vec![topic]);
+        let dir = AlterReplicaLogDir::default().with_path(dir.into()).with_topics(vec![topic]);
         let request = AlterReplicaLogDirsRequest::default().with_dirs(vec![dir]);
         succeeded(self.call(broker, 2, &request).await?.results[0].partitions[0].error_code)
     }
@@ -198,18 +179,12 @@ impl Client {
         let topic = TopicData::default()
             .with_topic_name(topic_name("__cluster_metadata"))
             .with_partitions(vec![PartitionData::default()]);
-        let response = self
-            .call_any(
-                1,
-                &DescribeQuorumRequest::default().with_topics(vec![topic]),
-            )
-            .await?;
+        let response =
+            self.call_any(1, &DescribeQuorumRequest::default().with_topics(vec![topic])).await?;
         let quorum = response.topics.first()?.partitions.first()?;
         succeeded(quorum.error_code)?;
-        let lagging = quorum
-            .current_voters
-            .iter()
-            .filter(|it| it.log_end_offset < quorum.high_watermark);
+        let lagging =
+            quorum.current_voters.iter().filter(|it| it.log_end_offset < quorum.high_watermark);
         Some(lagging.map(|it| it.replica_id.0).collect())
     }
 }

@@ -78,9 +78,8 @@ pub(super) async fn fetch(
             Some(_) => break,
             None => {
                 let (records, next_offset) = read_committed(data);
-                let records = records
-                    .into_iter()
-                    .filter(|(at, value)| offset <= *at && !value.is_empty());
+                let records =
+                    records.into_iter().filter(|(at, value)| offset <= *at && !value.is_empty());
                 return Some(Read {
                     began,
                     offsets: offset..next_offset.unwrap_or(offset),
@@ -100,19 +99,13 @@ async fn start_offset(client: &mut Client, partition: Partition) -> Option<i64> 
     let topic = ListOffsetsTopic::default()
         .with_name(topic_name(partition.topic))
         .with_partitions(vec![earliest]);
-    let request = ListOffsetsRequest::default()
-        .with_replica_id((-1).into())
-        .with_topics(vec![topic]);
+    let request =
+        ListOffsetsRequest::default().with_replica_id((-1).into()).with_topics(vec![topic]);
     let response = client.call(client.leader(partition)?, 7, &request).await?;
     let listed = &response.topics[0].partitions[0];
     (listed.error_code == 0).then_some(listed.offset)
 }
 
 pub(crate) fn id_of(value: &str) -> RecordId {
-    value
-        .split(' ')
-        .next()
-        .unwrap()
-        .parse()
-        .expect("a value of a producer")
+    value.split(' ').next().unwrap().parse().expect("a value of a producer")
 }

@@ -92,9 +92,8 @@ impl Member<'_> {
         let mut outcome = match self.epoch {
             0 => Err(ErrorCode::RebalanceInProgress),
             _ => {
-                let beat = self
-                    .client
-                    .call_coordinator(COORDINATOR, (4, &request), |it| it.error_code);
+                let beat =
+                    self.client.call_coordinator(COORDINATOR, (4, &request), |it| it.error_code);
                 beat.await.map(drop)
             }
         };
@@ -115,14 +114,12 @@ impl Member<'_> {
             .with_rebalance_timeout_ms(TIMEOUT_MS)
             .with_protocol_type("simulation".into())
             .with_protocols(vec![protocol]);
-        let joined = self
-            .client
-            .call_coordinator(COORDINATOR, (7, &request), |it| {
-                match it.error_code == ErrorCode::MemberIdRequired.code() {
-                    true => 0,
-                    false => it.error_code,
-                }
-            });
+        let joined = self.client.call_coordinator(COORDINATOR, (7, &request), |it| {
+            match it.error_code == ErrorCode::MemberIdRequired.code() {
+                true => 0,
+                false => it.error_code,
+            }
+        });
         let joined = joined.await?;
         self.id = joined.member_id;
         if joined.error_code != 0 {
@@ -135,23 +132,17 @@ impl Member<'_> {
                 share.push(u8::try_from(partition.index).unwrap());
             }
         }
-        let assignments = joined
-            .members
-            .into_iter()
-            .zip(shares)
-            .map(|(member, share)| {
-                SyncGroupRequestAssignment::default()
-                    .with_member_id(member.member_id)
-                    .with_assignment(Bytes::from(share))
-            });
+        let assignments = joined.members.into_iter().zip(shares).map(|(member, share)| {
+            SyncGroupRequestAssignment::default()
+                .with_member_id(member.member_id)
+                .with_assignment(Bytes::from(share))
+        });
         let request = SyncGroupRequest::default()
             .with_group_id(group())
             .with_member_id(self.id.clone())
             .with_generation_id(self.epoch)
             .with_assignments(assignments.collect());
-        let synced = self
-            .client
-            .call_coordinator(COORDINATOR, (4, &request), |it| it.error_code);
+        let synced = self.client.call_coordinator(COORDINATOR, (4, &request), |it| it.error_code);
         let assignment = synced.await?.assignment;
         self.own(assignment.iter().map(|it| i32::from(*it)).collect());
         Ok(())
@@ -163,18 +154,15 @@ impl Member<'_> {
             let owned = Vec::from_iter(self.owned.keys().map(|it| it.index));
             let topic_id = self.client.topic_ids.get(&format!("{PLAIN}-0"));
             let reported = topic_id.filter(|_| !owned.is_empty()).map(|id| {
-                TopicPartitions::default()
-                    .with_topic_id(*id)
-                    .with_partitions(owned.clone())
+                TopicPartitions::default().with_topic_id(*id).with_partitions(owned.clone())
             });
             let request = self
                 .heartbeat(self.epoch)
                 .with_rebalance_timeout_ms(TIMEOUT_MS)
                 .with_subscribed_topic_names(Some(vec![topic_name(PLAIN)]))
                 .with_topic_partitions(Some(Vec::from_iter(reported)));
-            let response = self
-                .client
-                .call_coordinator(COORDINATOR, (1, &request), |it| it.error_code);
+            let response =
+                self.client.call_coordinator(COORDINATOR, (1, &request), |it| it.error_code);
             let response = response.await?;
             self.epoch = response.member_epoch;
             let Some(assignment) = response.assignment else {
@@ -182,9 +170,7 @@ impl Member<'_> {
             };
             let mut assigned = Vec::new();
             for topic in assignment.topic_partitions {
-                self.client
-                    .topic_ids
-                    .insert(format!("{PLAIN}-0"), topic.topic_id);
+                self.client.topic_ids.insert(format!("{PLAIN}-0"), topic.topic_id);
                 assigned.extend(topic.partitions);
             }
             assigned.sort_unstable();
@@ -199,14 +185,8 @@ impl Member<'_> {
         debug!(?self.id, self.epoch, ?indexes, "an assignment");
         self.owned.retain(|it, _| indexes.contains(&it.index));
         for index in indexes {
-            let partition = Partition {
-                topic: PLAIN,
-                index,
-            };
-            self.owned.entry(partition).or_insert(Owned {
-                since: now(),
-                position: None,
-            });
+            let partition = Partition { topic: PLAIN, index };
+            self.owned.entry(partition).or_insert(Owned { since: now(), position: None });
         }
     }
 
@@ -221,9 +201,7 @@ impl Member<'_> {
             Some(read) => self.client.judge.read(partition, &read),
             None => _ = self.client.refresh().await,
         }
-        self.owned
-            .entry(partition)
-            .and_modify(|it| it.position = Some(end));
+        self.owned.entry(partition).and_modify(|it| it.position = Some(end));
         match end == position {
             true => Ok(()),
             false => self.commit(partition, end).await,
@@ -233,11 +211,9 @@ impl Member<'_> {
     async fn fetch_offset(&mut self, partition: Partition) -> Result<i64, ErrorCode> {
         let (mut request, began) = (offsets::fetch_request(MEMBERS), now());
         request.topics.as_mut().unwrap()[0].partition_indexes = vec![partition.index];
-        let response = self
-            .client
-            .call_coordinator(COORDINATOR, (7, &request), |it| {
-                offsets::fetched(it).err().map_or(0, |it| it.code())
-            });
+        let response = self.client.call_coordinator(COORDINATOR, (7, &request), |it| {
+            offsets::fetched(it).err().map_or(0, |it| it.code())
+        });
         let offset = offsets::fetched(&response.await?)?;
         self.client.judge.resume(partition, offset, began);
         Ok(offset.max(0))
@@ -249,16 +225,11 @@ impl Member<'_> {
             .with_generation_id_or_member_epoch(self.epoch);
         request.topics[0].partitions[0].partition_index = partition.index;
         let since = self.owned[&partition].since;
-        let commit = self
-            .client
-            .judge
-            .begin_commit(partition, offset, &self.id, since);
+        let commit = self.client.judge.begin_commit(partition, offset, &self.id, since);
         self.client.unanswered = 0;
-        let committed = self
-            .client
-            .call_coordinator(COORDINATOR, (9, &request), |it| {
-                it.topics[0].partitions[0].error_code
-            });
+        let committed = self.client.call_coordinator(COORDINATOR, (9, &request), |it| {
+            it.topics[0].partitions[0].error_code
+        });
         let outcome = committed.await;
         if outcome.is_ok() {
             self.client.judge.acknowledge_commit(partition, commit);
@@ -277,16 +248,14 @@ impl Member<'_> {
                 let request = LeaveGroupRequest::default()
                     .with_group_id(group())
                     .with_member_id(self.id.clone());
-                let left = self
-                    .client
-                    .call_coordinator(COORDINATOR, (2, &request), |it| it.error_code);
+                let left =
+                    self.client.call_coordinator(COORDINATOR, (2, &request), |it| it.error_code);
                 left.await.map(drop)
             }
             _ => {
                 let request = self.heartbeat(LEAVING);
-                let left = self
-                    .client
-                    .call_coordinator(COORDINATOR, (1, &request), |it| it.error_code);
+                let left =
+                    self.client.call_coordinator(COORDINATOR, (1, &request), |it| it.error_code);
                 left.await.map(drop)
             }
         };

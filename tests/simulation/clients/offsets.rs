@@ -50,9 +50,7 @@ pub(crate) fn commit_request(group: &'static str, offset: i64) -> OffsetCommitRe
     let topic = OffsetCommitRequestTopic::default()
         .with_name(topic_name(PLAIN))
         .with_partitions(vec![offset]);
-    OffsetCommitRequest::default()
-        .with_group_id(GroupId(group.into()))
-        .with_topics(vec![topic])
+    OffsetCommitRequest::default().with_group_id(GroupId(group.into())).with_topics(vec![topic])
 }
 
 pub(crate) fn fetch_request(group: &'static str) -> OffsetFetchRequest {

@@ -164,21 +164,14 @@ impl Producer {
             return;
         }
         let count: u8 = random::within(1..4);
-        let records = client
-            .judge
-            .send(partition, Some(self.id), transaction, count.into());
+        let records = client.judge.send(partition, Some(self.id), transaction, count.into());
         let mut builder = Builder::new().producer(self.id, self.epoch, queue.next_sequence);
         if transaction.is_some() {
             builder = builder.transactional();
         }
         debug!(%partition, ?records, self.id, self.epoch, queue.next_sequence, "a new batch");
         queue.next_sequence += i32::from(count);
-        let batch = build(
-            builder,
-            records.clone(),
-            clock::now() - self.timestamp_age_ms,
-            PADDINGS,
-        );
+        let batch = build(builder, records.clone(), clock::now() - self.timestamp_age_ms, PADDINGS);
         queue.batches.push_back((records, batch));
     }
 
@@ -244,11 +237,7 @@ impl Producer {
 
     /// Sends the next batch of each partition that the broker leads. Returns whether there was one.
     fn send_request(&mut self, client: &Client, broker: i32) -> bool {
-        if self
-            .connections
-            .get(&broker)
-            .is_some_and(|it| it.in_flight.len() == IN_FLIGHT_MAX)
-        {
+        if self.connections.get(&broker).is_some_and(|it| it.in_flight.len() == IN_FLIGHT_MAX) {
             return false;
         }
         let mut request = ProduceRequest::default()
@@ -265,11 +254,7 @@ impl Producer {
                 let topic = produce_request(partition.topic, partition.index, batch.clone())
                     .topic_data
                     .remove(0);
-                match request
-                    .topic_data
-                    .last_mut()
-                    .filter(|it| it.name == topic.name)
-                {
+                match request.topic_data.last_mut().filter(|it| it.name == topic.name) {
                     Some(same) => same.partition_data.extend(topic.partition_data),
                     None => request.topic_data.push(topic),
                 }
@@ -304,24 +289,15 @@ impl Producer {
         };
         let connection = self.connections.get_mut(&broker).unwrap();
         for partition in connection.in_flight.pop_front().unwrap() {
-            let topics = response
-                .responses
-                .iter()
-                .filter(|it| *it.name.0 == *partition.topic);
+            let topics = response.responses.iter().filter(|it| *it.name.0 == *partition.topic);
             let mut responses = topics.flat_map(|it| &it.partition_responses);
-            let response = responses
-                .find(|it| it.index == partition.index)
-                .expect("each partition");
+            let response =
+                responses.find(|it| it.index == partition.index).expect("each partition");
             debug!(%partition, broker, response.error_code, response.base_offset, "a response");
             if response.error_code == 0 {
                 self.backoff = FIRST_BACKOFF;
             }
-            if let Err(error) = self
-                .queues
-                .get_mut(&partition)
-                .unwrap()
-                .receive(client, response)
-            {
+            if let Err(error) = self.queues.get_mut(&partition).unwrap().receive(client, response) {
                 info!(%partition, broker, self.id, self.epoch, ?error, ?response.error_message, "a producer gives up");
                 return Err((partition, error));
             }
@@ -374,10 +350,7 @@ impl Connection {
             // The producer may be gone.
             let _ = events.send((broker, None));
         });
-        Self {
-            requests,
-            in_flight: VecDeque::new(),
-        }
+        Self { requests, in_flight: VecDeque::new() }
     }
 
     async fn serve(

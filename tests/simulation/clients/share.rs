@@ -58,10 +58,7 @@ impl Member<'_> {
             self.heartbeat(self.epoch).await?;
             let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
             for &(topic_id, index) in &self.assigned {
-                let leader = self.client.leader(Partition {
-                    topic: PLAIN,
-                    index,
-                });
+                let leader = self.client.leader(Partition { topic: PLAIN, index });
                 by_leader.entry((leader, topic_id)).or_default().push(index);
             }
             for ((leader, topic_id), indexes) in by_leader {
@@ -86,18 +83,13 @@ impl Member<'_> {
             .with_member_epoch(epoch)
             .with_subscribed_topic_names(Some(vec![topic_name(PLAIN)]));
         let coordinator = Coordinator::Group(MEMBERS);
-        let response = self
-            .client
-            .call_coordinator(coordinator, (1, &request), |it| it.error_code);
+        let response = self.client.call_coordinator(coordinator, (1, &request), |it| it.error_code);
         let response = response.await?;
         self.epoch = response.member_epoch;
         if let Some(assignment) = response.assignment {
             let topics = assignment.topic_partitions.into_iter();
-            let partitions = topics.flat_map(|it| {
-                it.partitions
-                    .into_iter()
-                    .map(move |index| (it.topic_id, index))
-            });
+            let partitions = topics
+                .flat_map(|it| it.partitions.into_iter().map(move |index| (it.topic_id, index)));
             self.assigned = partitions.collect();
         }
         Ok(())
@@ -124,14 +116,9 @@ impl Member<'_> {
         let mut has_failed = response.error_code != 0;
         for data in response.responses.into_iter().flat_map(|it| it.partitions) {
             has_failed |= data.error_code != 0;
-            let partition = Partition {
-                topic: PLAIN,
-                index: data.partition_index,
-            };
+            let partition = Partition { topic: PLAIN, index: data.partition_index };
             let ranges = Vec::from_iter(
-                data.acquired_records
-                    .iter()
-                    .map(|it| it.first_offset..=it.last_offset),
+                data.acquired_records.iter().map(|it| it.first_offset..=it.last_offset),
             );
             let fetched = kafka_protocol::messages::fetch_response::PartitionData::default()
                 .with_records(data.records);
@@ -166,9 +153,8 @@ impl Member<'_> {
         topic_id: Uuid,
         partition: AcknowledgePartition,
     ) -> Option<()> {
-        let topic = AcknowledgeTopic::default()
-            .with_topic_id(topic_id)
-            .with_partitions(vec![partition]);
+        let topic =
+            AcknowledgeTopic::default().with_topic_id(topic_id).with_partitions(vec![partition]);
         let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(group()))
             .with_member_id(Some(self.id.clone()))

@@ -62,18 +62,13 @@ async fn live(client: &mut Client, pace: &mut Pace, version: Version) -> Result<
     let request = InitProducerIdRequest::default()
         .with_transactional_id(Some(version.id()))
         .with_transaction_timeout_ms(random::one_of(&[10_000, 60_000]));
-    let response = client
-        .call_coordinator(version.coordinator(), (4, &request), |it| it.error_code)
-        .await?;
+    let response =
+        client.call_coordinator(version.coordinator(), (4, &request), |it| it.error_code).await?;
     let mut producer = Producer::new(response.producer_id.0, response.producer_epoch);
     (producer.transactional_id, producer.version) = (Some(version.id()), version.either(11, 12));
     offsets::fetch(client, version.name()).await?;
     client.unanswered = 0;
-    let mut session = Session {
-        client,
-        producer,
-        version,
-    };
+    let mut session = Session { client, producer, version };
     let purges = random::chance(25);
     // In version 1, only a new epoch keeps a late request out of the next transaction (KAFKA-17754).
     while version == Version::Two || session.client.unanswered == 0 {
@@ -104,27 +99,16 @@ impl Session<'_> {
         pace: &mut Pace,
     ) -> Result<(), ErrorCode> {
         for _ in 0..random::within(1..5) {
-            let partition = random::one_of(&Partition::of(&[
-                PLAIN,
-                PAIR,
-                COMPACTED,
-                PURGED,
-                REPARTITION,
-            ]));
+            let partition =
+                random::one_of(&Partition::of(&[PLAIN, PAIR, COMPACTED, PURGED, REPARTITION]));
             if self.version == Version::One {
                 self.add_partition(partition).await?;
             }
-            self.producer
-                .append(self.client, partition, Some(transaction));
+            self.producer.append(self.client, partition, Some(transaction));
         }
         if let Err((partition, error)) = self.producer.flush(self.client).await {
-            if matches!(
-                error,
-                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId
-            ) {
-                self.client
-                    .judge
-                    .fatal_error(partition, self.producer.id, error);
+            if matches!(error, ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId) {
+                self.client.judge.fatal_error(partition, self.producer.id, error);
             }
             return Err(error);
         }
@@ -144,11 +128,9 @@ impl Session<'_> {
             .with_v3_and_below_producer_id(self.producer.id.into())
             .with_v3_and_below_producer_epoch(self.producer.epoch)
             .with_v3_and_below_topics(vec![topic]);
-        let added = self
-            .client
-            .call_coordinator(self.version.coordinator(), (3, &request), |it| {
-                it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
-            });
+        let added = self.client.call_coordinator(self.version.coordinator(), (3, &request), |it| {
+            it.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code
+        });
         added.await.map(drop)
     }
 
@@ -176,13 +158,11 @@ impl Session<'_> {
             .with_producer_epoch(self.producer.epoch)
             .with_group_id(group)
             .with_topics(vec![topic]);
-        let (coordinator, request) = (
-            Coordinator::Group(version.name()),
-            (version.either(3, 5), &request),
-        );
-        let committed = self.client.call_coordinator(coordinator, request, |it| {
-            it.topics[0].partitions[0].error_code
-        });
+        let (coordinator, request) =
+            (Coordinator::Group(version.name()), (version.either(3, 5), &request));
+        let committed = self
+            .client
+            .call_coordinator(coordinator, request, |it| it.topics[0].partitions[0].error_code);
         committed.await.map(drop)
     }
 
@@ -204,8 +184,7 @@ impl Session<'_> {
             self.client.judge.end(transaction, Outcome::Committed);
         }
         if self.version == Version::Two {
-            self.producer
-                .begin_epoch(response.producer_id.0, response.producer_epoch);
+            self.producer.begin_epoch(response.producer_id.0, response.producer_epoch);
         }
         Ok(())
     }

@@ -50,11 +50,7 @@ impl Disks {
 
     fn open_file(&self, path: &Path, mode: Mode) -> io::Result<OpenFile> {
         let volume = self.volume(path).clone();
-        let call = if mode == Mode::Open {
-            Call::Read
-        } else {
-            Call::Step
-        };
+        let call = if mode == Mode::Open { Call::Read } else { Call::Step };
         let mut state = volume.enter(call, path)?;
         let inode = match state.content.find(path) {
             Err(_) if mode != Mode::Open => state.create(path, false)?,
@@ -65,11 +61,7 @@ impl Disks {
         }
         drop(state);
         let path = path.to_owned();
-        Ok(OpenFile {
-            volume,
-            path,
-            inode,
-        })
+        Ok(OpenFile { volume, path, inode })
     }
 }
 
@@ -170,10 +162,7 @@ impl Disk for Disks {
         if let Some((folder, limit)) = tight_folder {
             usable = usable.min(limit.saturating_sub(self.volume(path).folder_size(folder)));
         }
-        Ok(Space {
-            total: SIZE_BYTES,
-            usable,
-        })
+        Ok(Space { total: SIZE_BYTES, usable })
     }
 
     /// A boot mounts the disks again, which [`Self::incarnation`] shows.
@@ -228,9 +217,7 @@ impl File for OpenFile {
         }
         let (mut state, size) = (self.enter(Call::Write)?, bytes.len());
         state.reserve(self.inode, index(position) + size)?;
-        state
-            .content
-            .write(self.inode, Change::Write(index(position), bytes));
+        state.content.write(self.inode, Change::Write(index(position), bytes));
         Ok(size)
     }
 

@@ -73,11 +73,7 @@ impl Content {
 
     pub(super) fn allocate(&mut self, is_dir: bool) -> Inode {
         let modified_ms = network::clock::now();
-        let data = Arc::new(Data {
-            is_dir,
-            modified_ms,
-            ..Data::default()
-        });
+        let data = Arc::new(Data { is_dir, modified_ms, ..Data::default() });
         self.cached.push(Arc::clone(&data));
         self.durable.push(data);
         self.cached.len() - 1
@@ -88,10 +84,7 @@ impl Content {
         let mut changes = Vec::new();
         for (path, inode) in links {
             let (dir, name) = path.parent().zip(path.file_name()).expect("a name");
-            changes.push((
-                self.find(dir)?,
-                Change::Link(name.display().to_string(), *inode),
-            ));
+            changes.push((self.find(dir)?, Change::Link(name.display().to_string(), *inode)));
         }
         apply_all(&changes, &mut self.cached);
         self.links.push((now(), changes));
@@ -114,9 +107,9 @@ impl Content {
             }
             !writes.is_empty()
         });
-        let links = self.links.extract_if(.., |(at, it)| {
-            *at <= until && it.iter().any(|(dir, _)| is_meant(dir))
-        });
+        let links = self
+            .links
+            .extract_if(.., |(at, it)| *at <= until && it.iter().any(|(dir, _)| is_meant(dir)));
         links.for_each(|(_, changes)| apply_all(&changes, &mut self.durable));
     }
 
@@ -170,11 +163,7 @@ impl Change {
             position += part.len();
             Self::Write(position - part.len(), part.to_vec())
         };
-        [first]
-            .into_iter()
-            .chain(rest.chunks(SECTOR))
-            .map(write)
-            .collect()
+        [first].into_iter().chain(rest.chunks(SECTOR)).map(write).collect()
     }
 }
 

@@ -19,10 +19,7 @@ use crate::{
 pub(super) fn fill(world: &mut World) {
     let ((id, volume), time) = (any_volume(world), length());
     let free_bytes = random::one_of(&[0, 3000, SIZE_BYTES / 60, SIZE_BYTES / 30]);
-    info!(
-        "{:?} of node {id} has {free_bytes} bytes left for {time:?}",
-        volume.log_dir
-    );
+    info!("{:?} of node {id} has {free_bytes} bytes left for {time:?}", volume.log_dir);
     world.round.may_fail.insert(id);
     volume.state().free_bytes = free_bytes;
     world.repair_after(time, move |_| volume.state().free_bytes = SIZE_BYTES / 2);
@@ -77,9 +74,7 @@ pub(super) fn restore_backup(world: &mut World) {
     let id = random::one_of(world.setup.roles.brokers);
     terminate(world, id);
     world.starts.insert(id, Duration::MAX);
-    world.run_until(Duration::from_secs(60), |it| {
-        it.nodes[&id].process().is_none()
-    });
+    world.run_until(Duration::from_secs(60), |it| it.nodes[&id].process().is_none());
     let backup = copy(world, id);
     world.starts.remove(&id);
     world.run_for(Duration::from_secs(8));
@@ -112,9 +107,7 @@ fn replace(world: &mut World, id: i32, contents: Vec<Content>, is_snapshot: bool
             volume.remount();
         }
     });
-    world
-        .copies
-        .destroy_deletions(&world.judge, id, &world.nodes, is_snapshot);
+    world.copies.destroy_deletions(&world.judge, id, &world.nodes, is_snapshot);
     world.round.replaced = Some(id);
     match random::chance(60) {
         true => end_all(world),
@@ -123,13 +116,7 @@ fn replace(world: &mut World, id: i32, contents: Vec<Content>, is_snapshot: bool
 }
 
 fn copy(world: &World, id: i32) -> Vec<Content> {
-    Vec::from_iter(
-        world.nodes[&id]
-            .disks
-            .0
-            .iter()
-            .map(|it| it.state().content.clone()),
-    )
+    Vec::from_iter(world.nodes[&id].disks.0.iter().map(|it| it.state().content.clone()))
 }
 
 /// As the manual says: stop the node, repair the disk, and start the node.

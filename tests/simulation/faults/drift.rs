@@ -17,14 +17,10 @@ use crate::{
 /// Bits flip in one replica of some partitions, and a node may restart. The operator then has the topics checked.
 pub(super) fn flip_bits(world: &mut World) {
     let internal = ["__consumer_offsets", "__transaction_state"];
-    let partitions = Partition::all()
-        .into_iter()
-        .chain(internal.map(|topic| Partition { topic, index: 0 }));
+    let partitions =
+        Partition::all().into_iter().chain(internal.map(|topic| Partition { topic, index: 0 }));
     let mut flips = Vec::new();
-    for folder in partitions
-        .filter(|_| random::chance(50))
-        .map(|it| it.to_string())
-    {
+    for folder in partitions.filter(|_| random::chance(50)).map(|it| it.to_string()) {
         let id = random::one_of(world.setup.roles.brokers);
         for volume in &world.nodes[&id].disks.0 {
             flips.extend(
@@ -71,10 +67,8 @@ pub(super) fn cut_files(world: &mut World) {
 
 /// A broker is away while the others compact a log without tombstones, and restart in turn.
 pub(super) fn short_absence(world: &mut World) {
-    let (ids, mut auditor) = (
-        random::shuffled(world.setup.roles.brokers.iter().copied()),
-        Auditor::new(world),
-    );
+    let (ids, mut auditor) =
+        (random::shuffled(world.setup.roles.brokers.iter().copied()), Auditor::new(world));
     stop_for_good(world, ids[0]);
     for _ in 0..4 {
         auditor.overwrite(world, CHANGELOG);
@@ -90,11 +84,8 @@ pub(super) fn short_absence(world: &mut World) {
 
 /// A broker is away while a key is deleted, and until the others have removed the tombstone and some markers.
 pub(super) fn long_absence(world: &mut World) {
-    let (id, key, mut auditor) = (
-        random::one_of(world.setup.roles.brokers),
-        format!("{:?}", now()),
-        Auditor::new(world),
-    );
+    let (id, key, mut auditor) =
+        (random::one_of(world.setup.roles.brokers), format!("{:?}", now()), Auditor::new(world));
     auditor.write_unjudged(world, &key, Some(b""));
     if random::chance(50) {
         // The disk has room for the largest segment, and not for the whole log.
@@ -115,9 +106,7 @@ pub(super) fn long_absence(world: &mut World) {
 fn stop_for_good(world: &mut World, id: i32) {
     terminate(world, id);
     world.starts.insert(id, Duration::MAX);
-    world.run_until(Duration::from_secs(60), |it| {
-        it.nodes[&id].process().is_none()
-    });
+    world.run_until(Duration::from_secs(60), |it| it.nodes[&id].process().is_none());
 }
 
 fn cut_a_file(volume: &Volume, partition: Partition) {
@@ -144,11 +133,7 @@ fn cut_a_file(volume: &Volume, partition: Partition) {
             volume.cut(&path, None);
         }
         kind => {
-            let size = if kind == 2 {
-                0
-            } else {
-                random::one_of(&starts)
-            };
+            let size = if kind == 2 { 0 } else { random::one_of(&starts) };
             info!("{path:?} is cut to {size} bytes");
             volume.cut(&path, Some(size));
         }

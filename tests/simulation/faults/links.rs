@@ -10,11 +10,7 @@ use crate::{clients, node::host, world::World};
 pub(super) fn partition(world: &mut World) {
     let ids = random::shuffled(world.setup.roles.ids());
     let (some, others) = ids.split_at(random::within(1..ids.len().min(3)));
-    set(
-        world,
-        [links(some, others), links(others, some)].concat(),
-        Link::Cut,
-    );
+    set(world, [links(some, others), links(others, some)].concat(), Link::Cut);
 }
 
 pub(super) fn one_way(world: &mut World) {
@@ -22,11 +18,7 @@ pub(super) fn one_way(world: &mut World) {
 }
 
 pub(super) fn delay(world: &mut World) {
-    set(
-        world,
-        one_direction(world),
-        Link::Delay(random::millis(50..3200)),
-    );
+    set(world, one_direction(world), Link::Delay(random::millis(50..3200)));
 }
 
 /// To or from a node: the links of one other node, of all nodes, or of all clients.
@@ -42,9 +34,7 @@ fn one_direction(world: &World) -> Vec<(i32, i32)> {
 }
 
 fn links(from: &[i32], to: &[i32]) -> Vec<(i32, i32)> {
-    let all = from
-        .iter()
-        .flat_map(|from| to.iter().map(|to| (*from, *to)));
+    let all = from.iter().flat_map(|from| to.iter().map(|to| (*from, *to)));
     all.collect()
 }
 

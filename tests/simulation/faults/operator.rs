@@ -22,11 +22,7 @@ pub(super) fn reassign(world: &mut World) {
     let setup = world.setup;
     world.round.may_refetch.extend(setup.roles.brokers);
     // A partition could otherwise come to need the casualty.
-    let count = if world.round.casualty.is_none() {
-        random::within(1..8)
-    } else {
-        0
-    };
+    let count = if world.round.casualty.is_none() { random::within(1..8) } else { 0 };
     command(world, async move |client| {
         for partition in some_partitions(client, count) {
             let mut replicas = random::shuffled(setup.roles.brokers.iter().copied());
@@ -49,18 +45,13 @@ pub(super) fn balance(world: &mut World) {
         let call = random::one_of(&[Call::Execute, Call::Execute, Call::Cancel]);
         world.round.may_refetch.extend(world.setup.roles.brokers);
         info!("the balancer gets {call:?}");
-        command(world, async move |client| {
-            _ = client.call_balancer(&call).await
-        });
+        command(world, async move |client| _ = client.call_balancer(&call).await);
     }
 }
 
 pub(super) fn move_between_disks(world: &mut World) {
     let id = random::one_of(world.setup.roles.brokers);
-    let dir = random::one_of(&world.nodes[&id].disks.0)
-        .log_dir
-        .display()
-        .to_string();
+    let dir = random::one_of(&world.nodes[&id].disks.0).log_dir.display().to_string();
     command(world, async move |client| {
         for partition in some_partitions(client, 5) {
             info!("{partition} moves to {dir} of node {id}");
@@ -70,9 +61,7 @@ pub(super) fn move_between_disks(world: &mut World) {
 }
 
 pub(super) fn elect(world: &mut World) {
-    command(world, async |client| {
-        _ = client.elect(Election::Preferred, None).await
-    });
+    command(world, async |client| _ = client.elect(Election::Preferred, None).await);
 }
 
 pub(super) fn change_setting(world: &mut World) {
@@ -87,9 +76,7 @@ pub(super) fn change_setting(world: &mut World) {
         world.copies.promised = world.copies.promised.min(value);
     }
     info!("{topic} gets {key}={value}");
-    command(world, async move |client| {
-        _ = client.set_config(topic, key, value).await
-    });
+    command(world, async move |client| _ = client.set_config(topic, key, value).await);
 }
 
 pub(super) fn delete_records(world: &mut World) {

@@ -121,8 +121,6 @@ fn choose_moment(world: &mut World, id: i32) {
 fn freeze_at_disk_call(world: &mut World, id: i32, calls_max: u32) {
     let volume = random::one_of(&world.nodes[&id].disks.0);
     volume.state().calls_until_freeze = Some(random::within(0..calls_max));
-    world.run_until(Duration::from_secs(4), |_| {
-        volume.state().calls_until_freeze.is_none()
-    });
+    world.run_until(Duration::from_secs(4), |_| volume.state().calls_until_freeze.is_none());
     volume.state().calls_until_freeze = None;
 }

@@ -57,21 +57,16 @@ impl Copies {
             if matches!(event, Event::JoinedIsr) {
                 self.check_joined(&history, &partition, &nodes[&id]);
             }
-            let deletion = history
-                .deletions
-                .iter_mut()
-                .find(|(it, _)| it.to_string() == partition);
+            let deletion = history.deletions.iter_mut().find(|(it, _)| it.to_string() == partition);
             match event {
                 Event::Left => {
                     let held = batches(&nodes[&id], |it| it == partition);
-                    self.at_leaving
-                        .insert((partition, id), held.into_keys().collect());
+                    self.at_leaving.insert((partition, id), held.into_keys().collect());
                 }
                 Event::JoinedIsr => (),
                 Event::JoinedElr => {
                     let known = deletion.and_then(|(it, _)| self.deleted_at_last_read.get(it));
-                    self.deleted_before_elr
-                        .insert((partition, id), known.copied().unwrap_or(0));
+                    self.deleted_before_elr.insert((partition, id), known.copied().unwrap_or(0));
                 }
                 Event::ElectedFromElr => {
                     let known = self.deleted_before_elr[&(partition, id)];
@@ -84,18 +79,13 @@ impl Copies {
             }
         }
         let deletions = &judge.history().deletions;
-        self.deleted_at_last_read = deletions
-            .iter()
-            .map(|(partition, it)| (*partition, it.acknowledged))
-            .collect();
+        self.deleted_at_last_read =
+            deletions.iter().map(|(partition, it)| (*partition, it.acknowledged)).collect();
     }
 
     /// A replica that joins the ISR may be elected at once, so it must have every acknowledged record.
     fn check_joined(&self, history: &History, name: &str, node: &Node) {
-        let Some(partition) = Partition::all()
-            .into_iter()
-            .find(|it| it.to_string() == name)
-        else {
+        let Some(partition) = Partition::all().into_iter().find(|it| it.to_string() == name) else {
             return;
         };
         let last = history.placed(partition, 0..i64::MAX).next_back();
@@ -106,14 +96,8 @@ impl Copies {
         let is_excused = history.has_loss(partition)
             || !self.members.last_isr(name).contains(&node.id)
             || self.struck_epochs.get(&node.id) == Some(&self.members.broker_epoch(node.id));
-        let logs = node
-            .disks
-            .0
-            .iter()
-            .flat_map(|it| it.segments(|it| it == name));
-        let ends = logs
-            .filter_map(|(_, mut segments)| segments.pop())
-            .map(end_of);
+        let logs = node.disks.0.iter().flat_map(|it| it.segments(|it| it == name));
+        let ends = logs.filter_map(|(_, mut segments)| segments.pop()).map(end_of);
         let end = ends.max().unwrap_or(0);
         assert!(
             offset < end || is_excused || is_in_journal(node, id, offset),
@@ -162,12 +146,8 @@ impl Copies {
         for (partition, deletion) in &mut history.deletions {
             let name = partition.to_string();
             // The only member leads on its snapshot, whatever the others have.
-            let holders = nodes
-                .values()
-                .filter(|it| !is_snapshot || it.id == replaced);
-            let starts = holders
-                .flat_map(|it| &it.disks.0)
-                .filter_map(|it| it.start_offset(&name));
+            let holders = nodes.values().filter(|it| !is_snapshot || it.id == replaced);
+            let starts = holders.flat_map(|it| &it.disks.0).filter_map(|it| it.start_offset(&name));
             let kept = starts.max().unwrap_or(0);
             if self.members.is_alone_in_isr(*partition, replaced) && kept < deletion.requested {
                 count += usize::from(kept < deletion.acknowledged);
@@ -188,8 +168,7 @@ impl Copies {
         fault: impl FnOnce(),
     ) {
         self.follow_metadata(judge, nodes);
-        self.struck_epochs
-            .insert(victim.id, self.members.broker_epoch(victim.id));
+        self.struck_epochs.insert(victim.id, self.members.broker_epoch(victim.id));
         let mut gone = batches(victim, is_partition);
         fault();
         let left = batches(victim, is_partition);
@@ -225,22 +204,16 @@ impl Copies {
 impl History {
     fn destroy(&mut self, partition: &str, batch: &Batch, exception: Exception) {
         if batch.header().is_control() {
-            self.groups_with_loss
-                .extend(self.groups.get(&batch.header().producer_id));
+            self.groups_with_loss.extend(self.groups.get(&batch.header().producer_id));
         } else if is_internal(partition) {
             let text = String::from_utf8_lossy(batch.bytes());
-            self.groups_with_loss.extend(
-                GROUPS
-                    .into_iter()
-                    .chain([MEMBERS])
-                    .filter(|it| text.contains(it)),
-            );
+            self.groups_with_loss
+                .extend(GROUPS.into_iter().chain([MEMBERS]).filter(|it| text.contains(it)));
         } else {
             for id in records(batch) {
                 let record = &mut self.records[id];
                 record.exception = Some(exception);
-                self.producers_with_loss
-                    .insert((record.partition, record.producer));
+                self.producers_with_loss.insert((record.partition, record.producer));
             }
         }
     }
@@ -256,34 +229,18 @@ pub(crate) fn last_roll(partition: &str, nodes: &BTreeMap<i32, Node>) -> i64 {
 
 /// In-sync replicas must have the same batches from `start` until `end`, or else until the end of the shortest log.
 pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], start: i64, end: Option<i64>) {
-    let logs = Vec::from_iter(
-        replicas
-            .iter()
-            .map(|node| batches(node, |it| it == partition)),
-    );
-    let ends = logs
-        .iter()
-        .map(|it| it.values().last().map_or(0, |it| it.header().next_offset()));
+    let logs = Vec::from_iter(replicas.iter().map(|node| batches(node, |it| it == partition)));
+    let ends = logs.iter().map(|it| it.values().last().map_or(0, |it| it.header().next_offset()));
     let offsets = start..end.or(ends.min()).unwrap_or(0);
     // Each replica compacts at its own time.
     let is_compacted = partition.starts_with(COMPACTED);
     let identities = |log: &BTreeMap<BatchId, Batch>| {
-        let batches = log
-            .values()
-            .filter(|it| offsets.contains(&it.header().last_offset()));
-        let batches = if is_compacted {
-            lasting(batches)
-        } else {
-            batches.collect()
-        };
+        let batches = log.values().filter(|it| offsets.contains(&it.header().last_offset()));
+        let batches = if is_compacted { lasting(batches) } else { batches.collect() };
         let headers = batches.into_iter().map(Batch::header);
-        BTreeSet::from_iter(headers.map(|it| {
-            (
-                it.base_offset,
-                it.leader_epoch,
-                (!is_compacted).then_some(it.crc),
-            )
-        }))
+        BTreeSet::from_iter(
+            headers.map(|it| (it.base_offset, it.leader_epoch, (!is_compacted).then_some(it.crc))),
+        )
     };
     for (node, log) in replicas.iter().zip(&logs).skip(1) {
         if let Some((offset, ..)) = (&identities(&logs[0]) ^ &identities(log)).first() {
@@ -299,20 +256,14 @@ pub(crate) fn compare_replicas(partition: &str, replicas: &[&Node], start: i64, 
 /// later abort.
 pub(crate) fn check_aborted(partition: &str, node: &Node) {
     let log = batches(node, |it| it == partition);
-    let headers = BTreeMap::from_iter(
-        log.values()
-            .map(|it| (it.header().base_offset, it.header())),
-    );
+    let headers =
+        BTreeMap::from_iter(log.values().map(|it| (it.header().base_offset, it.header())));
     let first = headers.keys().next().copied().unwrap_or(i64::MAX);
     let volumes = node.disks.0.iter();
     let files = volumes.flat_map(|it| {
-        it.files(partition, "txnindex")
-            .into_iter()
-            .filter_map(|path| it.bytes(&path))
+        it.files(partition, "txnindex").into_iter().filter_map(|path| it.bytes(&path))
     });
-    for entry in files
-        .flat_map(|it| aborted::decode_all(&it))
-        .filter(|it| first <= it.last_offset)
+    for entry in files.flat_map(|it| aborted::decode_all(&it)).filter(|it| first <= it.last_offset)
     {
         let marker = headers.get(&entry.last_offset);
         assert!(
@@ -332,23 +283,16 @@ fn is_in_journal(node: &Node, id: RecordId, offset: i64) -> bool {
         let mut records = batch.records(1 << 20).unwrap().map(Result::unwrap);
         records.any(|it| {
             it.offset == offset
-                && it
-                    .value
-                    .is_some_and(|value| value.trim_ascii() == id.to_string().as_bytes())
+                && it.value.is_some_and(|value| value.trim_ascii() == id.to_string().as_bytes())
         })
     };
-    files
-        .flatten()
-        .flat_map(|it| batches_in(&it.into()))
-        .any(has_record)
+    files.flatten().flat_map(|it| batches_in(&it.into())).any(has_record)
 }
 
 /// The offset after a segment's last whole batch.
 fn end_of((base_offset, bytes): (i64, Vec<u8>)) -> i64 {
     let batches = batches_in(&bytes.into());
-    batches
-        .last()
-        .map_or(base_offset, |it| it.header().next_offset())
+    batches.last().map_or(base_offset, |it| it.header().next_offset())
 }
 
 /// The whole batches anywhere in these bytes.
@@ -402,12 +346,7 @@ pub(super) fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap
     for (name, segments) in logs {
         let mut next_offset = segments.first().map_or(0, |(base_offset, _)| *base_offset);
         // A repair leaves out damaged batches whose records are deleted.
-        let deleted_end = || {
-            node.disks
-                .0
-                .iter()
-                .find_map(|it| it.deleted_and_synced(&name))
-        };
+        let deleted_end = || node.disks.0.iter().find_map(|it| it.deleted_and_synced(&name));
         for (_, bytes) in segments {
             let (mut rest, mut floor) = (Bytes::from(bytes), 0);
             // The CRC does not cover the base offset, whose first bytes can be in a sector that was never written.
@@ -422,10 +361,7 @@ pub(super) fn batches(node: &Node, is_wanted: impl Fn(&str) -> bool) -> BTreeMap
             {
                 rest = rest.slice(header.size..);
                 (floor, next_offset) = (header.next_offset(), header.next_offset());
-                batches.insert(
-                    (name.clone(), header.base_offset, header.leader_epoch),
-                    batch,
-                );
+                batches.insert((name.clone(), header.base_offset, header.leader_epoch), batch);
             }
             if !rest.is_empty() {
                 break;

@@ -96,10 +96,7 @@ impl Recovery {
         simulator::take_traffic();
         for (partition, count) in copies.elections() {
             let count = count - self.elections.get(partition).unwrap_or(&0);
-            assert!(
-                count <= ELECTIONS_MAX,
-                "costly: {partition} has had {count} leaders"
-            );
+            assert!(count <= ELECTIONS_MAX, "costly: {partition} has had {count} leaders");
         }
         let (lines, time) = (trace::line_count() - self.lines, now() - self.began);
         let seconds = usize::try_from(time.as_secs()).unwrap();
@@ -109,10 +106,7 @@ impl Recovery {
             "the recovery has taken {time:?}, and {}% of the log lines that it may",
             100 * lines / lines_max
         );
-        assert!(
-            lines <= lines_max,
-            "costly: the nodes have logged {lines} lines in {time:?}"
-        );
+        assert!(lines <= lines_max, "costly: the nodes have logged {lines} lines in {time:?}");
     }
 }
 

@@ -76,9 +76,7 @@ impl Judge {
     pub(crate) fn resume(&self, partition: Partition, offset: i64, began: Duration) {
         let mut history = self.history();
         let commits = history.group.commits.entry(partition).or_default();
-        let last = commits
-            .iter()
-            .rposition(|it| it.acknowledged_at.is_some_and(|at| at < began));
+        let last = commits.iter().rposition(|it| it.acknowledged_at.is_some_and(|at| at < began));
         let possible = Vec::from_iter(commits[last.unwrap_or(0)..].iter().map(|it| it.offset));
         if possible.contains(&offset) || last.is_none() && offset < 0 {
             return;
@@ -97,13 +95,8 @@ impl Judge {
     pub(crate) fn deliver(&self, partition: Partition, records: &[RecordId], began: Duration) {
         let mut history = self.history();
         history.group.delivered.extend(records);
-        let is_accepted = |id: &&RecordId| {
-            history
-                .group
-                .accepted_at
-                .get(id)
-                .is_some_and(|at| *at < began)
-        };
+        let is_accepted =
+            |id: &&RecordId| history.group.accepted_at.get(id).is_some_and(|at| *at < began);
         if let Some(id) = records.iter().find(is_accepted) {
             // A record that was lost comes again if its producer repeats it.
             match history.has_loss(partition) {
@@ -139,19 +132,14 @@ impl Judge {
     pub(crate) fn undelivered_record(&self, before: Duration) -> Option<RecordId> {
         let history = self.history();
         // Offsets that are given out again may lie below the group's start offset.
-        let partitions = Vec::from_iter(
-            Partition::of(&[PLAIN])
-                .into_iter()
-                .filter(|it| !history.has_loss(*it)),
-        );
+        let partitions =
+            Vec::from_iter(Partition::of(&[PLAIN]).into_iter().filter(|it| !history.has_loss(*it)));
         let mut records = history.records.iter().enumerate();
         let undelivered = records.find(|(id, it)| {
             it.promised_at.is_some_and(|at| at < before)
                 && partitions.contains(&it.partition)
                 && !history.group.delivered.contains(id)
         });
-        undelivered
-            .map(|(id, _)| id)
-            .filter(|_| !history.groups_with_loss.contains(MEMBERS))
+        undelivered.map(|(id, _)| id).filter(|_| !history.groups_with_loss.contains(MEMBERS))
     }
 }

@@ -46,15 +46,11 @@ impl Members {
 
     /// A partition that is not known yet excuses no replica.
     pub(super) fn contains(&self, partition: &str, id: i32) -> bool {
-        self.current
-            .get(partition)
-            .is_none_or(|it| it.contains(&id))
+        self.current.get(partition).is_none_or(|it| it.contains(&id))
     }
 
     pub(super) fn is_only(&self, partition: &str, id: i32) -> bool {
-        self.current
-            .get(partition)
-            .is_some_and(|it| it.iter().eq([&id]))
+        self.current.get(partition).is_some_and(|it| it.iter().eq([&id]))
     }
 
     /// As [`Self::is_only`], but there may be an ELR.
@@ -105,9 +101,7 @@ impl Members {
                     if !it.isr.is_empty() {
                         self.last_isr.insert(name.clone(), it.isr.clone());
                     }
-                    let old = before
-                        .topic_by_id(topic.id)
-                        .and_then(|it| it.partitions.get(index));
+                    let old = before.topic_by_id(topic.id).and_then(|it| it.partitions.get(index));
                     let is_elected =
                         it.has_leader() && old.is_none_or(|old| old.leader != it.leader);
                     *self.elections.entry(name.clone()).or_default() += usize::from(is_elected);
@@ -120,10 +114,7 @@ impl Members {
                             .partition(&topic.name, *index)
                             .is_some_and(|it| it.eligible_leader_replicas.contains(id))
                     };
-                    let joined = it
-                        .eligible_leader_replicas
-                        .iter()
-                        .filter(|id| !was_eligible(id));
+                    let joined = it.eligible_leader_replicas.iter().filter(|id| !was_eligible(id));
                     events.extend(joined.map(|id| (name.clone(), *id, Event::JoinedElr)));
                     events.extend(
                         was_eligible(&it.leader)
@@ -132,15 +123,9 @@ impl Members {
                     let now = BTreeSet::from_iter(
                         it.isr.iter().chain(&it.eligible_leader_replicas).copied(),
                     );
-                    let before = self
-                        .current
-                        .insert(name.clone(), now.clone())
-                        .unwrap_or_default();
-                    events.extend(
-                        before
-                            .difference(&now)
-                            .map(|id| (name.clone(), *id, Event::Left)),
-                    );
+                    let before = self.current.insert(name.clone(), now.clone()).unwrap_or_default();
+                    events
+                        .extend(before.difference(&now).map(|id| (name.clone(), *id, Event::Left)));
                 }
             }
         }

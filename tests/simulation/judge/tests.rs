@@ -3,10 +3,7 @@
 use super::*;
 use crate::setup::PLAIN;
 
-const PARTITION: Partition = Partition {
-    topic: PLAIN,
-    index: 0,
-};
+const PARTITION: Partition = Partition { topic: PLAIN, index: 0 };
 
 #[test]
 fn a_whole_log_passes() {
@@ -120,9 +117,6 @@ fn a_record_that_the_share_group_skips_is_found() {
 
 fn committed_at_5() -> Judge {
     let judge = Judge::default();
-    judge.acknowledge_commit(
-        PARTITION,
-        judge.begin_commit(PARTITION, 5, "a", Duration::ZERO),
-    );
+    judge.acknowledge_commit(PARTITION, judge.begin_commit(PARTITION, 5, "a", Duration::ZERO));
     judge
 }

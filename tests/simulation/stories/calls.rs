@@ -22,10 +22,8 @@ use crate::{
 const TRANSACTIONS: &str = "__transaction_state";
 
 /// One coordinator has all transactions, and one has all groups.
-const ONE_COORDINATOR: [&str; 2] = [
-    "transaction.state.log.num.partitions=1",
-    "offsets.topic.num.partitions=1",
-];
+const ONE_COORDINATOR: [&str; 2] =
+    ["transaction.state.log.num.partitions=1", "offsets.topic.num.partitions=1"];
 
 #[test]
 fn a_warm_cluster_opens_no_connection_for_500_transactional_producers() {
@@ -45,10 +43,7 @@ fn limits_on_connections_do_not_slow_transactions_down() {
     simulate(|| {
         let cluster = start(
             THREE,
-            &[
-                "max.connections.per.ip=50",
-                "max.connections.per.ip.overrides=10.0.0.100:10000",
-            ],
+            &["max.connections.per.ip=50", "max.connections.per.ip.overrides=10.0.0.100:10000"],
         );
         for id in 1..=3 {
             let entity = [("ip", &*host(id).to_string())];
@@ -62,10 +57,7 @@ fn limits_on_connections_do_not_slow_transactions_down() {
 #[test]
 fn a_marker_that_waits_for_replicas_delays_no_other_transaction() {
     simulate(|| {
-        let roles = Roles {
-            brokers: &[1, 2, 3, 4],
-            ..THREE
-        };
+        let roles = Roles { brokers: &[1, 2, 3, 4], ..THREE };
         let mut cluster = start(roles, &["transaction.state.log.replication.factor=1"]);
         let mut quick = producers(&cluster, 1).remove(0);
         let coordinator = leader(&mut connect(1), TRANSACTIONS).unwrap();
@@ -142,9 +134,8 @@ fn a_connection_that_falls_silent_is_replaced() {
 /// The nodes are 2 ms apart.
 fn start(roles: Roles, settings: &[&str]) -> Cluster {
     let settings = [&ONE_COORDINATOR, settings].concat();
-    let cluster = Cluster::start_with(roles, 1, |_| {
-        settings.iter().map(|it| (*it).to_owned()).collect()
-    });
+    let cluster =
+        Cluster::start_with(roles, 1, |_| settings.iter().map(|it| (*it).to_owned()).collect());
     for (from, to) in pairs() {
         set_link(host(from), host(to), Link::Delay(Duration::from_millis(1)));
     }
@@ -158,11 +149,7 @@ pub(super) fn producers(cluster: &Cluster, count: usize) -> Vec<Transactions> {
         Transactions::begin(&cluster.bootstrap(), id, "t")
     };
     let producers = (0..count).map(begin).collect();
-    let other = if leader(&mut connect(1), TRANSACTIONS) == Some(1) {
-        2
-    } else {
-        1
-    };
+    let other = if leader(&mut connect(1), TRANSACTIONS) == Some(1) { 2 } else { 1 };
     connect(1).create_topic_replicated("t", &[other], &[]);
     until_equal(|| leader(&mut connect(other), "t"), Some(other));
     producers

@@ -39,10 +39,7 @@ impl Cluster {
     ) -> Self {
         let start = |id| {
             let mut node = Node::new(id, roles, disk_count);
-            node.settings.push(format!(
-                "sordini.metrics.listener={}:{METRICS_PORT}",
-                host(id)
-            ));
+            node.settings.push(format!("sordini.metrics.listener={}:{METRICS_PORT}", host(id)));
             node.settings.extend(settings(id));
             node.start();
             (id, node)
@@ -60,11 +57,7 @@ impl Cluster {
     }
 
     pub(super) fn bootstrap(&self) -> Bootstrap {
-        self.roles
-            .brokers
-            .iter()
-            .map(|id| (*id, address(*id)))
-            .collect()
+        self.roles.brokers.iter().map(|id| (*id, address(*id))).collect()
     }
 
     pub(super) fn coordinator(&self, group: &'static str) -> Option<i32> {
@@ -86,9 +79,7 @@ pub(super) fn connect(id: i32) -> Client {
 
 /// The value of the first series that begins like this.
 pub(super) fn metric(id: i32, series: &str) -> Option<f64> {
-    let scrape = Http::new((host(id), METRICS_PORT).into())
-        .get("/metrics")
-        .body;
+    let scrape = Http::new((host(id), METRICS_PORT).into()).get("/metrics").body;
     let line = scrape.lines().find(|it| it.starts_with(series))?;
     line.rsplit(' ').next()?.parse().ok()
 }

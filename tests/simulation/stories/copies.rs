@@ -21,10 +21,7 @@ use crate::{
     node::{Roles, host},
 };
 
-const TWO: Roles = Roles {
-    brokers: &[1, 2],
-    controllers: &[3],
-};
+const TWO: Roles = Roles { brokers: &[1, 2], controllers: &[3] };
 
 const RECORD_BYTES: usize = 100_000;
 
@@ -98,10 +95,7 @@ fn partitions_that_wait_for_their_copy_fetch_nothing() {
         let mut cluster = with_missed_tombstones(6);
         volume(&cluster, 2).state().sync_time_max = Duration::from_millis(30);
         let sent = rejoin(&mut cluster);
-        assert!(
-            sent < 6 * (LOG_BYTES + 3 * RECORD_BYTES) * 21 / 20,
-            "{sent}"
-        );
+        assert!(sent < 6 * (LOG_BYTES + 3 * RECORD_BYTES) * 21 / 20, "{sent}");
     });
 }
 
@@ -147,10 +141,7 @@ fn a_copy_goes_on_after_either_broker_is_killed() {
 #[test]
 fn a_new_replica_knows_the_purges_of_the_log_that_it_has_copied() {
     simulate(|| {
-        let roles = Roles {
-            brokers: &[1, 2, 3],
-            controllers: &[4],
-        };
+        let roles = Roles { brokers: &[1, 2, 3], controllers: &[4] };
         let mut cluster = Cluster::start(roles);
         connect(1).create_topic_replicated("t", &[1, 2], &CONFIGS);
         write(&cluster, "t", "gone", Some("deleted"));
@@ -178,12 +169,7 @@ fn filled(partitions: i32) -> Cluster {
     assert_eq!(connect(1).call(7, &request).topics[0].error_code, 0);
     write_to_all(&cluster, 0..partitions, "gone", Some("deleted"));
     for key in 0..RECORDS {
-        write_to_all(
-            &cluster,
-            0..partitions,
-            &key.to_string(),
-            Some(&"v".repeat(RECORD_BYTES)),
-        );
+        write_to_all(&cluster, 0..partitions, &key.to_string(), Some(&"v".repeat(RECORD_BYTES)));
     }
     cluster
 }
@@ -194,12 +180,7 @@ fn with_missed_tombstones(partitions: i32) -> Cluster {
     stop(&cluster, 2);
     if 1 < partitions {
         write_to_all(&cluster, 0..partitions, "gone", None);
-        write_to_all(
-            &cluster,
-            0..partitions,
-            "missed",
-            Some(&"v".repeat(RECORD_BYTES)),
-        );
+        write_to_all(&cluster, 0..partitions, "missed", Some(&"v".repeat(RECORD_BYTES)));
     }
     write_for_a_while(&cluster, partitions, None);
     cluster
@@ -218,18 +199,12 @@ fn write_for_a_while(cluster: &Cluster, partitions: i32, value: Option<&str>) {
 
 fn write_to_all(cluster: &Cluster, partitions: Range<i32>, key: &str, value: Option<&str>) {
     let mut batch = Builder::new();
-    batch.push(
-        clock::now(),
-        Some(key.as_bytes()),
-        value.map(str::as_bytes),
-        &[],
-    );
+    batch.push(clock::now(), Some(key.as_bytes()), value.map(str::as_bytes), &[]);
     let batch = batch.build().unwrap();
     for index in partitions {
         let request = produce_request("t", index, batch.bytes().clone());
-        Link::new(&cluster.bootstrap(), Wanted::Leader("t", index)).call(9, &request, |it| {
-            it.responses[0].partition_responses[0].error_code
-        });
+        Link::new(&cluster.bootstrap(), Wanted::Leader("t", index))
+            .call(9, &request, |it| it.responses[0].partition_responses[0].error_code);
     }
 }
 
@@ -265,10 +240,7 @@ fn rejoin(cluster: &mut Cluster) -> usize {
 
 fn sent_bytes() -> usize {
     let traffic = simulator::take_traffic().into_iter();
-    traffic
-        .filter(|(to, _)| *to == host(2))
-        .map(|(_, it)| it.len())
-        .sum()
+    traffic.filter(|(to, _)| *to == host(2)).map(|(_, it)| it.len()).sum()
 }
 
 /// Broker 2 has every lasting record, and not the deleted one.

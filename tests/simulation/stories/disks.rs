@@ -73,9 +73,7 @@ fn other_replicas_take_over_from_a_hung_directory_in_time() {
             let request = |topic| produce_request(topic, 0, batch(&["stuck"])).with_acks(1);
             // More connections wait for the disk than the node has workers.
             let mut stuck = [1; 32].map(connect);
-            stuck
-                .iter_mut()
-                .for_each(|it| it.send(9, &request("hung-leader")));
+            stuck.iter_mut().for_each(|it| it.send(9, &request("hung-leader")));
             connect(2).call(9, &request("hung-follower"));
             producers.iter_mut().for_each(Producer::write);
             for mut client in stuck {
@@ -103,10 +101,7 @@ fn a_log_that_starts_within_a_batch_moves_to_another_disk() {
         }
         let response = client.fetch("t", 0, 1);
         let partition = &response.responses[0].partitions[0];
-        assert_eq!(
-            (partition.log_start_offset, partition.high_watermark),
-            (1, 2)
-        );
+        assert_eq!((partition.log_start_offset, partition.high_watermark), (1, 2));
     });
 }
 
@@ -119,9 +114,7 @@ fn the_active_controller_hands_over_in_time_when_its_metadata_hangs() {
         cluster.nodes[&active].disks.0[METADATA].state().health = Health::Hung;
         connect(active).send(9, &produce_request("t", 0, batch(&["stuck"])));
         let mut client = connect(next);
-        check_within(TAKEOVER_MAX, || {
-            until_equal(|| leader(&mut client, "t"), Some(next))
-        });
+        check_within(TAKEOVER_MAX, || until_equal(|| leader(&mut client, "t"), Some(next)));
         producer.write();
     });
 }

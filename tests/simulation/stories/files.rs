@@ -76,10 +76,9 @@ fn a_removed_segment_is_repaired_even_if_it_was_the_first() {
 fn a_lone_node_names_the_offsets_of_its_lost_newest_segment() {
     simulate(|| {
         let mut cluster = filled(ONE, &PLAIN);
-        for (size, offsets) in [
-            (Some(0), "from_offset=20 to_offset=25"),
-            (None, "from_offset=15 to_offset=20"),
-        ] {
+        for (size, offsets) in
+            [(Some(0), "from_offset=20 to_offset=25"), (None, "from_offset=15 to_offset=20")]
+        {
             restart(&mut cluster, 1, |cluster| {
                 let volume = volume(cluster, 1);
                 let mut files = volume.files("t-0", "log");
@@ -111,11 +110,7 @@ fn a_torn_snapshot_is_made_again_and_blames_no_disk() {
         });
         // The first pass of the scrub begins after a minute.
         pause(Duration::from_secs(60));
-        until(|| {
-            paths[..3]
-                .iter()
-                .all(|it| volume.bytes(it).as_ref() == Some(&whole))
-        });
+        until(|| paths[..3].iter().all(|it| volume.bytes(it).as_ref() == Some(&whole)));
         pause(Duration::from_secs(1));
         assert_eq!(metric(1, "sordini_scrub_found_total"), Some(0.0));
     });
@@ -149,10 +144,7 @@ fn a_lone_node_starts_on_a_journal_that_was_copied_before_its_metadata_log() {
         let mut cluster = Cluster::start(ONE);
         outdate_journal(&mut cluster, 1);
         assert_eq!(read(&cluster, "t").len(), 1);
-        assert!(is_logged(
-            &[1],
-            "raft.journal is older than the metadata log"
-        ));
+        assert!(is_logged(&[1], "raft.journal is older than the metadata log"));
     });
 }
 
@@ -164,10 +156,7 @@ fn one_of_several_controllers_names_the_cause_and_the_remedy_for_such_a_journal(
         outdate_journal(&mut cluster, id);
         until(|| cluster.nodes[&id].process().is_none());
         let why = cluster.nodes[&id].take_failure().unwrap();
-        assert!(
-            why.contains("file by file") && why.contains("move the folder"),
-            "{why}"
-        );
+        assert!(why.contains("file by file") && why.contains("move the folder"), "{why}");
     });
 }
 
@@ -191,10 +180,7 @@ fn a_node_heals_files_of_zeros_that_name_its_topics_and_its_cluster() {
 #[test]
 fn a_broker_with_an_empty_meta_properties_names_the_remedy() {
     simulate(|| {
-        let roles = Roles {
-            brokers: &[1, 2],
-            controllers: &[3],
-        };
+        let roles = Roles { brokers: &[1, 2], controllers: &[3] };
         let mut cluster = filled(roles, &PLAIN);
         let volume = volume(&cluster, 1);
         let path = volume.log_dir.join("meta.properties");
@@ -204,10 +190,7 @@ fn a_broker_with_an_empty_meta_properties_names_the_remedy() {
         cluster.nodes.get_mut(&1).unwrap().start();
         until(|| cluster.nodes[&1].process().is_none());
         let why = cluster.nodes[&1].take_failure().unwrap();
-        assert!(
-            why.contains("it is empty") && why.contains("remove the file"),
-            "{why}"
-        );
+        assert!(why.contains("it is empty") && why.contains("remove the file"), "{why}");
         volume.cut(&path, None);
         cluster.nodes.get_mut(&1).unwrap().start();
         until(|| are_in_sync(&mut connect(1)));
@@ -231,15 +214,10 @@ fn filled(roles: Roles, configs: &[(&str, &str)]) -> Cluster {
 
 /// Damages the segment at this place on broker 1, which is then the first to serve.
 fn check_repair(configs: &[(&str, &str)], at: usize, damage: impl Fn(&Volume, &Path)) {
-    let roles = Roles {
-        brokers: &[1, 2, 3],
-        controllers: &[4],
-    };
+    let roles = Roles { brokers: &[1, 2, 3], controllers: &[4] };
     let mut cluster = filled(roles, configs);
     let (volume, written) = (volume(&cluster, 1), read(&cluster, "t"));
-    restart(&mut cluster, 1, |_| {
-        damage(&volume, &volume.files("t-0", "log")[at])
-    });
+    restart(&mut cluster, 1, |_| damage(&volume, &volume.files("t-0", "log")[at]));
     for id in [2, 3] {
         restart(&mut cluster, id, |_| ());
     }

@@ -37,22 +37,12 @@ fn a_leader_that_stops_loses_no_record_with_acks_1() {
 
 #[test]
 fn a_leader_that_is_the_whole_quorum_loses_no_record_when_it_stops() {
-    simulate(|| {
-        check_stop(Roles {
-            controllers: &[1],
-            ..THREE
-        })
-    });
+    simulate(|| check_stop(Roles { controllers: &[1], ..THREE }));
 }
 
 #[test]
 fn a_leader_that_has_separate_controllers_loses_no_record_when_it_stops() {
-    simulate(|| {
-        check_stop(Roles {
-            controllers: &[4],
-            ..THREE
-        })
-    });
+    simulate(|| check_stop(Roles { controllers: &[4], ..THREE }));
 }
 
 #[test]
@@ -101,10 +91,7 @@ fn a_reassignment_to_a_new_replica_loses_no_record() {
 #[test]
 fn an_election_does_not_wait_long_for_a_follower_that_cannot_fetch() {
     simulate(|| {
-        let roles = Roles {
-            controllers: &[4],
-            ..THREE
-        };
+        let roles = Roles { controllers: &[4], ..THREE };
         // With this key set, no witness reports the follower.
         let session = |_| vec!["broker.session.timeout.ms=9000".to_owned()];
         let _cluster = Cluster::start_with(roles, 1, session);
@@ -164,10 +151,7 @@ fn librdkafka_sees_a_broker_that_has_stopped_for_a_session() {
 #[test]
 fn the_last_broker_stops_at_once() {
     simulate(|| {
-        let cluster = Cluster::start(Roles {
-            controllers: &[4],
-            ..THREE
-        });
+        let cluster = Cluster::start(Roles { controllers: &[4], ..THREE });
         create_group();
         (1..=2).for_each(|id| stop(&cluster, id));
         check_within(Duration::from_millis(500), || stop(&cluster, 3));
@@ -255,8 +239,7 @@ fn election() -> ElectLeadersRequest {
 fn reassignment(replicas: &[i32]) -> AlterPartitionReassignmentsRequest {
     let replicas = replicas.iter().copied().map(BrokerId).collect();
     let partition = ReassignablePartition::default().with_replicas(Some(replicas));
-    let topic = ReassignableTopic::default()
-        .with_name(topic_name("t"))
-        .with_partitions(vec![partition]);
+    let topic =
+        ReassignableTopic::default().with_name(topic_name("t")).with_partitions(vec![partition]);
     AlterPartitionReassignmentsRequest::default().with_topics(vec![topic])
 }

@@ -28,14 +28,10 @@ const MIN_ISR: (&str, &str) = ("min.insync.replicas", "2");
 #[test]
 fn the_loss_of_the_controllers_alone_stops_no_writes() {
     simulate(|| {
-        let roles = Roles {
-            controllers: &[3],
-            ..THREE
-        };
+        let roles = Roles { controllers: &[3], ..THREE };
         // With this key set, no witness renews the lease.
-        let cluster = Cluster::start_with(roles, 1, |_| {
-            vec!["broker.session.timeout.ms=9000".to_owned()]
-        });
+        let cluster =
+            Cluster::start_with(roles, 1, |_| vec!["broker.session.timeout.ms=9000".to_owned()]);
         create_topic(&cluster, &[1, 2], &[MIN_ISR]);
         let coordinator = create_group();
         cluster.nodes[&3].terminate();

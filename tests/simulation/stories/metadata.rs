@@ -27,30 +27,20 @@ use crate::{
 #[test]
 fn the_metadata_request_that_creates_topics_gets_their_leaders_unless_they_were_just_deleted() {
     simulate(|| {
-        Cluster::start(Roles {
-            brokers: &[1, 2],
-            controllers: &[1],
-        });
+        Cluster::start(Roles { brokers: &[1, 2], controllers: &[1] });
         let codes = |id: i32, names: &[&str]| {
             let topic =
                 |name: &&str| MetadataRequestTopic::default().with_name(Some(topic_name(name)));
             let request =
                 MetadataRequest::default().with_topics(Some(names.iter().map(topic).collect()));
             let topics = connect(id).call(6, &request).topics.into_iter();
-            let led = topics.map(|it| {
-                (
-                    it.error_code,
-                    it.partitions.iter().any(|it| 0 < it.leader_id.0),
-                )
-            });
+            let led =
+                topics.map(|it| (it.error_code, it.partitions.iter().any(|it| 0 < it.leader_id.0)));
             Vec::from_iter(led)
         };
         assert_eq!(codes(1, &["a.b", "c"]), [(0, true), (0, true)]);
         // The controller is another node, and refuses the name that collides.
-        assert_eq!(
-            codes(2, &["c", "a_b", "d"]),
-            [(0, true), (3, false), (0, true)]
-        );
+        assert_eq!(codes(2, &["c", "a_b", "d"]), [(0, true), (3, false), (0, true)]);
 
         // kafka-go checks a deletion by a request that allows the creation.
         let deletion = DeleteTopicsRequest::default()
@@ -79,13 +69,9 @@ fn no_request_waits_for_an_election_that_is_over() {
         let killed = now();
         cluster.nodes.get_mut(&victim).unwrap().start();
         let mut client = connect(other);
-        check_within(ELECTION_MAX / 2, || {
-            until(|| leader(&mut client, "t") == Some(other))
-        });
+        check_within(ELECTION_MAX / 2, || until(|| leader(&mut client, "t") == Some(other)));
         until(|| {
-            check_within(Duration::from_millis(10), || {
-                assert!(leader(&mut client, "t").is_some())
-            });
+            check_within(Duration::from_millis(10), || assert!(leader(&mut client, "t").is_some()));
             ELECTION_MAX < now() - killed
         });
     });
@@ -105,11 +91,8 @@ fn a_fetch_beyond_the_metadata_log_diverges_only_if_the_leader_has_applied_all_e
         (partition.current_leader_epoch, partition.last_fetched_epoch) =
             (state.leader_epoch, state.leader_epoch);
         let mut controller = Client::try_connect(controller_address(active)).unwrap();
-        let mut diverges = || {
-            0 <= controller.call(12, &request).responses[0].partitions[0]
-                .diverging_epoch
-                .epoch
-        };
+        let mut diverges =
+            || 0 <= controller.call(12, &request).responses[0].partitions[0].diverging_epoch.epoch;
         assert!(diverges());
 
         for id in [one, other] {

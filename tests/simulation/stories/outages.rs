@@ -22,10 +22,7 @@ use crate::{
     node::{Roles, host},
 };
 
-const TWO_BROKERS: Roles = Roles {
-    brokers: &[1, 2],
-    controllers: &[3],
-};
+const TWO_BROKERS: Roles = Roles { brokers: &[1, 2], controllers: &[3] };
 
 const SYNCED: (&str, &str) = ("flush.messages", "1");
 
@@ -107,10 +104,7 @@ fn a_follower_that_truncates_learns_of_a_deletion_on_a_quiet_partition() {
         let mut cluster = Cluster::start(TWO_BROKERS);
         write(&cluster, &[2, 1], &[], 10);
         set_link(host(2), host(1), Link::Cut);
-        connect(2).call(
-            9,
-            &produce_request("t", 0, batch(&["v"])).with_timeout_ms(10),
-        );
+        connect(2).call(9, &produce_request("t", 0, batch(&["v"])).with_timeout_ms(10));
         kill(&cluster, 2);
         pause(4 * A_WHILE);
         connect(1).delete_records("t", 4);
@@ -156,10 +150,7 @@ fn a_snapshot_takes_no_writes_before_the_other_replica_has_returned() {
         restart(&mut cluster, &[2]);
         let mut response = connect(until_led()).fetch("t", 0, 0);
         let read = values(response.responses[0].partitions[0].records.take().unwrap());
-        assert_eq!(
-            read,
-            Vec::from_iter((0..100).map(|it| (it, it.to_string())))
-        );
+        assert_eq!(read, Vec::from_iter((0..100).map(|it| (it, it.to_string()))));
     });
 }
 
@@ -169,10 +160,7 @@ fn a_clean_restart_warns_of_no_records_that_were_not_acknowledged() {
         let mut cluster = Cluster::start(TWO_BROKERS);
         write(&cluster, &[1, 2], &[], 10);
         set_link(host(1), host(2), Link::Cut);
-        connect(1).call(
-            9,
-            &produce_request("t", 0, batch(&["v"])).with_timeout_ms(10),
-        );
+        connect(1).call(9, &produce_request("t", 0, batch(&["v"])).with_timeout_ms(10));
         cluster.nodes[&1].terminate();
         until(|| cluster.nodes[&1].process().is_none());
         set_link(host(1), host(2), Link::Delay(Duration::from_millis(1)));
@@ -218,8 +206,7 @@ fn cut_power(cluster: &Cluster, id: i32) {
 }
 
 fn restart(cluster: &mut Cluster, ids: &[i32]) {
-    ids.iter()
-        .for_each(|id| cluster.nodes.get_mut(id).unwrap().start());
+    ids.iter().for_each(|id| cluster.nodes.get_mut(id).unwrap().start());
     pause(A_WHILE);
 }
 

@@ -85,16 +85,10 @@ fn a_segment_is_repaired_under_a_consumer_quota() {
 #[test]
 fn a_large_dead_letter_under_a_producer_quota_delays_no_transaction() {
     simulate(|| {
-        let roles = Roles {
-            brokers: &[1, 2],
-            controllers: &[3],
-        };
+        let roles = Roles { brokers: &[1, 2], controllers: &[3] };
         let cluster = Cluster::start_with(roles, 1, |_| {
-            let topics = [
-                "offsets.topic",
-                "transaction.state.log",
-                "share.coordinator.state.topic",
-            ];
+            let topics =
+                ["offsets.topic", "transaction.state.log", "share.coordinator.state.topic"];
             let settings = topics.iter().flat_map(|topic| {
                 ["num.partitions=1", "replication.factor=1"].map(|it| format!("{topic}.{it}"))
             });
@@ -121,12 +115,7 @@ fn a_large_dead_letter_under_a_producer_quota_delays_no_transaction() {
         };
 
         let each_client = [("user", "*"), ("client-id", "*")];
-        limit(
-            &mut connect(1),
-            &each_client,
-            "producer_byte_rate",
-            10_000.0,
-        );
+        limit(&mut connect(1), &each_client, "producer_byte_rate", 10_000.0);
         pause(Duration::from_secs(1));
         member.fetch(0, &[(offset, offset, REJECT)]);
         let letters = connect(target).fetch("dlq.t", 0, 0);
@@ -195,10 +184,7 @@ fn a_client_gains_nothing_by_the_client_id_of_a_broker() {
             let fetched = clients[0].fetch("t", 0, 0);
             assert_eq!(fetched.responses[0].partitions[0].error_code, forbidden);
             let produced = clients[0].produce("t", 0, batch(&[&"x".repeat(20_000)]));
-            assert_eq!(
-                produced.responses[0].partition_responses[0].error_code,
-                forbidden
-            );
+            assert_eq!(produced.responses[0].partition_responses[0].error_code, forbidden);
             assert!(0 < produced.throttle_time_ms);
         });
         until(|| stranger.has_exited());
@@ -240,13 +226,9 @@ fn start_with_acls(settings: &[&str]) -> Cluster {
     ];
     let settings = [&authorizer, settings].concat();
     // The controllers of a quorum would have to be super users.
-    let roles = Roles {
-        controllers: &[4],
-        ..THREE
-    };
-    let cluster = Cluster::start_with(roles, 1, |_| {
-        settings.iter().map(|it| (*it).to_owned()).collect()
-    });
+    let roles = Roles { controllers: &[4], ..THREE };
+    let cluster =
+        Cluster::start_with(roles, 1, |_| settings.iter().map(|it| (*it).to_owned()).collect());
     let allow =
         |host: std::net::Ipv4Addr, operation: Operation, kind: ResourceType, name: &'static str| {
             AclCreation::default()
@@ -259,12 +241,7 @@ fn start_with_acls(settings: &[&str]) -> Cluster {
                 .with_permission_type(Permission::ALLOW.0)
         };
     let mut acls = vec![
-        allow(
-            FIRST_HOST,
-            Operation::ALL,
-            ResourceType::CLUSTER,
-            CLUSTER_NAME,
-        ),
+        allow(FIRST_HOST, Operation::ALL, ResourceType::CLUSTER, CLUSTER_NAME),
         allow(FIRST_HOST, Operation::ALL, ResourceType::TOPIC, "*"),
     ];
     for id in 1..=3 {

@@ -22,11 +22,7 @@ const THROTTLING_QUOTA_EXCEEDED: i16 = 89;
 
 fn start(settings: &[(&str, &str)]) -> TestBroker {
     let settings = [&[("log.dirs", "/disk0/data")], settings].concat();
-    TestBroker::start_on(
-        Arc::new(Disks::new(1)),
-        tempfile::tempdir().unwrap(),
-        &settings,
-    )
+    TestBroker::start_on(Arc::new(Disks::new(1)), tempfile::tempdir().unwrap(), &settings)
 }
 
 /// A request of little more than 100,000 bytes.
@@ -51,12 +47,7 @@ fn a_producer_above_its_limit_is_told_so_and_not_read_for_as_long() {
         client.create_topic("t", 1);
         assert_eq!(client.call(9, &large("t")).throttle_time_ms, 0, "no quota");
 
-        limit(
-            &mut client,
-            &[("client-id", "test")],
-            "producer_byte_rate",
-            10_000.0,
-        );
+        limit(&mut client, &[("client-id", "test")], "producer_byte_rate", 10_000.0);
         let begin = Instant::now();
         let answer = client.call(9, &large("t"));
         assert_eq!(answer.responses[0].partition_responses[0].error_code, 0);
@@ -82,12 +73,7 @@ fn a_producer_without_answers_is_not_read_either() {
         let broker = start(&[]);
         let mut client = broker.client();
         client.create_topic("t", 1);
-        limit(
-            &mut client,
-            &[("user", "ANONYMOUS")],
-            "producer_byte_rate",
-            10_000.0,
-        );
+        limit(&mut client, &[("user", "ANONYMOUS")], "producer_byte_rate", 10_000.0);
         let begin = Instant::now();
         client.send(9, &large("t").with_acks(0));
         wait_until_read(&mut client);
@@ -122,20 +108,12 @@ fn a_full_fetch_above_the_limit_begins_no_session() {
         let mut client = broker.client();
         client.create_topic("t", 1);
         client.produce("t", 0, batch(&[&"x".repeat(95_000)]));
-        limit(
-            &mut client,
-            &[("user", "*")],
-            "consumer_byte_rate",
-            10_000.0,
-        );
+        limit(&mut client, &[("user", "*")], "consumer_byte_rate", 10_000.0);
         assert_eq!(client.fetch("t", 0, 0).throttle_time_ms, 0);
         let again = fetch_request("t", 0, 0).with_session_epoch(0);
         let answer = client.call(12, &again);
         assert!(0 < answer.throttle_time_ms && answer.responses.is_empty());
-        assert_eq!(
-            answer.session_id, 0,
-            "clients do not take a session from it"
-        );
+        assert_eq!(answer.session_id, 0, "clients do not take a session from it");
         assert_eq!(
             broker.metric("kafka_server_fetchsessioncache_numincrementalfetchsessions"),
             0.0
@@ -153,12 +131,7 @@ fn a_session_goes_on_after_a_throttled_answer() {
         for _ in 0..2 {
             client.produce("t", 0, batch(&[&value]));
         }
-        limit(
-            &mut client,
-            &[("user", "*")],
-            "consumer_byte_rate",
-            10_000.0,
-        );
+        limit(&mut client, &[("user", "*")], "consumer_byte_rate", 10_000.0);
 
         let mut request = fetch_request("t", 0, 0).with_session_epoch(0);
         request.topics[0].partitions[0].partition_max_bytes = 52_000;
@@ -192,12 +165,7 @@ fn partitions_above_the_limit_are_refused_until_there_is_room() {
     simulate(|| {
         let broker = start(&[]);
         let mut client = broker.client();
-        limit(
-            &mut client,
-            &[("user", "ANONYMOUS")],
-            "controller_mutation_rate",
-            10.0,
-        );
+        limit(&mut client, &[("user", "ANONYMOUS")], "controller_mutation_rate", 10.0);
         // One request may overdraw what is there: 110, and two seconds until there is room for more.
         client.create_topic("large", 130);
         let mut create = |name: &str| {
@@ -206,10 +174,7 @@ fn partitions_above_the_limit_are_refused_until_there_is_room() {
         };
         let (code, throttle_time_ms) = create("small");
         assert_eq!(code, THROTTLING_QUOTA_EXCEEDED);
-        assert!(
-            (1500..=2000).contains(&throttle_time_ms),
-            "{throttle_time_ms}"
-        );
+        assert!((1500..=2000).contains(&throttle_time_ms), "{throttle_time_ms}");
         // The connection was not read until there was room again.
         assert_eq!(create("small").0, 0);
     });
@@ -220,12 +185,7 @@ fn an_address_that_connects_too_often_is_refused() {
     simulate(|| {
         let broker = start(&[]);
         let mut client = broker.client();
-        limit(
-            &mut client,
-            &[("ip", "127.0.0.1")],
-            "connection_creation_rate",
-            1.0,
-        );
+        limit(&mut client, &[("ip", "127.0.0.1")], "connection_creation_rate", 1.0);
         let refused = (0..100).any(|_| {
             let mut another = broker.client();
             another.try_call(0, &MetadataRequest::default()).is_err()

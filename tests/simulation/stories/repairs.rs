@@ -31,31 +31,11 @@ const OFFSETS: &str = "__consumer_offsets";
 
 /// A byte of each field of a batch: base offset, length, leader epoch, magic, CRC, attributes, last offset delta, both timestamps, producer
 /// id, epoch and sequence, the count, and a record.
-const FIELDS: [usize; 14] = [
-    7,
-    11,
-    15,
-    16,
-    20,
-    22,
-    26,
-    34,
-    42,
-    50,
-    52,
-    56,
-    60,
-    HEADER_SIZE + 7,
-];
+const FIELDS: [usize; 14] = [7, 11, 15, 16, 20, 22, 26, 34, 42, 50, 52, 56, 60, HEADER_SIZE + 7];
 
 /// The other files of a segment, each with a byte of its first entry.
-const FILES: [(&str, usize); 5] = [
-    ("index", 7),
-    ("timeindex", 7),
-    ("txnindex", 17),
-    ("txncrc", 0),
-    ("snapshot", 4),
-];
+const FILES: [(&str, usize); 5] =
+    [("index", 7), ("timeindex", 7), ("txnindex", 17), ("txncrc", 0), ("snapshot", 4)];
 
 /// Two passes of the scrub.
 const SCRUB_TIMEOUT: Duration = Duration::from_secs(900);
@@ -83,10 +63,7 @@ fn the_only_replica_serves_its_intact_records_and_names_the_others() {
 #[test]
 fn a_leader_that_cannot_repair_its_log_yet_gives_up_the_lead() {
     simulate(|| {
-        let cluster = Cluster::start(Roles {
-            brokers: &[1, 2],
-            controllers: &[3],
-        });
+        let cluster = Cluster::start(Roles { brokers: &[1, 2], controllers: &[3] });
         connect(1).create_topic_replicated("t", &[1, 2], &[]);
         write(&cluster, "t", "k", Some("v"));
         pause(Duration::from_secs(1));
@@ -103,9 +80,8 @@ fn a_leader_that_cannot_repair_its_log_yet_gives_up_the_lead() {
 #[test]
 fn a_coordinator_loses_no_offset_that_another_replica_has() {
     simulate(|| {
-        let mut cluster = Cluster::start_with(THREE, 1, |_| {
-            vec!["offsets.topic.num.partitions=1".to_owned()]
-        });
+        let mut cluster =
+            Cluster::start_with(THREE, 1, |_| vec!["offsets.topic.num.partitions=1".to_owned()]);
         connect(1).create_topic_replicated(PLAIN, &[1], &[]);
         let mut group = Link::new(&cluster.bootstrap(), Wanted::Group("g"));
         for offset in [1, 2] {
@@ -234,16 +210,11 @@ fn a_value_is_erased_in_time_although_its_tombstone_is_the_last_write() {
         );
         write(&cluster, "t", "k", Some("secret"));
         write(&cluster, "t", "k", None);
-        let has_secret = |id| {
-            records(&volume(&cluster, id), "t-0")
-                .windows(6)
-                .any(|it| it == b"secret")
-        };
+        let has_secret =
+            |id| records(&volume(&cluster, id), "t-0").windows(6).any(|it| it == b"secret");
         assert!(has_secret(2));
         // The cleaner looks every 15 seconds.
-        check_within(Duration::from_secs(36), || {
-            until(|| !has_secret(1) && !has_secret(2))
-        });
+        check_within(Duration::from_secs(36), || until(|| !has_secret(1) && !has_secret(2)));
         assert_eq!(read(&cluster, "t"), [(1, String::new())].into());
     });
 }
@@ -262,11 +233,7 @@ fn count_through(roles: Roles, victims: &[usize]) {
         "log.cleaner.min.compaction.lag.ms=86400000",
     ];
     let mut cluster = Cluster::start_with(roles, 1, |_| settings.map(str::to_owned).into());
-    for (topic, configs) in [
-        (PLAIN, &[][..]),
-        ("compacted", &[COMPACT]),
-        ("transactional", &[]),
-    ] {
+    for (topic, configs) in [(PLAIN, &[][..]), ("compacted", &[COMPACT]), ("transactional", &[])] {
         connect(1).create_topic_replicated(topic, replicas, configs);
     }
     let mut producer = Transactions::begin(&cluster.bootstrap(), "g", "transactional");
@@ -310,42 +277,25 @@ fn count_through(roles: Roles, victims: &[usize]) {
         }
     }
 
-    let lost_max = if 1 < replicas.len() {
-        0
-    } else {
-        FIELDS.len() - 1
-    };
+    let lost_max = if 1 < replicas.len() { 0 } else { FIELDS.len() - 1 };
     for (topic, written) in topics.iter().zip(&written) {
         let read = read(&cluster, topic);
-        assert!(
-            read.iter().all(|(at, it)| written.get(at) == Some(it)),
-            "{topic}"
-        );
+        assert!(read.iter().all(|(at, it)| written.get(at) == Some(it)), "{topic}");
         assert!(written.len() - read.len() <= lost_max, "{topic}");
     }
-    let total = |series| {
-        roles
-            .brokers
-            .iter()
-            .map(|id| metric(*id, series).unwrap())
-            .sum::<f64>()
-    };
+    let total = |series| roles.brokers.iter().map(|id| metric(*id, series).unwrap()).sum::<f64>();
     until_within(SCRUB_TIMEOUT, "all files are repaired", || {
         pause(Duration::from_secs(5));
         total("sordini_scrub_repaired_total") == flipped.len() as f64
     });
     // A snapshot has the time at which it was made.
-    for (volume, path, bytes) in flipped
-        .iter()
-        .filter(|(_, it, _)| it.extension().unwrap() != "snapshot")
+    for (volume, path, bytes) in
+        flipped.iter().filter(|(_, it, _)| it.extension().unwrap() != "snapshot")
     {
         assert!(volume.bytes(path).as_ref() == Some(bytes), "{path:?}");
     }
     restart(&mut cluster, 1, |_| ());
-    until_equal(
-        || total("sordini_scrub_damaged_segments"),
-        (topics.len() * lost_max) as f64,
-    );
+    until_equal(|| total("sordini_scrub_damaged_segments"), (topics.len() * lost_max) as f64);
     if 0 < lost_max {
         until_logged(
             &[1],
@@ -359,12 +309,7 @@ pub(super) fn volume(cluster: &Cluster, id: i32) -> Volume {
 }
 
 fn records(volume: &Volume, folder: &str) -> Vec<u8> {
-    volume
-        .files(folder, "log")
-        .iter()
-        .flat_map(|it| volume.bytes(it))
-        .flatten()
-        .collect()
+    volume.files(folder, "log").iter().flat_map(|it| volume.bytes(it)).flatten().collect()
 }
 
 /// Returns when all replicas are in sync again.
@@ -378,36 +323,25 @@ pub(super) fn restart(cluster: &mut Cluster, id: i32, meanwhile: impl FnOnce(&Cl
 
 pub(super) fn write(cluster: &Cluster, topic: &'static str, key: &str, value: Option<&str>) {
     let mut batch = Builder::new();
-    batch.push(
-        clock::now(),
-        Some(key.as_bytes()),
-        value.map(str::as_bytes),
-        &[],
-    );
+    batch.push(clock::now(), Some(key.as_bytes()), value.map(str::as_bytes), &[]);
     let request = produce_request(topic, 0, batch.build().unwrap().bytes().clone());
-    Link::new(&cluster.bootstrap(), Wanted::Leader(topic, 0)).call(9, &request, |it| {
-        it.responses[0].partition_responses[0].error_code
-    });
+    Link::new(&cluster.bootstrap(), Wanted::Leader(topic, 0))
+        .call(9, &request, |it| it.responses[0].partition_responses[0].error_code);
 }
 
 /// The committed values by their offsets. It skips an offset that gets CORRUPT_MESSAGE.
 pub(super) fn read(cluster: &Cluster, topic: &'static str) -> BTreeMap<i64, String> {
-    let (mut link, mut values, mut offset) = (
-        Link::new(&cluster.bootstrap(), Wanted::Leader(topic, 0)),
-        BTreeMap::new(),
-        0,
-    );
+    let (mut link, mut values, mut offset) =
+        (Link::new(&cluster.bootstrap(), Wanted::Leader(topic, 0)), BTreeMap::new(), 0);
     loop {
-        let request = fetch_request(topic, 0, offset)
-            .with_isolation_level(1)
-            .with_max_wait_ms(2000);
+        let request =
+            fetch_request(topic, 0, offset).with_isolation_level(1).with_max_wait_ms(2000);
         // Only a leader serves this version.
-        let response = link.call(10, &request, |it| {
-            match it.responses[0].partitions[0].error_code {
+        let response =
+            link.call(10, &request, |it| match it.responses[0].partitions[0].error_code {
                 code if code == ErrorCode::CorruptMessage.code() => 0,
                 code => code,
-            }
-        });
+            });
         let partition = &response.responses[0].partitions[0];
         let (records, next_offset) = read_committed(partition);
         values.extend(records);

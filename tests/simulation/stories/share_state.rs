@@ -31,14 +31,11 @@ fn pruning_deletes_no_snapshot_whose_successor_is_only_in_memory() {
             "share.coordinator.state.topic.prune.interval.ms=500",
             "log.flush.start.offset.checkpoint.interval.ms=500",
         ];
-        let mut cluster = Cluster::start_with(Roles::combined(&[1]), 1, |_| {
-            settings.map(String::from).to_vec()
-        });
+        let mut cluster =
+            Cluster::start_with(Roles::combined(&[1]), 1, |_| settings.map(String::from).to_vec());
         connect(1).create_topic("t", 1);
-        let topic_id = connect(1)
-            .call(12, &MetadataRequest::default().with_topics(None))
-            .topics[0]
-            .topic_id;
+        let topic_id =
+            connect(1).call(12, &MetadataRequest::default().with_topics(None)).topics[0].topic_id;
         let key = format!("g:{}:0", encode_uuid(topic_id));
         let find = FindCoordinatorRequest::default()
             .with_key_type(2)
@@ -66,23 +63,18 @@ fn initialize(topic_id: Uuid, state_epoch: i32) {
     let partition = initialize_share_group_state_request::PartitionData::default()
         .with_state_epoch(state_epoch)
         .with_start_offset(START_OFFSET);
-    let topic = InitializeStateData::default()
-        .with_topic_id(topic_id)
-        .with_partitions(vec![partition]);
+    let topic =
+        InitializeStateData::default().with_topic_id(topic_id).with_partitions(vec![partition]);
     let request = InitializeShareGroupStateRequest::default()
         .with_group_id("g".into())
         .with_topics(vec![topic]);
-    until_equal(
-        || connect(1).call(0, &request).results[0].partitions[0].error_code,
-        0,
-    );
+    until_equal(|| connect(1).call(0, &request).results[0].partitions[0].error_code, 0);
 }
 
 fn start_offset(topic_id: Uuid) -> i64 {
     let partition = read_share_group_state_summary_request::PartitionData::default();
-    let topic = ReadStateSummaryData::default()
-        .with_topic_id(topic_id)
-        .with_partitions(vec![partition]);
+    let topic =
+        ReadStateSummaryData::default().with_topic_id(topic_id).with_partitions(vec![partition]);
     let request = ReadShareGroupStateSummaryRequest::default()
         .with_group_id("g".into())
         .with_topics(vec![topic]);

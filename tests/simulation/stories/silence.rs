@@ -54,10 +54,7 @@ fn a_frozen_active_controller_is_replaced_before_the_fetch_timeout_also_with_tls
 #[test]
 fn a_node_that_is_only_a_broker_leaves_a_frozen_controller_before_its_fetch_times_out() {
     simulate(|| {
-        let cluster = Cluster::start(Roles {
-            brokers: &[4],
-            ..THREE
-        });
+        let cluster = Cluster::start(Roles { brokers: &[4], ..THREE });
         let [.., active] = cluster.active_last();
         cluster.process(active).freeze();
         check_within(FAILOVER_MAX, || connect(4).create_topic("t", 1));
@@ -87,10 +84,7 @@ fn witnesses_authenticate_and_need_no_more_than_other_brokers() {
 #[test]
 fn a_broker_whose_session_timeout_is_set_is_not_in_the_ring() {
     simulate(|| {
-        let roles = Roles {
-            brokers: &[1, 2, 3, 4],
-            ..THREE
-        };
+        let roles = Roles { brokers: &[1, 2, 3, 4], ..THREE };
         let cluster = Cluster::start_with(roles, 1, |id| match id {
             4 => vec!["broker.session.timeout.ms=9000".to_owned()],
             _ => Vec::new(),
@@ -139,9 +133,7 @@ fn an_acknowledgement_goes_on_soon_after_the_share_coordinators_freeze() {
         client.produce("t", 0, batch(&["0"]));
         assert_eq!(member.records(), [(0, 0, 1)]);
         cluster.process(victim).freeze();
-        check_within(FAILOVER_MAX, || {
-            assert_eq!(member.tell(0, &[(0, 0, ACCEPT)]), 0)
-        });
+        check_within(FAILOVER_MAX, || assert_eq!(member.tell(0, &[(0, 0, ACCEPT)]), 0));
     });
 }
 
@@ -157,10 +149,7 @@ fn check_failover(cluster: &Cluster, victim: i32) {
             until(|| leader(&mut client, "t").is_some_and(|it| others.contains(&it)));
         }
     });
-    until_logged(
-        &others,
-        &format!("has not responded to its witnesses {others:?}"),
-    );
+    until_logged(&others, &format!("has not responded to its witnesses {others:?}"));
 }
 
 fn start_with_internal_listener(settings: &[String]) -> Cluster {

@@ -24,10 +24,7 @@ use crate::{
     node::{Roles, host},
 };
 
-const SEPARATE_CONTROLLER: Roles = Roles {
-    controllers: &[4],
-    ..THREE
-};
+const SEPARATE_CONTROLLER: Roles = Roles { controllers: &[4], ..THREE };
 
 #[test]
 fn a_new_leader_and_a_scrape_do_not_wait_for_2000_consumers_of_a_slow_disk() {
@@ -66,16 +63,13 @@ fn new_replicas_of_200_trimmed_logs_delay_no_write_to_another_topic() {
             client.produce("trimmed", index, batch(&["deleted", "kept"]));
         }
         let partitions = (0..COUNT).map(|index| {
-            DeleteRecordsPartition::default()
-                .with_partition_index(index)
-                .with_offset(1)
+            DeleteRecordsPartition::default().with_partition_index(index).with_offset(1)
         });
         let topic = DeleteRecordsTopic::default()
             .with_name(topic_name("trimmed"))
             .with_partitions(partitions.collect());
-        let request = DeleteRecordsRequest::default()
-            .with_topics(vec![topic])
-            .with_timeout_ms(10_000);
+        let request =
+            DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(10_000);
         client.call(2, &request);
         for (from, to) in [(1, 2), (2, 1)] {
             set_link(host(from), host(to), Link::Delay(Duration::from_millis(40)));
@@ -85,9 +79,7 @@ fn new_replicas_of_200_trimmed_logs_delay_no_write_to_another_topic() {
         until(|| !are_in_sync(&mut client));
         let began = now();
         while !are_in_sync(&mut client) {
-            check_within(Duration::from_secs(1), || {
-                write(&cluster, "t", "k", Some("v"))
-            });
+            check_within(Duration::from_secs(1), || write(&cluster, "t", "k", Some("v")));
             pause(Duration::from_millis(500));
             assert!(now() - began < Duration::from_secs(60), "the move goes on");
         }

@@ -47,16 +47,10 @@ impl Measure {
         };
         let count = members.len().max(1) as f64;
         let average_capacity = members.iter().map(|it| capacity(*it)).sum::<f64>() / count;
-        let average = members
-            .iter()
-            .map(|it| kind.of(&model.brokers[*it]))
-            .sum::<f64>()
-            / count;
+        let average = members.iter().map(|it| kind.of(&model.brokers[*it])).sum::<f64>() / count;
         Self {
             kind,
-            scales: (0..model.brokers.len())
-                .map(|it| average_capacity / capacity(it))
-                .collect(),
+            scales: (0..model.brokers.len()).map(|it| average_capacity / capacity(it)).collect(),
             average,
             tolerance: average * model.settings.tolerance_percent as f64 / 100.0,
             has_margin: false,

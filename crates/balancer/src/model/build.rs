@@ -88,16 +88,9 @@ impl<'a> Model<'a> {
     ) {
         let first = self.partitions.len();
         for (&index, info) in &topic.partitions {
-            let staying = info
-                .replicas
-                .iter()
-                .filter(|id| !info.removing_replicas.contains(id));
-            let is_own = || {
-                tasks
-                    .moves
-                    .get(&(topic.id, index))
-                    .is_some_and(|it| it.is_in_progress(info))
-            };
+            let staying = info.replicas.iter().filter(|id| !info.removing_replicas.contains(id));
+            let is_own =
+                || tasks.moves.get(&(topic.id, index)).is_some_and(|it| it.is_in_progress(info));
             self.partitions.push(Partition {
                 topic: self.topics.len(),
                 index,
@@ -114,18 +107,10 @@ impl<'a> Model<'a> {
                     && info.isr.len() == info.replicas.len(),
             });
         }
-        let rack = |name| {
-            self.brokers
-                .iter()
-                .find(|it| it.rack_name == Some(name))
-                .map(|it| it.rack)
-        };
+        let rack =
+            |name| self.brokers.iter().find(|it| it.rack_name == Some(name)).map(|it| it.rack);
         let mut leader_racks = Vec::new();
-        for known in self
-            .settings
-            .leader_racks_of(image, &topic.name)
-            .into_iter()
-            .filter_map(rack)
+        for known in self.settings.leader_racks_of(image, &topic.name).into_iter().filter_map(rack)
         {
             leader_racks.extend((!leader_racks.contains(&known)).then_some(known));
         }
@@ -142,11 +127,7 @@ impl<'a> Model<'a> {
 
     /// Gives each partition the size of its largest replica, and the write rate that was measured for longest.
     fn weigh(&mut self, reports: &Reports) {
-        let topics: HashMap<_, _> = self
-            .topics
-            .iter()
-            .map(|it| (it.id, &it.partitions))
-            .collect();
+        let topics: HashMap<_, _> = self.topics.iter().map(|it| (it.id, &it.partitions)).collect();
         let mut rates = vec![WriteRate::default(); self.partitions.len()];
         for replica in reports.values().flat_map(|it| it.replicas()) {
             // A topic's partitions are numbered from 0, without gaps.
@@ -163,11 +144,8 @@ impl<'a> Model<'a> {
             }
         }
         let all: u64 = rates.iter().map(|it| it.bytes_per_second).sum();
-        let unsettled: u64 = rates
-            .iter()
-            .filter(|it| !it.is_settled())
-            .map(|it| it.bytes_per_second)
-            .sum();
+        let unsettled: u64 =
+            rates.iter().filter(|it| !it.is_settled()).map(|it| it.bytes_per_second).sum();
         self.knows_write_rates = unsettled <= all / UNSETTLED_ONE_IN;
     }
 }
@@ -176,9 +154,8 @@ impl<'a> Model<'a> {
 fn brokers<'a>(input: Input<'a>, tasks: &Tasks, is_dead: impl Fn(i32) -> bool) -> Vec<Broker<'a>> {
     let image = input.image;
     let partitions = image.topics().flat_map(|topic| topic.partitions.values());
-    let unregistered = partitions
-        .flat_map(|it| &it.replicas)
-        .filter(|id| !image.brokers.contains_key(id));
+    let unregistered =
+        partitions.flat_map(|it| &it.replicas).filter(|id| !image.brokers.contains_key(id));
     let ids: BTreeSet<i32> = image.brokers.keys().chain(unregistered).copied().collect();
     let broker = |id: i32| {
         let registered = image.brokers.get(&id).map(|it| &**it);

@@ -19,35 +19,25 @@ pub(super) fn status(
     moves_max: usize,
 ) -> Status {
     let moving = moving(model, input, tasks);
-    let uncopied = moving
-        .iter()
-        .map(|it| it.started.size_bytes - it.copied_bytes);
-    let remaining_bytes = uncopied
-        .chain(model.moves.iter().map(|it| it.size_bytes))
-        .fold(0, u64::saturating_add);
+    let uncopied = moving.iter().map(|it| it.started.size_bytes - it.copied_bytes);
+    let remaining_bytes =
+        uncopied.chain(model.moves.iter().map(|it| it.size_bytes)).fold(0, u64::saturating_add);
     let mut leader_counts = vec![0; model.brokers.len()];
     for leader in model.partitions.iter().filter_map(|it| it.leader) {
         leader_counts[leader] += 1;
     }
-    let brokers = model
-        .brokers
-        .iter()
-        .zip(leader_counts)
-        .map(|(it, leaders)| BrokerStatus {
-            id: it.id,
-            rack: it.rack_name.map(str::to_owned),
-            state: it.state,
-            is_decommissioned: it.is_decommissioned,
-            total_bytes: it.space.size_bytes,
-            other_bytes: it.space.other_bytes,
-            now: it.present,
-            after: Load { leaders, ..it.load },
-        });
-    let mut factors: Vec<_> = model
-        .topics
-        .iter()
-        .filter_map(|it| Some((it.name.to_owned(), it.factor?)))
-        .collect();
+    let brokers = model.brokers.iter().zip(leader_counts).map(|(it, leaders)| BrokerStatus {
+        id: it.id,
+        rack: it.rack_name.map(str::to_owned),
+        state: it.state,
+        is_decommissioned: it.is_decommissioned,
+        total_bytes: it.space.size_bytes,
+        other_bytes: it.space.other_bytes,
+        now: it.present,
+        after: Load { leaders, ..it.load },
+    });
+    let mut factors: Vec<_> =
+        model.topics.iter().filter_map(|it| Some((it.name.to_owned(), it.factor?))).collect();
     factors.sort();
     Status {
         settings: settings(input.settings),
@@ -64,19 +54,12 @@ pub(super) fn status(
 
 fn moving(model: &Model<'_>, input: Input<'_>, tasks: &Tasks) -> Vec<Moving> {
     let own: HashMap<Key, _> = copying(input.image, tasks).into_iter().collect();
-    let partitions = model
-        .partitions
-        .iter()
-        .filter(|it| it.info.is_reassigning());
+    let partitions = model.partitions.iter().filter(|it| it.info.is_reassigning());
     let moving = partitions.filter_map(|partition| {
         let (topic, info) = (&model.topics[partition.topic], partition.info);
         let key = (topic.id, partition.index);
         let own = own.get(&key)?;
-        let mut reported = input
-            .reports
-            .get(&own.target)
-            .into_iter()
-            .flat_map(|it| it.replicas());
+        let mut reported = input.reports.get(&own.target).into_iter().flat_map(|it| it.replicas());
         Some(Moving {
             started: Move {
                 topic: topic.name.to_owned(),
@@ -106,10 +89,7 @@ fn settings(settings: &Settings) -> Vec<(String, String)> {
     let patterns = settings.exclude_topics.iter().map(|it| it.pattern.as_str());
     let own = [
         ("mode", settings.mode.to_string()),
-        (
-            "broker.failure.ms",
-            settings.broker_failure_ms.unwrap_or(-1).to_string(),
-        ),
+        ("broker.failure.ms", settings.broker_failure_ms.unwrap_or(-1).to_string()),
         ("disk.max.percent", settings.disk_max_percent.to_string()),
         ("exclude.topics", patterns.collect::<Vec<_>>().join(",")),
         ("moves.per.broker", settings.moves_per_broker.to_string()),
@@ -117,7 +97,5 @@ fn settings(settings: &Settings) -> Vec<(String, String)> {
         ("tolerance.percent", settings.tolerance_percent.to_string()),
     ];
     let own = own.map(|(name, value)| (format!("sordini.balancer.{name}"), value));
-    own.into_iter()
-        .chain([(LEADER_RACKS.to_owned(), settings.leader_racks.join(","))])
-        .collect()
+    own.into_iter().chain([(LEADER_RACKS.to_owned(), settings.leader_racks.join(","))]).collect()
 }

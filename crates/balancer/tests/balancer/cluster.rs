@@ -58,9 +58,7 @@ impl Cluster {
             loads: BTreeMap::new(),
             ended: BTreeSet::new(),
         };
-        (1..)
-            .zip(racks)
-            .for_each(|(id, rack)| cluster.add_broker(id, rack, 1024 * GIB));
+        (1..).zip(racks).for_each(|(id, rack)| cluster.add_broker(id, rack, 1024 * GIB));
         cluster
     }
 
@@ -70,10 +68,8 @@ impl Cluster {
     }
 
     pub(crate) fn register(&mut self, id: i32, rack: &str, features: &[&str]) {
-        let feature = |name: &&str| BrokerFeature {
-            name: (*name).to_owned(),
-            ..BrokerFeature::default()
-        };
+        let feature =
+            |name: &&str| BrokerFeature { name: (*name).to_owned(), ..BrokerFeature::default() };
         self.replay(MetadataRecord::RegisterBroker(RegisterBrokerRecord {
             broker_id: id,
             rack: Some(rack.to_owned()).filter(|it| !it.is_empty()),
@@ -90,10 +86,7 @@ impl Cluster {
         partitions: impl IntoIterator<Item = (Vec<i32>, u64)>,
     ) {
         let topic_id = Uuid::from_u128(1000 + u128::from(self.image.offset.unsigned_abs()));
-        self.replay(MetadataRecord::Topic(TopicRecord {
-            name: name.to_owned(),
-            topic_id,
-        }));
+        self.replay(MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id }));
         for (partition_id, (replicas, size_bytes)) in (0..).zip(partitions) {
             self.loads.insert((topic_id, partition_id), (size_bytes, 0));
             self.replay(MetadataRecord::Partition(PartitionRecord {
@@ -137,19 +130,13 @@ impl Cluster {
 
     /// The broker leaves all ISRs, or returns to them.
     pub(crate) fn set_fenced(&mut self, id: i32, is_fenced: bool) {
-        self.replay(MetadataRecord::BrokerRegistrationChange(
-            BrokerRegistrationChangeRecord {
-                broker_id: id,
-                broker_epoch: self.image.brokers[&id].epoch,
-                fenced: if is_fenced { 1 } else { -1 },
-                ..BrokerRegistrationChangeRecord::default()
-            },
-        ));
-        for (key, it) in self
-            .partitions()
-            .into_iter()
-            .filter(|(_, it)| it.replicas.contains(&id))
-        {
+        self.replay(MetadataRecord::BrokerRegistrationChange(BrokerRegistrationChangeRecord {
+            broker_id: id,
+            broker_epoch: self.image.brokers[&id].epoch,
+            fenced: if is_fenced { 1 } else { -1 },
+            ..BrokerRegistrationChangeRecord::default()
+        }));
+        for (key, it) in self.partitions().into_iter().filter(|(_, it)| it.replicas.contains(&id)) {
             self.set(
                 key,
                 it.replicas.clone(),
@@ -199,61 +186,34 @@ impl Cluster {
         let topics = self.image.topics();
         topics
             .flat_map(|topic| {
-                topic
-                    .partitions
-                    .iter()
-                    .map(|(index, it)| ((topic.id, *index), Arc::clone(it)))
+                topic.partitions.iter().map(|(index, it)| ((topic.id, *index), Arc::clone(it)))
             })
             .collect()
     }
 
     pub(crate) fn rack_count(&self, replicas: &[i32]) -> usize {
-        replicas
-            .iter()
-            .map(|id| &self.image.brokers[id].rack)
-            .collect::<BTreeSet<_>>()
-            .len()
+        replicas.iter().map(|id| &self.image.brokers[id].rack).collect::<BTreeSet<_>>().len()
     }
 
     pub(crate) fn used_bytes(&self, id: i32) -> u64 {
-        let held = self
-            .partitions()
-            .into_iter()
-            .filter(|(_, it)| it.replicas.contains(&id));
+        let held = self.partitions().into_iter().filter(|(_, it)| it.replicas.contains(&id));
         held.map(|(key, _)| self.loads[&key].0).sum()
     }
 
     pub(crate) fn reports(&self) -> Reports {
-        let disks = self
-            .disks
-            .iter()
-            .filter(|(id, _)| self.image.is_active(**id));
-        let disk = |total_bytes| Disk {
-            total_bytes,
-            takes_replicas: true,
-            ..Disk::default()
-        };
+        let disks = self.disks.iter().filter(|(id, _)| self.image.is_active(**id));
+        let disk = |total_bytes| Disk { total_bytes, takes_replicas: true, ..Disk::default() };
         let mut disks: BTreeMap<i32, Disk> = disks.map(|(id, total)| (*id, disk(*total))).collect();
         for (key, partition) in self.partitions() {
             let (size_bytes, bytes_per_second) = self.loads[&key];
-            let write_rate = WriteRate {
-                bytes_per_second,
-                measured_ms: u32::MAX,
-            };
+            let write_rate = WriteRate { bytes_per_second, measured_ms: u32::MAX };
             for id in &partition.isr {
-                disks.entry(*id).and_modify(|it| {
-                    it.replicas.push(Replica {
-                        key,
-                        size_bytes,
-                        write_rate,
-                    })
-                });
+                disks
+                    .entry(*id)
+                    .and_modify(|it| it.replicas.push(Replica { key, size_bytes, write_rate }));
             }
         }
-        disks
-            .into_iter()
-            .map(|(id, disk)| (id, Arc::new(Report::new(vec![disk]))))
-            .collect()
+        disks.into_iter().map(|(id, disk)| (id, Arc::new(Report::new(vec![disk])))).collect()
     }
 
     pub(crate) fn with<T>(
@@ -262,31 +222,18 @@ impl Cluster {
         work: impl FnOnce(&mut Balancer, Input<'_>) -> T,
     ) -> T {
         let (image, settings, ended) = (&self.image, &self.settings, &self.ended);
-        work(
-            &mut self.balancer,
-            Input {
-                image,
-                reports,
-                settings,
-                ended,
-                now: self.now,
-            },
-        )
+        work(&mut self.balancer, Input { image, reports, settings, ended, now: self.now })
     }
 
     pub(crate) fn call(&mut self, call: Call) -> Result<Status, String> {
-        let Round { actions, status } = self.with(&self.reports(), |balancer, input| {
-            balancer.call(input, &call)
-        })?;
+        let Round { actions, status } =
+            self.with(&self.reports(), |balancer, input| balancer.call(input, &call))?;
         self.apply(&actions);
         Ok(status)
     }
 
     pub(crate) fn plan(&mut self) -> Status {
-        self.call(Call::Plan {
-            moves_max: usize::MAX,
-        })
-        .unwrap()
+        self.call(Call::Plan { moves_max: usize::MAX }).unwrap()
     }
 
     pub(crate) fn round(&mut self) -> Round {
@@ -318,11 +265,8 @@ impl Cluster {
             .into_iter()
             .filter(|(key, it)| it.has_leader() && tasks::own_move(&self.image, *key).is_some());
         for (key, it) in Vec::from_iter(moving.step_by(one_in)) {
-            let staying = it
-                .replicas
-                .iter()
-                .copied()
-                .filter(|id| !it.removing_replicas.contains(id));
+            let staying =
+                it.replicas.iter().copied().filter(|id| !it.removing_replicas.contains(id));
             self.set(key, staying.collect(), Vec::new(), Vec::new(), it.leader);
         }
     }
@@ -333,19 +277,10 @@ impl Cluster {
     }
 
     fn apply(&mut self, actions: &Actions) {
-        actions
-            .updates
-            .iter()
-            .for_each(|it| self.replay(it.record().into()));
+        actions.updates.iter().for_each(|it| self.replay(it.record().into()));
         for key in &actions.cancel {
             let own = tasks::own_move(&self.image, *key).unwrap();
-            self.set(
-                *key,
-                own.before,
-                Vec::new(),
-                Vec::new(),
-                self.partition(*key).leader,
-            );
+            self.set(*key, own.before, Vec::new(), Vec::new(), self.partition(*key).leader);
         }
         for started in &actions.start {
             self.check(started);
@@ -385,17 +320,9 @@ impl Cluster {
                 && partition.replicas == started.before,
             "it is idle",
         );
+        holds(BTreeSet::from_iter(&started.after).len() == started.after.len(), "replicas differ");
         holds(
-            BTreeSet::from_iter(&started.after).len() == started.after.len(),
-            "replicas differ",
-        );
-        holds(
-            started
-                .after
-                .iter()
-                .filter(|id| !started.before.contains(id))
-                .count()
-                <= 1,
+            started.after.iter().filter(|id| !started.before.contains(id)).count() <= 1,
             "one is added",
         );
         holds(
@@ -414,10 +341,7 @@ impl Cluster {
                 "the rest is in sync",
             );
         };
-        holds(
-            is_forced || !self.settings.excludes(&started.topic),
-            "it is not excluded",
-        );
+        holds(is_forced || !self.settings.excludes(&started.topic), "it is not excluded");
         holds(
             self.image.is_active(target) && !tasks::is_decommissioned(&self.image, target),
             "the target serves",
@@ -437,10 +361,7 @@ impl Cluster {
                 .iter()
                 .filter(|(key, it)| is_busy(it) && tasks::own_move(&self.image, *key).is_some())
                 .count();
-            holds(
-                copies < self.settings.moves_per_broker,
-                "both ends have a free slot",
-            );
+            holds(copies < self.settings.moves_per_broker, "both ends have a free slot");
         }
     }
 

@@ -55,14 +55,10 @@ fn a_day_with_saw_toothed_sizes_hot_partitions_and_restarts_moves_nothing_after_
         // The last broker may be new.
         let (used, factor) = (random.between(brokers - 1, brokers), random.between(1, 2));
         let idle_bytes = MIB << random.below(12);
-        let idle: Vec<_> = (0..24)
-            .map(|_| (random.brokers(factor, used), random.around(idle_bytes)))
-            .collect();
+        let idle: Vec<_> =
+            (0..24).map(|_| (random.brokers(factor, used), random.around(idle_bytes))).collect();
         cluster.add_topic("idle", idle);
-        cluster
-            .loads
-            .values_mut()
-            .for_each(|(_, rate)| *rate = random.below(1000));
+        cluster.loads.values_mut().for_each(|(_, rate)| *rate = random.below(1000));
         let count = random.between(1, 4);
         cluster.add_topic(
             "hot",
@@ -112,10 +108,7 @@ fn a_balancing_ends_although_a_partition_swings_and_idle_ones_do_not_make_way_fo
             phase_s: random.below(40),
         }];
         let first = run(&mut cluster, &hot, random, 10 * MINUTE_MS);
-        assert!(
-            first.iter().all(|it| it.reason != Reason::WriteRate),
-            "{first:?}"
-        );
+        assert!(first.iter().all(|it| it.reason != Reason::WriteRate), "{first:?}");
         assert!(50 * MIB < cluster.used_bytes(4) && !cluster.round().status.is_balancing);
         assert_eq!(run(&mut cluster, &hot, random, 3 * HOUR_MS), []);
     });
@@ -127,11 +120,7 @@ fn a_difference_is_evened_out_once_it_has_lasted_and_a_burst_is_not() {
     cluster.settings.mode = Mode::Continuous;
     cluster.stripe("t", 40, 1, 2, 1000);
     let mut after_minutes = |minutes: i64, load: (u64, u64)| {
-        cluster
-            .loads
-            .values_mut()
-            .step_by(2)
-            .for_each(|it| *it = load);
+        cluster.loads.values_mut().step_by(2).for_each(|it| *it = load);
         let first = cluster.settle();
         cluster.now += minutes * MINUTE_MS;
         [first, cluster.settle()].concat()

@@ -78,10 +78,7 @@ fn any_cluster(random: &mut Random) -> Cluster {
         }
     }
     if random.one_in(3) {
-        cluster.add_topic(
-            "giant",
-            [(random.brokers(used.min(2), used), random.around(100 * GIB))],
-        );
+        cluster.add_topic("giant", [(random.brokers(used.min(2), used), random.around(100 * GIB))]);
     }
     if random.one_in(3) {
         cluster
@@ -90,10 +87,7 @@ fn any_cluster(random: &mut Random) -> Cluster {
             .for_each(|(_, rate)| *rate = random.below(4) * random.below(2 * MIB));
     }
     cluster.settings.moves_per_broker = 1 << random.below(4);
-    cluster
-        .settings
-        .exclude_topics
-        .extend(TopicPattern::new("t0").filter(|_| random.one_in(8)));
+    cluster.settings.exclude_topics.extend(TopicPattern::new("t0").filter(|_| random.one_in(8)));
     cluster
 }
 
@@ -108,29 +102,16 @@ fn a_balancing_ends_and_breaks_no_rule_and_leaves_nothing_for_a_second() {
         }
         let id = random.between(1, brokers);
         let leaves = random.one_in(4)
-            && cluster
-                .call(Call::Decommission {
-                    id,
-                    ignores_racks: true,
-                })
-                .is_ok();
+            && cluster.call(Call::Decommission { id, ignores_racks: true }).is_ok();
         let factor = usize::try_from(random.between(1, 3)).unwrap();
         let changes = !leaves
             && random.one_in(4)
-            && cluster
-                .call(Call::SetFactor {
-                    topics: vec!["t0".to_owned()],
-                    factor,
-                })
-                .is_ok();
+            && cluster.call(Call::SetFactor { topics: vec!["t0".to_owned()], factor }).is_ok();
         cluster.balance();
 
         let second = cluster.plan();
         assert_eq!(second.planned, []);
-        assert!(
-            !leaves || second.broker(id).unwrap().now.replicas == 0,
-            "{second:?}"
-        );
+        assert!(!leaves || second.broker(id).unwrap().now.replicas == 0, "{second:?}");
         // The balancing may have replaced a dead broker that the factor needs.
         let changes = changes
             && !second
@@ -168,20 +149,15 @@ fn a_fourth_broker_gets_its_share_by_few_bytes() {
                 0,
             );
             let id = cluster.key(&name, 0).0;
-            let own = cluster
-                .loads
-                .iter_mut()
-                .filter(|((topic_id, _), _)| *topic_id == id);
+            let own = cluster.loads.iter_mut().filter(|((topic_id, _), _)| *topic_id == id);
             own.for_each(|(_, (bytes, _))| *bytes = size * (90 + random.below(21)) / 100);
         }
         cluster.add_broker(4, "", 1024 * GIB);
         let moved: u64 = cluster.balance().iter().map(|it| it.size_bytes).sum();
 
         let brokers = cluster.plan().brokers;
-        let (sizes, leaders) = (
-            brokers.iter().map(|it| it.now.size_bytes),
-            brokers.iter().map(|it| it.now.leaders),
-        );
+        let (sizes, leaders) =
+            (brokers.iter().map(|it| it.now.size_bytes), brokers.iter().map(|it| it.now.leaders));
         // With one replica, a leader moves only with its bytes.
         let are_exempt =
             factor == 1 || leaders.clone().max().unwrap() - leaders.clone().min().unwrap() <= 1;
@@ -192,11 +168,7 @@ fn a_fourth_broker_gets_its_share_by_few_bytes() {
         );
         // With less than this, the new broker would be more than 10 % of the average below another.
         let least = 0.925 * sizes.sum::<u64>() as f64 / 4.0;
-        assert!(
-            moved as f64 <= 1.25 * least,
-            "{} times the least",
-            moved as f64 / least
-        );
+        assert!(moved as f64 <= 1.25 * least, "{} times the least", moved as f64 / least);
     });
 }
 
@@ -206,42 +178,25 @@ fn a_plan_for_100_brokers_and_200_000_partitions_evens_them_out() {
     let random = &mut Random(1);
     let mut cluster = Cluster::new(&[]);
     for id in 1..=100 {
-        cluster.add_broker(
-            id,
-            ["a", "b", "c"][usize::try_from(id % 3).unwrap()],
-            16_384 * GIB,
-        );
+        cluster.add_broker(id, ["a", "b", "c"][usize::try_from(id % 3).unwrap()], 16_384 * GIB);
     }
     for topic in 0..2000 {
         let (first, size) = (random.between(0, 89), (10 * MIB) << random.below(9));
         let replicas = |index: i32| (0..3).map(|it| 1 + (first + index + it) % 90).collect();
-        let partitions: Vec<_> = (0..100)
-            .map(|index| (replicas(index), random.around(size)))
-            .collect();
+        let partitions: Vec<_> =
+            (0..100).map(|index| (replicas(index), random.around(size))).collect();
         cluster.add_topic(&format!("t{topic}"), partitions);
     }
     let reports = cluster.reports();
     let mut time = |name: &str, call: Call| {
         let started = Instant::now();
-        let status = cluster
-            .with(&reports, |balancer, input| balancer.call(input, &call))
-            .unwrap()
-            .status;
-        eprintln!(
-            "{name}: {} moves in {:?}",
-            status.planned_count,
-            started.elapsed()
-        );
+        let status =
+            cluster.with(&reports, |balancer, input| balancer.call(input, &call)).unwrap().status;
+        eprintln!("{name}: {} moves in {:?}", status.planned_count, started.elapsed());
         status
     };
     assert_eq!(time("no work", Call::Describe).planned_count, 0);
-    let emptied = time(
-        "a decommission",
-        Call::Decommission {
-            id: 1,
-            ignores_racks: false,
-        },
-    );
+    let emptied = time("a decommission", Call::Decommission { id: 1, ignores_racks: false });
     assert_eq!(emptied.broker(1).unwrap().after.replicas, 0);
     let brokers = time("ten empty brokers", Call::Plan { moves_max: 0 }).brokers;
     assert!(spread_percent(brokers.iter().map(|it| it.after.size_bytes)) <= 10.0);

@@ -11,17 +11,11 @@ use uuid::Uuid;
 use crate::cluster::{Cluster, GIB, MIB, MINUTE_MS, spread_percent};
 
 fn decommission(id: i32) -> Call {
-    Call::Decommission {
-        id,
-        ignores_racks: false,
-    }
+    Call::Decommission { id, ignores_racks: false }
 }
 
 fn set_factor(topic: &str, factor: usize) -> Call {
-    Call::SetFactor {
-        topics: vec![topic.to_owned()],
-        factor,
-    }
+    Call::SetFactor { topics: vec![topic.to_owned()], factor }
 }
 
 /// `brokers` without racks, of which the first three have 12 partitions of 1 GiB with two replicas.
@@ -32,12 +26,7 @@ fn loaded(brokers: usize) -> Cluster {
 }
 
 fn replica_counts(cluster: &mut Cluster) -> Vec<u64> {
-    cluster
-        .plan()
-        .brokers
-        .iter()
-        .map(|it| it.now.replicas)
-        .collect()
+    cluster.plan().brokers.iter().map(|it| it.now.replicas).collect()
 }
 
 fn are_all(moves: &[Move], reason: Reason) -> bool {
@@ -61,10 +50,7 @@ fn only_the_mode_continuous_or_a_request_fills_a_new_broker() {
     }
     let planned = cluster.plan();
     assert!(
-        planned
-            .brokers
-            .iter()
-            .all(|it| (it.after.replicas, it.after.leaders) == (6, 3)),
+        planned.brokers.iter().all(|it| (it.after.replicas, it.after.leaders) == (6, 3)),
         "{planned:?}"
     );
     assert_eq!(replica_counts(&mut cluster), [8, 8, 8, 0]);
@@ -84,11 +70,7 @@ fn a_rolling_restart_and_a_load_that_wavers_move_nothing() {
         cluster.now += 29 * MINUTE_MS;
         assert_eq!(cluster.settle(), []);
         cluster.set_fenced(id, false);
-        cluster
-            .loads
-            .values_mut()
-            .step_by(2)
-            .for_each(|(size, _)| *size += 20 * MIB);
+        cluster.loads.values_mut().step_by(2).for_each(|(size, _)| *size += 20 * MIB);
         assert_eq!(cluster.settle(), []);
     }
 }
@@ -102,9 +84,7 @@ fn a_plan_says_why_the_numbers_of_replicas_stay_uneven() {
         cluster.add_topic("large", [(vec![2], 24 * GIB)]);
         let plan = cluster.plan();
         assert!(
-            plan.obstacles
-                .iter()
-                .any(|it| it.starts_with("Broker 1 keeps") && it.contains(why)),
+            plan.obstacles.iter().any(|it| it.starts_with("Broker 1 keeps") && it.contains(why)),
             "{plan:?}"
         );
     }
@@ -116,9 +96,8 @@ fn an_old_report_does_not_repeat_moves() {
     let mut cluster = loaded(4);
     let old = cluster.reports();
     cluster.balance();
-    let plan = cluster.with(&old, |balancer, input| {
-        balancer.call(input, &Call::Plan { moves_max: 9 })
-    });
+    let plan =
+        cluster.with(&old, |balancer, input| balancer.call(input, &Call::Plan { moves_max: 9 }));
     assert_eq!(plan.unwrap().status.planned, []);
 }
 
@@ -126,15 +105,8 @@ fn an_old_report_does_not_repeat_moves() {
 fn write_rates_are_evened_out_and_bytes_follow_the_sizes_of_the_disks() {
     let mut cluster = Cluster::new(&["", ""]);
     cluster.stripe("t", 40, 1, 2, MIB);
-    cluster
-        .loads
-        .values_mut()
-        .step_by(2)
-        .for_each(|(_, rate)| *rate = MIB);
-    cluster
-        .loads
-        .values_mut()
-        .for_each(|(size, _)| *size = 1000);
+    cluster.loads.values_mut().step_by(2).for_each(|(_, rate)| *rate = MIB);
+    cluster.loads.values_mut().for_each(|(size, _)| *size = 1000);
     cluster.balance();
     assert!(spread_percent(cluster.plan().brokers.iter().map(|it| it.now.write_rate)) <= 10.0);
 
@@ -148,10 +120,7 @@ fn write_rates_are_evened_out_and_bytes_follow_the_sizes_of_the_disks() {
 #[test]
 fn a_decommission_empties_a_broker_which_is_unregistered_once_it_has_ended() {
     let mut cluster = loaded(4);
-    cluster
-        .settings
-        .exclude_topics
-        .extend(TopicPattern::new("t"));
+    cluster.settings.exclude_topics.extend(TopicPattern::new("t"));
     cluster.call(decommission(3)).unwrap();
     assert!(are_all(&cluster.settle(), Reason::Decommission));
     assert_eq!(replica_counts(&mut cluster), [8, 8, 0, 8]);
@@ -165,11 +134,7 @@ fn a_decommission_empties_a_broker_which_is_unregistered_once_it_has_ended() {
 
 #[test]
 fn a_decommission_is_refused_with_names_if_it_cannot_end() {
-    check_refusal(
-        &mut loaded(3),
-        decommission(9),
-        &["Broker 9 is not registered", "1, 2, 3"],
-    );
+    check_refusal(&mut loaded(3), decommission(9), &["Broker 9 is not registered", "1, 2, 3"]);
     check_refusal(&mut Cluster::new(&[""]), decommission(1), &["last broker"]);
 
     let mut cluster = Cluster::new(&["a", "a", "b"]);
@@ -178,11 +143,7 @@ fn a_decommission_is_refused_with_names_if_it_cannot_end() {
     cluster.disks.insert(2, GIB);
     check_refusal(&mut cluster, decommission(1), &["room", "wide-0"]);
     cluster.add_topic("all", [(vec![1, 2, 3], 0)]);
-    check_refusal(
-        &mut cluster,
-        decommission(2),
-        &["have a replica already", "all-0"],
-    );
+    check_refusal(&mut cluster, decommission(2), &["have a replica already", "all-0"]);
 
     let mut cluster = loaded(4);
     cluster.add_topic("single", [(vec![3], GIB)]);
@@ -199,22 +160,14 @@ fn a_cancellation_restores_the_replicas_and_leaves_no_task() {
     ] {
         let mut cluster = loaded(4);
         let replicas = |cluster: &Cluster| {
-            Vec::from_iter(
-                cluster
-                    .partitions()
-                    .iter()
-                    .map(|(_, it)| it.replicas.clone()),
-            )
+            Vec::from_iter(cluster.partitions().iter().map(|(_, it)| it.replicas.clone()))
         };
         let before = replicas(&cluster);
         cluster.call(start).unwrap();
         assert_ne!(cluster.round().actions.start, []);
         cluster.call(end).unwrap();
         assert_eq!(cluster.settle(), []);
-        assert_eq!(
-            (replicas(&cluster), Tasks::of(&cluster.image)),
-            (before, Tasks::default())
-        );
+        assert_eq!((replicas(&cluster), Tasks::of(&cluster.image)), (before, Tasks::default()));
     }
 }
 
@@ -239,9 +192,7 @@ fn nothing_heals_while_more_than_a_third_of_the_brokers_are_offline() {
     let mut cluster = Cluster::new(&[""; 5]);
     cluster.stripe("t", 10, 3, 5, GIB);
     cluster.settings.mode = Mode::Heal;
-    [4, 5]
-        .into_iter()
-        .for_each(|id| cluster.set_fenced(id, true));
+    [4, 5].into_iter().for_each(|id| cluster.set_fenced(id, true));
     cluster.now += 60 * MINUTE_MS;
     assert_eq!(cluster.settle(), []);
     assert!(cluster.plan().obstacles[0].contains("more than a third"));
@@ -253,12 +204,7 @@ fn healing_spreads_replicas_over_racks_and_relieves_a_disk_by_no_more_than_it_mu
     cluster.settings.mode = Mode::Heal;
     cluster.stripe("t", 4, 2, 2, GIB);
     assert!(are_all(&cluster.settle(), Reason::Racks));
-    assert!(
-        cluster
-            .partitions()
-            .iter()
-            .all(|(_, it)| cluster.rack_count(&it.replicas) == 2)
-    );
+    assert!(cluster.partitions().iter().all(|(_, it)| cluster.rack_count(&it.replicas) == 2));
 
     let mut cluster = Cluster::new(&["", ""]);
     cluster.settings.mode = Mode::Heal;
@@ -304,10 +250,7 @@ fn a_deleted_topic_and_an_operators_reassignment_hold_up_nothing_else() {
 fn a_partition_that_an_operator_has_moved_rests_for_an_hour() {
     let mut cluster = loaded(4);
     cluster.settings.mode = Mode::Continuous;
-    cluster
-        .partitions()
-        .iter()
-        .for_each(|(key, _)| cluster.balancer.leave_alone(*key, 0));
+    cluster.partitions().iter().for_each(|(key, _)| cluster.balancer.leave_alone(*key, 0));
     assert_eq!(cluster.settle(), []);
     cluster.now += 60 * MINUTE_MS;
     assert_ne!(cluster.settle(), []);
@@ -326,30 +269,19 @@ fn a_broker_without_the_balancer_is_no_target() {
 fn one_node_grows_to_three_with_even_leaders_and_shrinks_again() {
     let mut cluster = Cluster::new(&["", "", ""]);
     cluster.stripe("__consumer_offsets", 30, 1, 1, MIB);
-    check_refusal(
-        &mut cluster,
-        set_factor("__consumer_offsets", 4),
-        &["between 1 and 3"],
-    );
+    check_refusal(&mut cluster, set_factor("__consumer_offsets", 4), &["between 1 and 3"]);
     check_refusal(&mut cluster, set_factor("none", 2), &["does not exist"]);
     cluster.call(set_factor("__consumer_offsets", 3)).unwrap();
     cluster.settle();
     let status = cluster.plan();
     assert!(
         status.factors.is_empty()
-            && status
-                .brokers
-                .iter()
-                .all(|it| (it.now.replicas, it.now.leaders) == (30, 10)),
+            && status.brokers.iter().all(|it| (it.now.replicas, it.now.leaders) == (30, 10)),
         "{status:?}"
     );
 
     cluster.configure("__consumer_offsets", "min.insync.replicas", "2");
-    check_refusal(
-        &mut cluster,
-        set_factor("__consumer_offsets", 1),
-        &["min.insync.replicas=2"],
-    );
+    check_refusal(&mut cluster, set_factor("__consumer_offsets", 1), &["min.insync.replicas=2"]);
     cluster.call(set_factor("__consumer_offsets", 2)).unwrap();
     cluster.settle();
     assert_eq!(replica_counts(&mut cluster), [20, 20, 20]);
@@ -359,16 +291,7 @@ fn one_node_grows_to_three_with_even_leaders_and_shrinks_again() {
 fn leaders_are_evened_out_between_brokers_that_share_no_partition() {
     let mut cluster = Cluster::new(&[""; 4]);
     // Broker 1 leads three, and broker 3 leads one.
-    let ring = [
-        [1, 2],
-        [1, 2],
-        [1, 4],
-        [2, 3],
-        [2, 3],
-        [3, 4],
-        [4, 3],
-        [4, 1],
-    ];
+    let ring = [[1, 2], [1, 2], [1, 4], [2, 3], [2, 3], [3, 4], [4, 3], [4, 1]];
     cluster.add_topic("t", ring.map(|it| (it.to_vec(), GIB)));
     assert!(are_all(&cluster.balance(), Reason::Leaders));
     let brokers = cluster.plan().brokers;
@@ -389,10 +312,7 @@ fn leaders_go_to_their_racks_in_any_mode_and_return_after_a_failover() {
     cluster.stripe("t", 6, 3, 3, GIB);
     cluster.configure("t", "sordini.leader.racks", "c,a");
     let are_led = |cluster: &Cluster, leader| {
-        cluster
-            .partitions()
-            .iter()
-            .all(|(_, it)| it.leader == leader && it.replicas == [3, 1, 2])
+        cluster.partitions().iter().all(|(_, it)| it.leader == leader && it.replicas == [3, 1, 2])
     };
     assert!(are_all(&cluster.settle(), Reason::LeaderRacks) && are_led(&cluster, 3));
     assert_eq!(cluster.balance(), []);
@@ -463,16 +383,10 @@ fn a_move_that_cannot_end_is_named_or_cancelled() {
 fn the_room_on_a_cordoned_disk_does_not_count() {
     let mut cluster = Cluster::new(&["", ""]);
     cluster.stripe("t", 6, 1, 1, 100 * GIB);
-    let disk = |takes_replicas| Disk {
-        total_bytes: 500 * GIB,
-        takes_replicas,
-        ..Disk::default()
-    };
+    let disk = |takes_replicas| Disk { total_bytes: 500 * GIB, takes_replicas, ..Disk::default() };
     let mut reports = cluster.reports();
     reports.insert(2, Report::new(vec![disk(true), disk(false)]).into());
-    let refused = cluster.with(&reports, |balancer, input| {
-        balancer.call(input, &decommission(1))
-    });
+    let refused = cluster.with(&reports, |balancer, input| balancer.call(input, &decommission(1)));
     assert!(refused.unwrap_err().contains("room"));
 }
 
@@ -481,11 +395,7 @@ fn an_emptied_broker_that_runs_is_no_work() {
     let mut cluster = loaded(4);
     cluster.call(decommission(3)).unwrap();
     cluster.settle();
-    assert!(
-        !cluster
-            .balancer
-            .observe(&cluster.image, &cluster.settings, cluster.now)
-    );
+    assert!(!cluster.balancer.observe(&cluster.image, &cluster.settings, cluster.now));
 }
 
 #[test]
@@ -504,10 +414,7 @@ fn moves_without_a_leader_hold_no_slot_and_count_as_no_progress() {
     cluster.now += 60 * MINUTE_MS;
     let round = cluster.round();
     assert!(round.actions.is_empty(), "{round:?}");
-    assert_eq!(
-        (round.status.remaining_count(), round.status.remaining_bytes),
-        (0, 0)
-    );
+    assert_eq!((round.status.remaining_count(), round.status.remaining_bytes), (0, 0));
     assert_eq!(
         round.status.obstacles.last().unwrap(),
         "Moves that have begun cannot go on: partitions have no leader, so nothing can be copied (single-0)."
@@ -525,21 +432,13 @@ fn racks_that_a_rolling_restart_adds_count_once_all_brokers_have_one() {
         cluster.register(id, rack, &[FEATURE]);
         cluster.configure("t", "sordini.leader.racks", "a");
         assert!(cluster.settle().iter().all(|it| it.added().is_none()));
-        let waits = format!(
-            "all brokers have broker.rack, which broker {} lacks.",
-            id + 1
-        );
+        let waits = format!("all brokers have broker.rack, which broker {} lacks.", id + 1);
         assert!(cluster.round().status.obstacles[0].ends_with(&waits));
     }
     cluster.register(4, "b", &[FEATURE]);
     cluster.settle();
     assert_eq!(replica_counts(&mut cluster), [4; 4]);
-    assert!(
-        cluster
-            .partitions()
-            .iter()
-            .all(|(_, it)| cluster.rack_count(&it.replicas) == 2)
-    );
+    assert!(cluster.partitions().iter().all(|(_, it)| cluster.rack_count(&it.replicas) == 2));
 }
 
 #[test]
@@ -562,17 +461,9 @@ fn after_a_rolling_restart_the_real_leaders_are_shown_and_a_balancing_elects() {
         cluster.set_fenced(id, false);
     }
     let leaders = |status: Status| {
-        Vec::from_iter(
-            status
-                .brokers
-                .iter()
-                .map(|it| (it.now.leaders, it.after.leaders)),
-        )
+        Vec::from_iter(status.brokers.iter().map(|it| (it.now.leaders, it.after.leaders)))
     };
-    assert_eq!(
-        leaders(cluster.call(Call::Describe).unwrap()),
-        [(200, 200), (100, 100), (0, 0)]
-    );
+    assert_eq!(leaders(cluster.call(Call::Describe).unwrap()), [(200, 200), (100, 100), (0, 0)]);
     assert_eq!(leaders(cluster.plan()), [(200, 100), (100, 100), (0, 100)]);
     assert!(cluster.balance().iter().all(|it| it.before == it.after));
     assert_eq!(leaders(cluster.plan()), [(100, 100); 3]);
@@ -584,14 +475,7 @@ fn an_election_that_the_controller_drops_does_not_keep_a_balancing_from_ending()
     cluster.stripe("t", 2, 2, 2, MIB);
     cluster.set(cluster.key("t", 0), vec![1, 2], Vec::new(), Vec::new(), 2);
     cluster.call(Call::Execute).unwrap();
-    assert_eq!(
-        cluster
-            .with(&cluster.reports(), Balancer::round)
-            .actions
-            .start
-            .len(),
-        1
-    );
+    assert_eq!(cluster.with(&cluster.reports(), Balancer::round).actions.start.len(), 1);
     assert_eq!(cluster.round().actions.updates, [Update::Balance(false)]);
 }
 
@@ -605,8 +489,5 @@ fn another_replica_in_the_leaders_rack_stands_in_for_the_first() {
     cluster.set_fenced(2, false);
     assert!(are_all(&cluster.settle(), Reason::LeaderRacks));
     let partition = cluster.partition(cluster.key("t", 0));
-    assert_eq!(
-        (partition.leader, &partition.replicas[..]),
-        (2, &[1, 2, 3][..])
-    );
+    assert_eq!((partition.leader, &partition.replicas[..]), (2, &[1, 2, 3][..]));
 }

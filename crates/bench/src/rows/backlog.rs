@@ -41,41 +41,23 @@ pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Mea
     })?;
     let beside = in_turns(brokers, bench.runs, |_, broker| {
         thread::scope(|scope| {
-            let production = scope.spawn(|| {
-                bench
-                    .generator
-                    .run(&*broker, Shape::MODERATE, bench.sizes.window)
-            });
+            let production =
+                scope.spawn(|| bench.generator.run(&*broker, Shape::MODERATE, bench.sizes.window));
             let (mut elapsed, mut count) = (read(broker)?, 1);
             while !production.is_finished() {
                 (elapsed, count) = (elapsed + read(broker)?, count + 1);
             }
-            Ok((
-                elapsed / count,
-                production.join().or(Err("a thread has panicked"))??,
-            ))
+            Ok((elapsed / count, production.join().or(Err("a thread has panicked"))??))
         })
     })?;
     let megabytes = f64::from(u32::try_from(load.bytes() / MB)?);
     let rows = vec![
-        alone.row("alone: throughput", "MB/s", |it| {
-            megabytes / it.0.as_secs_f64()
-        }),
-        alone.row("alone: CPU", "s/GB", |it| {
-            it.1.as_secs_f64() * 1e3 / megabytes
-        }),
-        beside.row("beside production: throughput", "MB/s", |it| {
-            megabytes / it.0.as_secs_f64()
-        }),
-        beside.row("beside production: p99 of production", "ms", |it| {
-            it.1.p99_ms
-        }),
+        alone.row("alone: throughput", "MB/s", |it| megabytes / it.0.as_secs_f64()),
+        alone.row("alone: CPU", "s/GB", |it| it.1.as_secs_f64() * 1e3 / megabytes),
+        beside.row("beside production: throughput", "MB/s", |it| megabytes / it.0.as_secs_f64()),
+        beside.row("beside production: p99 of production", "ms", |it| it.1.p99_ms),
     ];
-    Ok(Measured {
-        rows,
-        runs: bench.runs,
-        note: format!("The backlog has {megabytes} MB."),
-    })
+    Ok(Measured { rows, runs: bench.runs, note: format!("The backlog has {megabytes} MB.") })
 }
 
 /// Takes the topic out of the page cache, and returns how long it then takes to read it.

@@ -42,41 +42,23 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
     let count = bench.runs.div_ceil(RUNS_DIVISOR);
     let runs = sordini_alone(count, || grow(bench, &bench.generator))?;
     let rows = vec![
-        runs.row("from the new broker's start to the first move", "s", |it| {
-            it.first_move_s
+        runs.row("from the new broker's start to the first move", "s", |it| it.first_move_s),
+        runs.row("greatest difference of bytes afterwards", "% of the average", |it| {
+            it.bytes_spread
         }),
-        runs.row(
-            "greatest difference of bytes afterwards",
-            "% of the average",
-            |it| it.bytes_spread,
-        ),
-        runs.row(
-            "greatest difference of leaders afterwards",
-            "% of the average",
-            |it| it.leaders_spread,
-        ),
-        runs.row(
-            "bytes moved, divided by the least for 10 %",
-            "times",
-            |it| it.moved_by_least,
-        ),
+        runs.row("greatest difference of leaders afterwards", "% of the average", |it| {
+            it.leaders_spread
+        }),
+        runs.row("bytes moved, divided by the least for 10 %", "times", |it| it.moved_by_least),
         runs.row("p99 before", "ms", |it| it.p99_before_ms),
         runs.row("p99 meanwhile", "ms", |it| it.p99_meanwhile_ms),
-        runs.row(
-            "moves under more load and in a rolling restart",
-            "moves",
-            |it| it.later_moves,
-        ),
+        runs.row("moves under more load and in a rolling restart", "moves", |it| it.later_moves),
     ];
     let note = format!(
         "The load has {} records/s, beside four idle topics of unequal size. No record was lost.",
         LOAD.rate
     );
-    Ok(Measured {
-        rows,
-        runs: count,
-        note,
-    })
+    Ok(Measured { rows, runs: count, note })
 }
 
 fn grow(bench: &Bench, generator: &Generator) -> Result<Run> {
@@ -87,11 +69,7 @@ fn grow(bench: &Bench, generator: &Generator) -> Result<Run> {
     for (partitions, share) in TOPICS {
         generator.run(
             &cluster,
-            Shape {
-                rate: FILL_RATE,
-                partitions,
-                ..LOAD
-            },
+            Shape { rate: FILL_RATE, partitions, ..LOAD },
             window * share / 4,
         )?;
     }
@@ -100,11 +78,8 @@ fn grow(bench: &Bench, generator: &Generator) -> Result<Run> {
     let least_bytes = 0.925 * sizes(cluster.nodes())?.iter().sum::<f64>() / 4.0;
 
     let (meanwhile, joined) = thread::scope(|scope| {
-        let load = scope.spawn(|| {
-            generator
-                .run(&cluster, LOAD, window)
-                .map_err(|err| err.to_string())
-        });
+        let load =
+            scope.spawn(|| generator.run(&cluster, LOAD, window).map_err(|err| err.to_string()));
         thread::sleep(load::warm_up(window));
         let joined = join(bench, &cluster);
         (load.join(), joined)
@@ -126,9 +101,7 @@ fn grow(bench: &Bench, generator: &Generator) -> Result<Run> {
         let known = moves(cluster.others(id))?.len();
         cluster.stop(id)?;
         cluster.start_again(bench, id)?;
-        cluster.until("all replicas are in sync", |it| {
-            it.isr.len() == it.replicas.len()
-        })?;
+        cluster.until("all replicas are in sync", |it| it.isr.len() == it.replicas.len())?;
         until("the balancer has looked", || cluster.is_balanced(bench))?;
         later_count += moves(cluster.nodes())?.len() - known;
     }
@@ -147,33 +120,20 @@ fn grow(bench: &Bench, generator: &Generator) -> Result<Run> {
 fn join(bench: &Bench, cluster: &Cluster) -> Result<(Broker, Duration)> {
     let started = Instant::now();
     let new = cluster.start_broker(bench, NEW)?;
-    until("a move has begun", || {
-        Ok(fs::read_dir(new.data_dir()).is_ok_and(has_replica))
-    })?;
+    until("a move has begun", || Ok(fs::read_dir(new.data_dir()).is_ok_and(has_replica)))?;
     Ok((new, started.elapsed()))
 }
 
 fn has_replica(entries: fs::ReadDir) -> bool {
-    entries
-        .flatten()
-        .any(|it| it.file_name().to_string_lossy().starts_with("load-"))
+    entries.flatten().any(|it| it.file_name().to_string_lossy().starts_with("load-"))
 }
 
 /// The size of each move that the nodes have logged.
 fn moves<'a>(nodes: impl IntoIterator<Item = &'a Broker>) -> Result<Vec<f64>> {
     let mut sizes = Vec::new();
     for node in nodes {
-        for line in node
-            .log()?
-            .lines()
-            .filter(|it| it.contains("the balancer moves a partition"))
-        {
-            sizes.push(
-                line.rsplit_once("size_bytes=")
-                    .ok_or("a move without a size")?
-                    .1
-                    .parse()?,
-            );
+        for line in node.log()?.lines().filter(|it| it.contains("the balancer moves a partition")) {
+            sizes.push(line.rsplit_once("size_bytes=").ok_or("a move without a size")?.1.parse()?);
         }
     }
     Ok(sizes)
@@ -189,9 +149,7 @@ fn sizes<'a>(brokers: impl IntoIterator<Item = &'a Broker>) -> Result<Vec<f64>> 
                 let segments = fs::read_dir(log.path())?
                     .flatten()
                     .filter(|it| it.path().extension() == Some("log".as_ref()));
-                bytes += segments
-                    .map(|it| it.metadata().map_or(0, |it| it.len()))
-                    .sum::<u64>();
+                bytes += segments.map(|it| it.metadata().map_or(0, |it| it.len())).sum::<u64>();
             }
         }
         Ok(bytes as f64)

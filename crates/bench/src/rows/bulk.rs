@@ -25,32 +25,19 @@ const IDEMPOTENT: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "t
 
 pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
     let load = create_written(brokers, "bulk", bench.sizes.bulk_bytes)?;
-    let idempotent = Load {
-        settings: IDEMPOTENT,
-        ..load
-    };
-    let small = Load {
-        records: bench.sizes.small_records,
-        record_size: 100,
-        ..load
-    };
+    let idempotent = Load { settings: IDEMPOTENT, ..load };
+    let small = Load { records: bench.sizes.small_records, record_size: 100, ..load };
     let mut rows = Vec::new();
-    for (name, load) in [
-        ("produce", load),
-        ("produce, idempotent", idempotent),
-        ("produce, 100 B records", small),
-    ] {
+    for (name, load) in
+        [("produce", load), ("produce, idempotent", idempotent), ("produce, 100 B records", small)]
+    {
         rows.extend(measure(bench, brokers, name, load, |_, broker| {
             client::produce(broker, load)
         })?);
     }
-    rows.extend(measure(
-        bench,
-        brokers,
-        "produce, bare connection",
-        load,
-        |_, broker| Wire::connect(broker)?.produce_all(load, Acks::Leader),
-    )?);
+    rows.extend(measure(bench, brokers, "produce, bare connection", load, |_, broker| {
+        Wire::connect(broker)?.produce_all(load, Acks::Leader)
+    })?);
     let read = create_read(brokers, "bulk-read", load)?;
     rows.extend(measure(bench, brokers, "consume", read, |_, broker| {
         client::consume(&broker.address(), read.topic, read.records, &[])
@@ -60,11 +47,7 @@ pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Me
         load.bytes().div_ceil(MB),
         small.records
     );
-    Ok(Measured {
-        rows,
-        runs: bench.runs,
-        note,
-    })
+    Ok(Measured { rows, runs: bench.runs, note })
 }
 
 pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Result<Measured> {
@@ -72,20 +55,13 @@ pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Resu
         settings: IDEMPOTENT,
         ..create_written(clusters, "bulk", bench.sizes.bulk_bytes / 2)?
     };
-    let mut rows = Vec::from(measure(
-        bench,
-        clusters,
-        "produce, idempotent",
-        load,
-        |_, cluster| client::produce(cluster, load),
-    )?);
-    rows.extend(measure(
-        bench,
-        clusters,
-        "produce, bare connection",
-        load,
-        |_, cluster| Wire::connect(cluster.leader(load.topic)?)?.produce_all(load, Acks::All),
-    )?);
+    let mut rows =
+        Vec::from(measure(bench, clusters, "produce, idempotent", load, |_, cluster| {
+            client::produce(cluster, load)
+        })?);
+    rows.extend(measure(bench, clusters, "produce, bare connection", load, |_, cluster| {
+        Wire::connect(cluster.leader(load.topic)?)?.produce_all(load, Acks::All)
+    })?);
     Ok(measured(bench, rows, load))
 }
 
@@ -100,13 +76,9 @@ pub(super) fn tls(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measure
         let settings = &[load.settings, &secured, &[("bootstrap.servers", &address)]].concat();
         client::produce(broker, Load { settings, ..load })
     })?);
-    rows.extend(measure(
-        bench,
-        brokers,
-        "produce, bare connection",
-        load,
-        |side, _| Wire::encrypted(secured::port(side), &tls)?.produce_all(load, Acks::Leader),
-    )?);
+    rows.extend(measure(bench, brokers, "produce, bare connection", load, |side, _| {
+        Wire::encrypted(secured::port(side), &tls)?.produce_all(load, Acks::Leader)
+    })?);
     let read = create_read(brokers, "tls-read", load)?;
     rows.extend(measure(bench, brokers, "consume", read, |side, _| {
         client::consume(&address(side), read.topic, read.records, &secured)
@@ -121,10 +93,7 @@ fn create_written(
     bytes: u64,
 ) -> Result<Load<'static>> {
     let retention = bytes.to_string();
-    let configs = [
-        ("retention.bytes", &*retention),
-        ("segment.bytes", SEGMENT_BYTES),
-    ];
+    let configs = [("retention.bytes", &*retention), ("segment.bytes", SEGMENT_BYTES)];
     for subject in subjects.iter() {
         client::create_topic(subject, topic, 1, &configs)?;
     }
@@ -165,9 +134,7 @@ fn measure<S: Subject>(
         runs.row(format!("{name}: throughput"), "MB/s", |(elapsed, _)| {
             gb * 1e3 / elapsed.as_secs_f64()
         }),
-        runs.row(format!("{name}: CPU"), "s/GB", |(_, cpu_time)| {
-            cpu_time.as_secs_f64() / gb
-        }),
+        runs.row(format!("{name}: CPU"), "s/GB", |(_, cpu_time)| cpu_time.as_secs_f64() / gb),
     ])
 }
 

@@ -33,13 +33,7 @@ struct Run {
 pub(super) fn compressed(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
     let (bystander, mut rows) = ("beside-compressed", Vec::new());
     create(brokers, &[bystander.into()], 1, &[])?;
-    for (sent, stored) in [
-        (Lz4, Lz4),
-        (Zstd, Zstd),
-        (Gzip, Gzip),
-        (Lz4, Zstd),
-        (Lz4, Gzip),
-    ] {
+    for (sent, stored) in [(Lz4, Lz4), (Zstd, Zstd), (Gzip, Gzip), (Lz4, Zstd), (Lz4, Gzip)] {
         let topic = format!("{sent}-{stored}");
         let configs = [
             ("compression.type", stored.name()),
@@ -47,11 +41,8 @@ pub(super) fn compressed(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<
             ("retention.bytes", "1"),
         ];
         create(brokers, std::slice::from_ref(&topic), BATCHES, &configs)?;
-        let name = if sent == stored {
-            sent.to_string()
-        } else {
-            format!("{sent}, stored as {stored}")
-        };
+        let name =
+            if sent == stored { sent.to_string() } else { format!("{sent}, stored as {stored}") };
         let request = requests::produce(&topic, BATCHES, Acks::Leader, &batches::json(sent)?);
         rows.extend(measure(bench, brokers, &name, &request, bystander)?);
     }
@@ -62,12 +53,7 @@ pub(super) fn wide(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measur
     let (bystander, wide, count) = ("beside-wide", "wide", bench.sizes.spread_partitions);
     let topics = Vec::from_iter((0..TOPICS).map(|it| format!("narrow-{it}")));
     create(brokers, &[bystander.into()], 1, &[])?;
-    create(
-        brokers,
-        &topics,
-        count / TOPICS,
-        &[("retention.ms", "86400000")],
-    )?;
+    create(brokers, &topics, count / TOPICS, &[("retention.ms", "86400000")])?;
     create(brokers, &[wide.into()], count, &[])?;
     let mut middle = 0;
     for round in 0..10 {
@@ -80,10 +66,7 @@ pub(super) fn wide(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measur
         }
     }
     let mut rows = Vec::new();
-    for (name, timestamp) in [
-        ("ListOffsets by time", middle),
-        ("ListOffsets for the ends", -1),
-    ] {
+    for (name, timestamp) in [("ListOffsets by time", middle), ("ListOffsets for the ends", -1)] {
         rows.extend(measure(
             bench,
             brokers,
@@ -93,13 +76,7 @@ pub(super) fn wide(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measur
         )?);
     }
     let request = requests::describe_configs(&topics);
-    rows.extend(measure(
-        bench,
-        brokers,
-        "DescribeConfigs",
-        &request,
-        bystander,
-    )?);
+    rows.extend(measure(bench, brokers, "DescribeConfigs", &request, bystander)?);
     let request = requests::metadata(topics.iter().map(String::as_str).chain([wide]));
     rows.extend(measure(bench, brokers, "Metadata", &request, bystander)?);
     let request = requests::fetch(wide, count, 0, 4096);
@@ -139,9 +116,7 @@ fn measure(
         runs.row(format!("{name}: CPU of a request"), "ms", |it| {
             it.cpu_of_request.as_secs_f64() * 1e3
         }),
-        runs.row(format!("{name}: bystander's p99"), "ms", |it| {
-            it.p99.as_secs_f64() * 1e3
-        }),
+        runs.row(format!("{name}: bystander's p99"), "ms", |it| it.p99.as_secs_f64() * 1e3),
     ])
 }
 
@@ -156,10 +131,7 @@ fn run(broker: &Broker, request: &impl Checked, bystander: &str, window: Duratio
             Ok((counts.into_iter().sum::<Result<u64>>()?, p99))
         })
     })?;
-    Ok(Run {
-        cpu_of_request: cpu_time / u32::try_from(count.max(1))?,
-        p99,
-    })
+    Ok(Run { cpu_of_request: cpu_time / u32::try_from(count.max(1))?, p99 })
 }
 
 /// Writes one small record at a time, and returns the p99 of the time until its acknowledgement.
@@ -177,14 +149,8 @@ fn stand_by(broker: &Broker, topic: &str, end: Instant) -> Result<Duration> {
 }
 
 fn measured(bench: &Bench, rows: Vec<Row>) -> Measured {
-    let (window, warm_up) = (
-        bench.sizes.flood_window.as_secs(),
-        bench.sizes.flood_warm_up.as_secs(),
-    );
+    let (window, warm_up) =
+        (bench.sizes.flood_window.as_secs(), bench.sizes.flood_warm_up.as_secs());
     let note = format!("A run measures {window} s. Kafka had {warm_up} s of each load before.");
-    Measured {
-        rows,
-        runs: bench.runs,
-        note,
-    }
+    Measured { rows, runs: bench.runs, note }
 }

@@ -21,19 +21,9 @@ const BATCH_RECORDS: u64 = 500;
 const VERSIONS: u64 = 10;
 
 pub(super) fn measure(bench: &Bench) -> Result<Measured> {
-    let start = |side| {
-        Broker::start(
-            bench,
-            side,
-            &bench.dir(side)?,
-            "log.cleaner.backoff.ms=50\n",
-        )
-    };
-    let (mut brokers, bytes, mut count) = (
-        BySide::try_new(&bench.sides, start)?,
-        4 * bench.sizes.bulk_bytes,
-        0,
-    );
+    let start = |side| Broker::start(bench, side, &bench.dir(side)?, "log.cleaner.backoff.ms=50\n");
+    let (mut brokers, bytes, mut count) =
+        (BySide::try_new(&bench.sides, start)?, 4 * bench.sizes.bulk_bytes, 0);
     let runs = in_turns(&mut brokers, bench.runs, |_, broker| {
         count += 1;
         let topic = format!("compacted-{count}");
@@ -48,20 +38,11 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         "A run has {} MB in records of {RECORD_SIZE} B, and each key has {VERSIONS} records.",
         bytes / MB
     );
-    Ok(Measured {
-        rows,
-        runs: bench.runs,
-        note,
-    })
+    Ok(Measured { rows, runs: bench.runs, note })
 }
 
 fn fill(broker: &Broker, topic: &str, bytes: u64) -> Result<()> {
-    client::create_topic(
-        broker,
-        topic,
-        1,
-        &[("segment.bytes", &(bytes / 20).to_string())],
-    )?;
+    client::create_topic(broker, topic, 1, &[("segment.bytes", &(bytes / 20).to_string())])?;
     let mut wire = Wire::connect(broker)?;
     wire.until_served(topic, 1)?;
     let batch_count = bytes / RECORD_SIZE as u64 / BATCH_RECORDS;
@@ -76,10 +57,7 @@ fn fill(broker: &Broker, topic: &str, bytes: u64) -> Result<()> {
 
 /// Turns compaction on, and returns the time until the cleaner's checkpoint has the topic.
 fn compact(broker: &Broker, topic: &str) -> Result<Duration> {
-    let (checkpoint, begin) = (
-        broker.data_dir().join("cleaner-offset-checkpoint"),
-        Instant::now(),
-    );
+    let (checkpoint, begin) = (broker.data_dir().join("cleaner-offset-checkpoint"), Instant::now());
     Wire::connect(broker)?.call(&requests::set_config(topic, "cleanup.policy", "compact"))?;
     let is_cleaned = |line: &str| line.starts_with(&format!("{topic} ")) && !line.ends_with(" 0");
     while !fs::read_to_string(&checkpoint).is_ok_and(|it| it.lines().any(is_cleaned)) {

@@ -32,26 +32,16 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
     let runs = kafka_once(&bench.sides, bench.runs, |side| measure_once(bench, side))?;
     let millis = |duration: Duration| duration.as_secs_f64() * 1e3;
     let rows = vec![
-        runs.row("the leader is killed", "ms", |run| {
-            millis(run.leader_killed)
+        runs.row("the leader is killed", "ms", |run| millis(run.leader_killed)),
+        runs.row("the leader is killed, and was the active controller", "ms", |run| {
+            millis(run.controller_killed)
         }),
-        runs.row(
-            "the leader is killed, and was the active controller",
-            "ms",
-            |run| millis(run.controller_killed),
-        ),
         runs.row("rolling restart", "ms", |run| millis(run.restarted)),
-        runs.row(
-            "the leader freezes, and was the active controller",
-            "ms",
-            |run| millis(run.frozen),
-        ),
+        runs.row("the leader freezes, and was the active controller", "ms", |run| {
+            millis(run.frozen)
+        }),
     ];
-    Ok(Measured {
-        rows,
-        runs: bench.runs,
-        note: "Kafka has one run.".into(),
-    })
+    Ok(Measured { rows, runs: bench.runs, note: "Kafka has one run.".into() })
 }
 
 fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
@@ -73,9 +63,8 @@ fn kill(bench: &Bench, cluster: &mut Cluster, is_active_controller: bool) -> Res
     let mut partitions = partitions.iter();
     let written = partitions.find(|it| (it.leader == active) == is_active_controller);
     let written = written.ok_or("the nodes do not share the partitions")?;
-    let gap = write_during(&cluster.address(), TOPIC, written.index, || {
-        cluster.kill(written.leader)
-    })?;
+    let gap =
+        write_during(&cluster.address(), TOPIC, written.index, || cluster.kill(written.leader))?;
     cluster.start_again(bench, written.leader)?;
     Ok(gap)
 }

@@ -23,13 +23,8 @@ const RECORD_SIZE: usize = 1024;
 /// These records open the connections, and are not counted.
 const FIRST_RECORDS: u32 = 10;
 const NO_DELAY: (&str, &str) = ("socket.nagle.disable", "true");
-const FIRST_WRITE: Load<'_> = Load {
-    topic: TOPIC,
-    partitions: 1,
-    records: 1,
-    record_size: RECORD_SIZE,
-    settings: &[],
-};
+const FIRST_WRITE: Load<'_> =
+    Load { topic: TOPIC, partitions: 1, records: 1, record_size: RECORD_SIZE, settings: &[] };
 
 struct Run {
     median_ms: f64,
@@ -50,11 +45,7 @@ pub(super) fn measure<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Re
         runs.row(format!("{}: median", S::LABEL), "ms", |run| run.median_ms),
         runs.row(format!("{}: p99", S::LABEL), "ms", |run| run.p99_ms),
     ];
-    Ok(Measured {
-        rows,
-        runs: bench.runs,
-        note: format!("A run has {records} records."),
-    })
+    Ok(Measured { rows, runs: bench.runs, note: format!("A run has {records} records.") })
 }
 
 // Microseconds are far below 2^53.
@@ -64,9 +55,7 @@ fn measure_once(subject: &impl Subject, records: u32) -> Result<Run> {
     let settings = [("acks", "all"), ("linger.ms", "0"), NO_DELAY];
     let producer: BaseProducer = client::config(&address, &settings).create()?;
     // Not `Offset::End`, which the consumer could look up after the first record is written.
-    let (_, end) = producer
-        .client()
-        .fetch_watermarks(TOPIC, 0, client::TIMEOUT)?;
+    let (_, end) = producer.client().fetch_watermarks(TOPIC, 0, client::TIMEOUT)?;
     let consumer = client::consumer(&address, TOPIC, Offset::Offset(end), &[NO_DELAY])?;
     let value = [b'x'; RECORD_SIZE];
     let round_trip = |_| -> Result<u64> {
@@ -78,9 +67,8 @@ fn measure_once(subject: &impl Subject, records: u32) -> Result<Run> {
         producer.poll(Duration::ZERO);
         Ok(elapsed.as_micros().try_into()?)
     };
-    let mut micros: Vec<u64> = (0..FIRST_RECORDS + records)
-        .map(round_trip)
-        .collect::<Result<_>>()?;
+    let mut micros: Vec<u64> =
+        (0..FIRST_RECORDS + records).map(round_trip).collect::<Result<_>>()?;
     let counted = &mut micros[FIRST_RECORDS as usize..];
     Ok(Run {
         median_ms: quantile(counted, 0.5) as f64 / 1e3,

@@ -15,15 +15,12 @@ use crate::{
 };
 
 pub(super) fn measure(bench: &Bench) -> Result<Measured> {
-    let mut clusters = BySide::try_new(&bench.sides, |side| {
-        Cluster::start_at(bench, side, HOST, "")
-    })?;
+    let mut clusters =
+        BySide::try_new(&bench.sides, |side| Cluster::start_at(bench, side, HOST, ""))?;
     let sizes = &bench.sizes;
     let produce = |cluster: &Cluster, window| bench.generator.run(cluster, Shape::MODERATE, window);
     let transact = |cluster: &Cluster, window| {
-        bench
-            .generator
-            .run_transactions(cluster, sizes.transactional_producers, window)
+        bench.generator.run_transactions(cluster, sizes.transactional_producers, window)
     };
     let warm_up: Duration = sizes.kafka_warm_up / 2;
     if let Some(kafka) = clusters.get(Side::Kafka) {
@@ -31,21 +28,13 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         produce(kafka, warm_up)?;
     }
     let produced = in_turns(&mut clusters, bench.runs, |_, it| produce(it, sizes.window))?;
-    let transacted = in_turns(&mut clusters, bench.runs, |_, it| {
-        transact(it, 3 * sizes.window)
-    })?;
+    let transacted = in_turns(&mut clusters, bench.runs, |_, it| transact(it, 3 * sizes.window))?;
 
     let name = format!("{} transactional producers", sizes.transactional_producers);
-    let mut rows = Vec::from(production::rows(
-        "the load of production",
-        &produced,
-        |it| *it,
-    ));
+    let mut rows = Vec::from(production::rows("the load of production", &produced, |it| *it));
     rows.extend([
         transacted.row(format!("{name}: transactions"), "1/s", |it| it.rate),
-        transacted.row(format!("{name}: CPU of one"), "µs", |it| {
-            it.cores * 1e6 / it.rate
-        }),
+        transacted.row(format!("{name}: CPU of one"), "µs", |it| it.cores * 1e6 / it.rate),
     ]);
     let mut measured = production::measured(bench, rows);
     measured.note += &format!(

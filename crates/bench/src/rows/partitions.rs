@@ -31,16 +31,12 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
     let partitions = bench.sizes.many_partitions;
     let runs = sordini_alone(bench.runs, || measure_once(bench, partitions))?;
     let rows = vec![
-        runs.row("create them, until each has a leader", "s", |run| {
-            run.create.as_secs_f64()
-        }),
+        runs.row("create them, until each has a leader", "s", |run| run.create.as_secs_f64()),
         runs.row("write a record to each", "s", |run| run.write.as_secs_f64()),
         runs.row("memory afterwards", "MiB", |run| run.resident_kib / 1024.0),
-        runs.row(
-            "start after a clean stop, until each has a leader",
-            "s",
-            |run| run.restart.as_secs_f64(),
-        ),
+        runs.row("start after a clean stop, until each has a leader", "s", |run| {
+            run.restart.as_secs_f64()
+        }),
     ];
     Ok(Measured {
         rows,
@@ -77,12 +73,7 @@ fn measure_once(bench: &Bench, partitions: i32) -> Result<Run> {
     let begin = Instant::now();
     let broker = Broker::start(bench, Side::Sordini, &dir, "")?;
     until_led(&broker, partitions)?;
-    Ok(Run {
-        create,
-        write,
-        restart: begin.elapsed(),
-        resident_kib,
-    })
+    Ok(Run { create, write, restart: begin.elapsed(), resident_kib })
 }
 
 fn until_led(broker: &Broker, partitions: i32) -> Result<()> {

@@ -11,10 +11,7 @@ use crate::{
 };
 
 pub(super) fn one_node(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
-    let spread = Shape {
-        partitions: bench.sizes.spread_partitions,
-        ..Shape::MODERATE
-    };
+    let spread = Shape { partitions: bench.sizes.spread_partitions, ..Shape::MODERATE };
     let shapes = [Shape::MODERATE, Shape::HEAVY, spread];
     measure(bench, brokers, &shapes)
 }
@@ -24,12 +21,7 @@ pub(super) fn three_nodes(bench: &Bench, clusters: &mut BySide<Cluster>) -> Resu
 }
 
 pub(super) fn groups(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Measured> {
-    let shape = Shape {
-        rate: 50,
-        partitions: 4,
-        groups: 200,
-        ..Shape::MODERATE
-    };
+    let shape = Shape { rate: 50, partitions: 4, groups: 200, ..Shape::MODERATE };
     let mut measured = measure(bench, brokers, &[shape])?;
     measured.note += &format!(" Each of {} groups reads all records.", shape.groups);
     Ok(measured)
@@ -40,18 +32,13 @@ pub(super) fn groups(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Meas
 pub(super) fn synced<S: Subject>(bench: &Bench, subjects: &mut BySide<S>) -> Result<Measured> {
     let runs = in_turns_with_kafka_once(subjects, bench.runs, |_, subject| {
         let run = |synced| {
-            let shape = Shape {
-                synced,
-                ..Shape::MODERATE
-            };
+            let shape = Shape { synced, ..Shape::MODERATE };
             bench.generator.run(subject, shape, bench.sizes.window)
         };
         Ok((run(false)?, run(true)?))
     })?;
     let default = rows(&format!("{}, default", S::LABEL), &runs, |run| run.0);
-    let synced = rows(&format!("{}, flush.messages=1", S::LABEL), &runs, |run| {
-        run.1
-    });
+    let synced = rows(&format!("{}, flush.messages=1", S::LABEL), &runs, |run| run.1);
     let mut measured = measured(bench, default.into_iter().chain(synced).collect());
     if bench.sides.contains(&Side::Kafka) {
         measured.note += " It has one run.";
@@ -77,9 +64,7 @@ fn measure(
 
 pub(super) fn rows<T>(name: &str, runs: &BySide<Vec<T>>, window: fn(&T) -> Window) -> [Row; 2] {
     [
-        runs.row(format!("{name}: CPU"), "% of a core", |run| {
-            window(run).cores * 100.0
-        }),
+        runs.row(format!("{name}: CPU"), "% of a core", |run| window(run).cores * 100.0),
         runs.row(format!("{name}: p99"), "ms", |run| window(run).p99_ms),
     ]
 }
@@ -90,9 +75,5 @@ pub(super) fn measured(bench: &Bench, rows: Vec<Row>) -> Measured {
         let seconds = bench.sizes.kafka_warm_up.as_secs();
         note += &format!(" Kafka was warmed up for {seconds} s.");
     }
-    Measured {
-        rows,
-        runs: bench.runs,
-        note,
-    }
+    Measured { rows, runs: bench.runs, note }
 }

@@ -36,22 +36,12 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
     let millis = |elapsed: Duration| elapsed.as_secs_f64() * 1e3;
     let rows = vec![
         runs.row("start, empty", "ms", |run| millis(run.empty)),
-        runs.row("start with data, after a clean stop", "ms", |run| {
-            millis(run.after_stop)
-        }),
-        runs.row("start with data, after kill -9", "ms", |run| {
-            millis(run.after_kill)
-        }),
+        runs.row("start with data, after a clean stop", "ms", |run| millis(run.after_stop)),
+        runs.row("start with data, after kill -9", "ms", |run| millis(run.after_kill)),
         runs.row("memory, idle", "MiB", |run| run.idle_kib / 1024.0),
-        runs.row("memory after a bulk load", "MiB", |run| {
-            run.loaded_kib / 1024.0
-        }),
-        runs.row("memory of an idle connection", "KiB", |run| {
-            run.connection_kib
-        }),
-        runs.row("memory of an idle TLS connection", "KiB", |run| {
-            run.tls_connection_kib
-        }),
+        runs.row("memory after a bulk load", "MiB", |run| run.loaded_kib / 1024.0),
+        runs.row("memory of an idle connection", "KiB", |run| run.connection_kib),
+        runs.row("memory of an idle TLS connection", "KiB", |run| run.tls_connection_kib),
     ];
     let sizes = &bench.sizes;
     let note = format!(
@@ -61,11 +51,7 @@ pub(super) fn measure(bench: &Bench) -> Result<Measured> {
         sizes.connections,
         megabytes = sizes.bulk_bytes / MB
     );
-    Ok(Measured {
-        rows,
-        runs: bench.runs,
-        note,
-    })
+    Ok(Measured { rows, runs: bench.runs, note })
 }
 
 fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
@@ -90,13 +76,7 @@ fn measure_once(bench: &Bench, side: Side) -> Result<Run> {
     let bulk = fill(bench, &broker, "bulk", 1, 1024)?;
     client::consume(&broker.address(), bulk.topic, bulk.records, &[])?;
     let loaded_kib = settled_kib(&broker)?;
-    fill(
-        bench,
-        &broker,
-        "many",
-        bench.sizes.spread_partitions,
-        16 * 1024,
-    )?;
+    fill(bench, &broker, "many", bench.sizes.spread_partitions, 16 * 1024)?;
     broker.kill()?;
 
     let broker = start("")?;
@@ -123,10 +103,7 @@ fn connect_all<C>(
     let connections = (0..bench.sizes.connections).map(|_| connect());
     let connections: Vec<C> = connections.collect::<Result<_>>()?;
     let added = settled_kib(broker)? - before;
-    Ok((
-        added / f64::from(u32::try_from(connections.len())?),
-        connections,
-    ))
+    Ok((added / f64::from(u32::try_from(connections.len())?), connections))
 }
 
 /// Creates a topic, and writes the bytes of a bulk run to it.

@@ -61,9 +61,7 @@ pub(super) fn measure(bench: &Bench, brokers: &mut BySide<Broker>) -> Result<Mea
         runs.row("transactions", "1/s", |run| run.per_second),
         runs.row("p99 of a commit", "ms", |run| run.commit_p99_ms),
         runs.row("CPU of a transaction", "µs", |run| run.cpu_micros),
-        runs.row("rounds of consume, transform, produce", "1/s", |run| {
-            run.rounds_per_second
-        }),
+        runs.row("rounds of consume, transform, produce", "1/s", |run| run.rounds_per_second),
     ];
     Ok(Measured {
         rows,
@@ -124,9 +122,7 @@ fn transform(consumer: &BaseConsumer, producer: &BaseProducer) -> Result<()> {
     }
     let mut offsets = TopicPartitionList::new();
     offsets.add_partition_offset(INPUT, 0, Offset::Offset(next_offset))?;
-    let group = consumer
-        .group_metadata()
-        .ok_or("a consumer without a group")?;
+    let group = consumer.group_metadata().ok_or("a consumer without a group")?;
     producer.send_offsets_to_transaction(&offsets, &group, TIMEOUT)?;
     commit(producer)?;
     Ok(())

@@ -19,10 +19,8 @@ pub(super) fn range(
     members: &[Member],
     partitions: &BTreeMap<String, i32>,
 ) -> BTreeMap<String, Assignment> {
-    let mut assigned: BTreeMap<String, Assignment> = members
-        .iter()
-        .map(|member| (member.id.clone(), Assignment::new()))
-        .collect();
+    let mut assigned: BTreeMap<String, Assignment> =
+        members.iter().map(|member| (member.id.clone(), Assignment::new())).collect();
     // Static members come first, by their own names, as in Kafka's clients.
     let mut members: Vec<&Member> = members.iter().collect();
     members.sort_by_key(|member| {
@@ -30,10 +28,8 @@ pub(super) fn range(
         (member.instance_id.is_none(), name.clone())
     });
     for (topic, &count) in partitions {
-        let takers: Vec<&&Member> = members
-            .iter()
-            .filter(|member| member.topics.contains(topic))
-            .collect();
+        let takers: Vec<&&Member> =
+            members.iter().filter(|member| member.topics.contains(topic)).collect();
         let Ok(taker_count) = i32::try_from(takers.len()) else {
             continue;
         };
@@ -62,11 +58,7 @@ mod tests {
     fn every_partition_has_one_member_and_the_first_ones_get_more() {
         check(&["a:x", "b:x"], &[("x", 3)], "a=x:0,1 b=x:2");
         check(&["b:x", "a:x", "c:x"], &[("x", 2)], "a=x:0 b=x:1 c=");
-        check(
-            &["a:x,y", "b:y"],
-            &[("x", 2), ("y", 2)],
-            "a=x:0,1;y:0 b=y:1",
-        );
+        check(&["a:x,y", "b:y"], &[("x", 2), ("y", 2)], "a=x:0,1;y:0 b=y:1");
         check(&["a:x"], &[("x", 0)], "a=");
     }
 
@@ -81,9 +73,7 @@ mod tests {
             }
         };
         let members: Vec<Member> = members.iter().map(member).collect();
-        let partitions = partitions
-            .iter()
-            .map(|(topic, count)| ((*topic).to_owned(), *count));
+        let partitions = partitions.iter().map(|(topic, count)| ((*topic).to_owned(), *count));
         let assigned = range(&members, &partitions.collect());
         let topic = |(topic, indexes): (&String, &Vec<i32>)| {
             let indexes: Vec<String> = indexes.iter().map(i32::to_string).collect();
@@ -91,12 +81,7 @@ mod tests {
         };
         let shown: Vec<String> = assigned
             .iter()
-            .map(|(id, of)| {
-                format!(
-                    "{id}={}",
-                    of.iter().map(topic).collect::<Vec<_>>().join(";")
-                )
-            })
+            .map(|(id, of)| format!("{id}={}", of.iter().map(topic).collect::<Vec<_>>().join(";")))
             .collect();
         assert_eq!(shown.join(" "), expected);
     }

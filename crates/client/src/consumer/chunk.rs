@@ -47,10 +47,7 @@ impl Chunk {
         let mut chunk = Self {
             partition,
             start,
-            end: Committed {
-                offset: start,
-                leader_epoch: -1,
-            },
+            end: Committed { offset: start, leader_epoch: -1 },
             batches: Vec::new(),
         };
         let mut aborted = data.aborted_transactions.unwrap_or_default();
@@ -105,13 +102,7 @@ fn is_abort(batch: &Batch) -> bool {
     let records = batch.records(DECOMPRESSED_MAX);
     let first = records.ok().and_then(|mut records| records.next()?.ok());
     first.is_some_and(|record| {
-        let (key, value) = (
-            record.key.unwrap_or_default(),
-            record.value.unwrap_or_default(),
-        );
-        matches!(
-            ControlRecord::decode(key, value),
-            Ok(ControlRecord::Abort(_))
-        )
+        let (key, value) = (record.key.unwrap_or_default(), record.value.unwrap_or_default());
+        matches!(ControlRecord::decode(key, value), Ok(ControlRecord::Abort(_)))
     })
 }

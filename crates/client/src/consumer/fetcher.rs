@@ -122,9 +122,7 @@ impl Fetcher {
         self.look_up().await?;
         self.send();
         let mut chunks = Vec::new();
-        let mut event = tokio::time::timeout_at(until, self.pipelines.event())
-            .await
-            .ok();
+        let mut event = tokio::time::timeout_at(until, self.pipelines.event()).await.ok();
         while let Some(ready) = event {
             self.handle(ready, &mut chunks)?;
             event = self.pipelines.ready_event();
@@ -140,9 +138,8 @@ impl Fetcher {
         self.forget_all();
         let closing = async {
             for (&node, session) in self.sessions.iter().filter(|(_, it)| it.id != 0) {
-                let request = FetchRequest::default()
-                    .with_session_id(session.id)
-                    .with_session_epoch(CLOSE);
+                let request =
+                    FetchRequest::default().with_session_id(session.id).with_session_epoch(CLOSE);
                 let _ = self.client.at(node, FETCH, &request).await;
             }
         };
@@ -356,8 +353,7 @@ impl Fetcher {
         match refusal.code {
             // Retention has passed the position, or the log was truncated: continue from the earliest offset.
             ErrorCode::OffsetOutOfRange => {
-                self.out_of_range
-                    .extend(self.positions.remove_entry(&partition));
+                self.out_of_range.extend(self.positions.remove_entry(&partition));
                 self.unplaced.insert(partition, EARLIEST);
                 self.look_up_at = Some(Instant::now());
                 Ok(())
@@ -387,9 +383,7 @@ impl Session {
             Some((&partition.0, wanted))
         });
         let topics = by_topic(partitions, |name, partitions| {
-            FetchTopic::default()
-                .with_topic(name)
-                .with_partitions(partitions)
+            FetchTopic::default().with_topic(name).with_partitions(partitions)
         });
         FetchRequest::default()
             .with_max_wait_ms(millis(config.fetch_max_wait))

@@ -178,9 +178,8 @@ impl Membership {
             .with_group_id(self.group_id())
             .with_generation_id(self.generation)
             .with_member_id(self.member_id.clone());
-        let response = client
-            .in_group(&self.group, 4, &request, |response| response.error_code)
-            .await?;
+        let response =
+            client.in_group(&self.group, 4, &request, |response| response.error_code).await?;
         match refused(response.error_code, None) {
             Ok(()) => Ok(false),
             Err(refusal) => self.judge(refusal).map(|()| true),
@@ -201,10 +200,8 @@ impl Membership {
         if *consumed == self.committed || self.is_lost || self.generation < 0 {
             return Ok(());
         }
-        let committer = Committer {
-            member_id: self.member_id.to_string(),
-            generation: self.generation,
-        };
+        let committer =
+            Committer { member_id: self.member_id.to_string(), generation: self.generation };
         match client.commit(&self.group, &committer, consumed).await {
             Ok(()) => {
                 self.committed.clone_from(consumed);
@@ -241,10 +238,7 @@ impl Membership {
             return Ok(());
         }
         let coordinator = client.coordinator(&self.group).await?;
-        let version = client
-            .peer(coordinator)
-            .await?
-            .version::<LeaveGroupRequest>(5)?;
+        let version = client.peer(coordinator).await?.version::<LeaveGroupRequest>(5)?;
         let request = LeaveGroupRequest::default().with_group_id(self.group_id());
         let request = match version < 3 {
             true => request.with_member_id(self.member_id.clone()),
@@ -272,11 +266,8 @@ async fn assign(
             topics: subscribed(member.metadata.clone()),
         });
     }
-    let mut topics: Vec<&str> = members
-        .iter()
-        .flat_map(|member| &member.topics)
-        .map(String::as_str)
-        .collect();
+    let mut topics: Vec<&str> =
+        members.iter().flat_map(|member| &member.topics).map(String::as_str).collect();
     topics.sort_unstable();
     topics.dedup();
     let mut counts: BTreeMap<String, i32> = BTreeMap::new();
@@ -297,18 +288,12 @@ async fn assign(
 /// The topics in a member's subscription; none if it cannot be read, and then it gets none.
 fn subscribed(bytes: Bytes) -> Vec<String> {
     let subscription: ConsumerProtocolSubscription = decode_embedded(bytes).unwrap_or_default();
-    subscription
-        .topics
-        .iter()
-        .map(|topic| topic.to_string())
-        .collect()
+    subscription.topics.iter().map(|topic| topic.to_string()).collect()
 }
 
 fn encoded(assignment: &Assignment) -> Result<Bytes, Error> {
     let topic = |(name, partitions): (&String, &Vec<i32>)| {
-        TopicPartition::default()
-            .with_topic(topic_name(name))
-            .with_partitions(partitions.clone())
+        TopicPartition::default().with_topic(topic_name(name)).with_partitions(partitions.clone())
     };
     embedded(
         &ConsumerProtocolAssignment::default()

@@ -273,9 +273,7 @@ impl<N: Default> Accumulator<N> {
             let turns = self.turns.entry(queue.leader).or_default();
             turns.push_back(pending.partition);
         }
-        let at = queue
-            .waiting
-            .partition_point(|it| it.number < pending.number);
+        let at = queue.waiting.partition_point(|it| it.number < pending.number);
         queue.waiting.insert(at, pending);
     }
 
@@ -430,10 +428,9 @@ impl<N: Default> Accumulator<N> {
                 (!is_fatal, pending.follows_gap)
             }
             // Nothing was written, and there will be a leader soon. `retries=0` forbids the retry only if it could change the order.
-            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::LeaderNotAvailable) => (
-                true,
-                self.config.retries == 0 && 1 < self.config.in_flight_max,
-            ),
+            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::LeaderNotAvailable) => {
+                (true, self.config.retries == 0 && 1 < self.config.in_flight_max)
+            }
             Some(_) => (error.is_retriable(), true),
             // A broker that was never at its advertised address is rather misconfigured than restarting.
             None => (
@@ -525,11 +522,7 @@ impl<N> Queue<N> {
         if 0 < self.in_flight && (is_retry || self.is_retrying || self.sent_to != self.leader) {
             return None;
         }
-        let from = if is_retry {
-            self.retry_at
-        } else {
-            Duration::ZERO
-        };
+        let from = if is_retry { self.retry_at } else { Duration::ZERO };
         Some((oldest, from))
     }
 }

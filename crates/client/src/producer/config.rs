@@ -99,10 +99,8 @@ impl Config {
         // Kafka's upper bound: the batch's header, the record's longest fixed fields, a null key and no headers.
         let size_of_size = ((2 * size).max(1).ilog2() / 7 + 1) as usize;
         let size = 84 + size_of_size + size;
-        let limits = [
-            ("max.request.size", self.request_size_max),
-            ("buffer.memory", self.buffer_memory),
-        ];
+        let limits =
+            [("max.request.size", self.request_size_max), ("buffer.memory", self.buffer_memory)];
         match limits.into_iter().find(|(_, limit)| *limit < size) {
             None => Ok(()),
             Some((key, limit)) => Err(Error::Setting(format!(

@@ -48,10 +48,8 @@ impl Coordinator {
             .with_producer_id((-1).into())
             .with_producer_epoch(-1);
         let response = coordinator.call(5, &request, |it| it.error_code).await?;
-        coordinator.identity = Identity {
-            id: response.producer_id.0,
-            epoch: response.producer_epoch,
-        };
+        coordinator.identity =
+            Identity { id: response.producer_id.0, epoch: response.producer_epoch };
         Ok(coordinator)
     }
 
@@ -97,10 +95,7 @@ impl Coordinator {
         let newest = if self.has_version_2 { 5 } else { 4 };
         let response = self.call(newest, &request, |it| it.error_code).await?;
         if 0 <= response.producer_id.0 {
-            self.identity = Identity {
-                id: response.producer_id.0,
-                epoch: response.producer_epoch,
-            };
+            self.identity = Identity { id: response.producer_id.0, epoch: response.producer_epoch };
         }
         Ok(())
     }

@@ -63,11 +63,7 @@ pub(super) fn read(
             true => trust(properties)?,
             false => None,
         };
-        servers.push(Server {
-            url,
-            tls,
-            credentials,
-        });
+        servers.push(Server { url, tls, credentials });
     }
     Ok(servers)
 }
@@ -201,11 +197,7 @@ mod tests {
         for (urls, file, expected) in [
             ("", &[][..], "http://localhost:8081/ None"),
             ("", &file, "http://a:1/ None, http://b/path/ None"),
-            (
-                "http://c, http://d",
-                &file,
-                "http://c/ None, http://d/ None",
-            ),
+            ("http://c, http://d", &file, "http://c/ None, http://d/ None"),
         ] {
             assert_eq!(servers(urls, file).expect(urls), expected);
         }
@@ -216,11 +208,7 @@ mod tests {
         for (url, line, expected) in [
             ("http://u:p%40:@@a", "basic.auth.user.info=x:y", "u:p@:@"),
             ("http://a", "basic.auth.user.info=x:y", "x:y"),
-            (
-                "http://a",
-                "schema.registry.basic.auth.user.info=x:y",
-                "x:y",
-            ),
+            ("http://a", "schema.registry.basic.auth.user.info=x:y", "x:y"),
             ("http://a", "bearer.auth.token=t", "Bearer t"),
             ("http://a", "basic.auth.user.info=", "kafka:geheim"),
         ] {
@@ -234,10 +222,7 @@ mod tests {
     fn the_kafka_password_is_as_well_protected_as_on_its_way_to_a_broker() {
         for (protocol, expected) in [
             ("SASL_SSL", "http://a/ Withheld, https://a/ kafka:geheim"),
-            (
-                "SASL_PLAINTEXT",
-                "http://a/ kafka:geheim, https://a/ kafka:geheim",
-            ),
+            ("SASL_PLAINTEXT", "http://a/ kafka:geheim, https://a/ kafka:geheim"),
             ("PLAINTEXT", "http://a/ None, https://a/ None"),
         ] {
             let protocol = format!("security.protocol={protocol}");

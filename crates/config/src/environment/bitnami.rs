@@ -47,17 +47,12 @@ pub(super) fn read(
 ) {
     // That image generates the JAAS file, so `KAFKA_OPTS` may name one that nobody mounts.
     let named = all.jaas_file.take();
-    let existing = named
-        .clone()
-        .filter(|path| exists(path.trim_start_matches("file:"), read_file));
+    let existing = named.clone().filter(|path| exists(path.trim_start_matches("file:"), read_file));
     all.jaas_file = existing.or_else(|| mounted("kafka_jaas.conf", read_file));
     let is_replaced = logins(all, variables) || all.jaas_file.is_some();
     match named {
         Some(named) if is_replaced && all.jaas_file.as_ref() != Some(&named) => {
-            let used = all
-                .jaas_file
-                .as_deref()
-                .unwrap_or("the variables for users and passwords");
+            let used = all.jaas_file.as_deref().unwrap_or("the variables for users and passwords");
             all.warnings.push(format!(
                 "the JAAS file {named} does not exist. The accounts are those of {used}"
             ));
@@ -79,9 +74,7 @@ fn initial_controllers(all: &mut Environment, variables: &Variables<'_>) {
     if variables.get("KAFKA_KRAFT_VERSION").map(str::trim) != Some("0") {
         match InitialController::parse_list(controllers) {
             Ok(_) => return all.derive(KEY, controllers, BITNAMI),
-            Err(why) => all
-                .warnings
-                .push(format!("{BITNAMI} is taken for a static quorum: {why}")),
+            Err(why) => all.warnings.push(format!("{BITNAMI} is taken for a static quorum: {why}")),
         }
     }
     let voters = controllers.split(',');
@@ -131,9 +124,7 @@ fn logins(all: &mut Environment, variables: &Variables<'_>) -> bool {
     let clients: Vec<Account<'_>> = names.into_iter().zip(passwords).collect();
     // Controllers make the accounts, also those that have no listener for clients.
     let enabled = all.get("sasl.enabled.mechanisms").unwrap_or(MECHANISMS);
-    let of_quorum = all
-        .get("sasl.mechanism.controller.protocol")
-        .unwrap_or_default();
+    let of_quorum = all.get("sasl.mechanism.controller.protocol").unwrap_or_default();
     all.accounts = [
         scram(enabled, clients.iter().copied().chain(of_brokers)),
         scram(of_quorum, of_controllers.into_iter()),
@@ -218,24 +209,16 @@ fn jaas<'a>(
 /// The names, in lower case, of the listeners that require SASL. On every node this includes the controllers' listener.
 fn sasl_listeners(all: &Environment) -> BTreeSet<String> {
     let named = all.get("listeners").or(all.get("advertised.listeners"));
-    let protocols = all
-        .get("listener.security.protocol.map")
-        .unwrap_or_default();
+    let protocols = all.get("listener.security.protocol.map").unwrap_or_default();
     let protocol = |listener: &str| {
-        let mut pairs = protocols
-            .split(',')
-            .filter_map(|it| it.trim().split_once(':'));
+        let mut pairs = protocols.split(',').filter_map(|it| it.trim().split_once(':'));
         let known = pairs.find(|(name, _)| name.eq_ignore_ascii_case(listener));
-        known
-            .map_or(listener, |(_, protocol)| protocol)
-            .to_uppercase()
+        known.map_or(listener, |(_, protocol)| protocol).to_uppercase()
     };
     let names = list(named.unwrap_or_default()).into_iter();
     let names = names.filter_map(|listener| Some(listener.split_once("://")?.0));
     names
-        .chain(list(
-            all.get("controller.listener.names").unwrap_or_default(),
-        ))
+        .chain(list(all.get("controller.listener.names").unwrap_or_default()))
         .filter(|name| protocol(name).starts_with("SASL_"))
         .map(str::to_lowercase)
         .collect()
@@ -272,14 +255,11 @@ fn certificates(
         mounted(&file, read_file).unwrap_or_else(|| format!("{}/{file}", DIRECTORIES[0]))
     };
     let password = variables.get(PASSWORD);
-    let is_pem = variables
-        .get(TYPE)
-        .is_some_and(|it| it.eq_ignore_ascii_case("PEM"));
+    let is_pem = variables.get(TYPE).is_some_and(|it| it.eq_ignore_ascii_case("PEM"));
     if !is_pem {
-        for (store, file) in [
-            ("keystore", "kafka.keystore.jks"),
-            ("truststore", "kafka.truststore.jks"),
-        ] {
+        for (store, file) in
+            [("keystore", "kafka.keystore.jks"), ("truststore", "kafka.truststore.jks")]
+        {
             // The format is seen in the file.
             all.derive(&format!("ssl.{store}.location"), &path(file), variable);
             if let Some(password) = password {
@@ -295,9 +275,9 @@ fn certificates(
             let path = path(file);
             match read_file(&path) {
                 Ok(text) => all.derive(key, &text, variable),
-                Err(err) => all.warnings.push(format!(
-                    "{variable}: cannot read {path}: {err}. Mount it there"
-                )),
+                Err(err) => all
+                    .warnings
+                    .push(format!("{variable}: cannot read {path}: {err}. Mount it there")),
             }
         }
         all.derive("ssl.keystore.type", "PEM", variable);
@@ -347,10 +327,7 @@ mod tests {
     fn environment(files: &[&str]) -> Environment {
         let variables = [
             ("CFG_LISTENERS", "CLIENT://:9092"),
-            (
-                "CFG_LISTENER_SECURITY_PROTOCOL_MAP",
-                "CLIENT:SASL_SSL,CONTROLLER:SASL_SSL",
-            ),
+            ("CFG_LISTENER_SECURITY_PROTOCOL_MAP", "CLIENT:SASL_SSL,CONTROLLER:SASL_SSL"),
             ("CFG_CONTROLLER_LISTENER_NAMES", "CONTROLLER"),
             ("CFG_SASL_MECHANISM_CONTROLLER_PROTOCOL", "PLAIN"),
             ("CLIENT_USERS", "a@b"),

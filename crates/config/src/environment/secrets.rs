@@ -15,10 +15,7 @@ const FILES: [(&str, &str); 2] = [
 const PASSWORDS: [(&str, &str); 3] = [
     ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
     ("KAFKA_SSL_KEY_CREDENTIALS", "ssl.key.password"),
-    (
-        "KAFKA_SSL_TRUSTSTORE_CREDENTIALS",
-        "ssl.truststore.password",
-    ),
+    ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
 
 pub(super) fn read(
@@ -27,8 +24,7 @@ pub(super) fn read(
     read_file: &dyn Fn(&str) -> io::Result<String>,
 ) {
     for (variable, _) in FILES.iter().chain(&PASSWORDS) {
-        all.properties
-            .remove(&super::dotted(&variable["KAFKA_".len()..]));
+        all.properties.remove(&super::dotted(&variable["KAFKA_".len()..]));
     }
     for (variable, key) in FILES {
         if let Some(name) = variables.get(variable) {
@@ -41,9 +37,9 @@ pub(super) fn read(
         };
         match read_file(&format!("{DIRECTORY}/{name}")) {
             Ok(text) => all.derive(key, text.trim_end_matches(['\r', '\n']), variable),
-            Err(err) => all.warnings.push(format!(
-                "{variable}: cannot read the password in {DIRECTORY}/{name}: {err}"
-            )),
+            Err(err) => all
+                .warnings
+                .push(format!("{variable}: cannot read the password in {DIRECTORY}/{name}: {err}")),
         }
     }
 }

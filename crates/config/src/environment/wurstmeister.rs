@@ -25,11 +25,7 @@ pub(super) fn read(all: &mut Environment, _: &Variables<'_>) {
     if all.get("advertised.listeners").is_some() {
         return;
     }
-    all.derive(
-        "listeners",
-        &format!("PLAINTEXT://:{bound_port}"),
-        &variable,
-    );
+    all.derive("listeners", &format!("PLAINTEXT://:{bound_port}"), &variable);
     if let Some(host) = text(&host).filter(|host| !host.is_empty()) {
         let advertised = format!("PLAINTEXT://{host}:{port}");
         all.derive("advertised.listeners", &advertised, &variable);

@@ -18,23 +18,11 @@ fn broker(overrides: &[&str]) -> Result<crate::Config, String> {
 
 #[test]
 fn brokers_replicate_by_the_configured_protocol_or_do_not_start() {
-    assert_eq!(
-        broker(&[]).expect("a broker").inter_broker_listener_name,
-        "SAFE"
-    );
+    assert_eq!(broker(&[]).expect("a broker").inter_broker_listener_name, "SAFE");
     for (line, why) in [
-        (
-            "security.inter.broker.protocol=SSL",
-            "no listener has this protocol",
-        ),
-        (
-            "advertised.listeners=OPEN://a:9092",
-            "SAFE must be among them",
-        ),
-        (
-            "sasl.enabled.mechanisms=SCRAM-SHA-256",
-            "SAFE does not offer it",
-        ),
+        ("security.inter.broker.protocol=SSL", "no listener has this protocol"),
+        ("advertised.listeners=OPEN://a:9092", "SAFE must be among them"),
+        ("sasl.enabled.mechanisms=SCRAM-SHA-256", "SAFE does not offer it"),
     ] {
         let refused = broker(&[line]).expect_err(line);
         assert!(refused.contains(why), "{refused}");
@@ -87,11 +75,7 @@ fn quorum(variables: &[&str]) -> Result<(Vec<i32>, Vec<i32>, String), String> {
     let config = config.map_err(|err| err.to_string())?;
     Ok((
         config.initial_controllers.iter().map(|it| it.id).collect(),
-        config
-            .controller_quorum_voters
-            .iter()
-            .map(|it| it.id)
-            .collect(),
+        config.controller_quorum_voters.iter().map(|it| it.id).collect(),
         config.controller_quorum_bootstrap_servers.join(","),
     ))
 }
@@ -109,10 +93,9 @@ fn the_initial_controllers_of_the_bitnami_image_are_the_voters_and_other_control
     let own = "KAFKA_CFG_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS=localhost:9093";
     assert_eq!(node(&[other, own]).2, "localhost:9093,a:9093,[::1]:9093");
     assert_eq!(node(&[other, "KAFKA_CFG_PROCESS_ROLES=broker"]).1, both());
-    for is_static in [
-        "KAFKA_KRAFT_VERSION=0",
-        "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@c:9093,1@d:9093",
-    ] {
+    for is_static in
+        ["KAFKA_KRAFT_VERSION=0", "KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=0@c:9093,1@d:9093"]
+    {
         assert_eq!(node(&[listed, is_static]), (none(), both(), String::new()));
     }
     let made_up = quorum(&[listed, "KAFKA_INITIAL_CONTROLLERS=0@a:9093:x,1@b:9093:y"]);
@@ -132,22 +115,10 @@ fn initial_controllers_are_the_bootstrap_servers_and_must_fit_the_node() {
     for (list, more, why) in [
         ("1@a:9093", plain, "not of the form id@host:port:directory"),
         ("1@a:9093:short", plain, "Failed to parse the directory id"),
-        (
-            "1@a:9093:AAAAAAAAAAAAAAAAAAAAAA",
-            plain,
-            "Failed to parse the directory id",
-        ),
+        ("1@a:9093:AAAAAAAAAAAAAAAAAAAAAA", plain, "Failed to parse the directory id"),
         (&twice, plain, "Node id 1 was specified more than once"),
-        (
-            INITIAL,
-            "KAFKA_PROCESS_ROLES=broker",
-            "needs the role of a controller",
-        ),
-        (
-            INITIAL,
-            "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1",
-            "names other nodes",
-        ),
+        (INITIAL, "KAFKA_PROCESS_ROLES=broker", "needs the role of a controller"),
+        (INITIAL, "KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:1", "names other nodes"),
     ] {
         let refused = node(list, more).expect_err(why);
         assert!(refused.contains(why), "{refused}");

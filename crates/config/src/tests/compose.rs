@@ -6,10 +6,7 @@ use crate::{Config, FirstTopic, Users};
 #[test]
 fn a_file_for_the_apache_image_means_the_same() {
     let config = of("apache.yml");
-    assert_eq!(
-        addresses(&config.listeners),
-        "PLAINTEXT_HOST://:9092 PLAINTEXT://:19092"
-    );
+    assert_eq!(addresses(&config.listeners), "PLAINTEXT_HOST://:9092 PLAINTEXT://:19092");
     assert_eq!(config.cluster_id.as_deref(), Some("4L6g3nShT-eMCtK--X86sw"));
     assert_eq!(config.warnings(), [""; 0]);
 }
@@ -43,12 +40,7 @@ fn the_settings_show_whether_several_brokers_meet_in_zookeeper() {
         let quorum = "controller.quorum.voters=1@a:1,2@b:1\ncontroller.listener.names=C\nlisteners=PLAINTEXT://:2,C://:1";
         assert_eq!(needs_several(quorum, several), None, "{several}");
     }
-    for (id, factor) in [
-        (-1, ""),
-        (1, ""),
-        (1001, ""),
-        (2, "offsets.topic.replication.factor=1"),
-    ] {
+    for (id, factor) in [(-1, ""), (1, ""), (1001, ""), (2, "offsets.topic.replication.factor=1")] {
         let id = format!("KAFKA_BROKER_ID={id}");
         assert_eq!(needs_several(factor, &id), Some(false), "{id}");
     }
@@ -97,17 +89,10 @@ fn the_users_of_the_bitnami_image_can_log_in() {
     let [Users::Listed(accounts)] = users[..] else {
         panic!("only PLAIN is offered: {users:?}");
     };
-    for (user, password, may) in [
-        ("app", "first\"secret", true),
-        ("reports", "second", true),
-        ("app", "second", false),
-    ] {
-        assert_eq!(
-            accounts
-                .check(format!("\0{user}\0{password}").as_bytes())
-                .is_ok(),
-            may
-        );
+    for (user, password, may) in
+        [("app", "first\"secret", true), ("reports", "second", true), ("app", "second", false)]
+    {
+        assert_eq!(accounts.check(format!("\0{user}\0{password}").as_bytes()).is_ok(), may);
     }
     assert_eq!(config.warnings(), [""; 0]);
 }
@@ -116,10 +101,7 @@ fn the_users_of_the_bitnami_image_can_log_in() {
 fn a_file_for_the_wurstmeister_image_has_one_listener_and_its_topics() {
     let config = of("wurstmeister.yml");
     assert_eq!(addresses(&config.listeners), "PLAINTEXT://:9092");
-    assert_eq!(
-        addresses(&config.advertised_listeners),
-        "PLAINTEXT://192.168.99.100:9092"
-    );
+    assert_eq!(addresses(&config.advertised_listeners), "PLAINTEXT://192.168.99.100:9092");
     let topic = |name: &str, replication_factor, policy: Option<&str>| FirstTopic {
         name: name.to_owned(),
         partitions: 1,
@@ -128,27 +110,17 @@ fn a_file_for_the_wurstmeister_image_has_one_listener_and_its_topics() {
     };
     assert_eq!(
         config.first_topics,
-        [
-            topic("Topic1", 3, None),
-            topic("Topic2", 1, Some("compact"))
-        ]
+        [topic("Topic1", 3, None), topic("Topic2", 1, Some("compact"))]
     );
 }
 
 #[test]
 fn the_images_default_directory_gives_way_to_every_source() {
     let directory = |file, variable, overrides: &[&str]| {
-        let config = load(
-            file,
-            &["SORDINI_DEFAULT_LOG_DIRS=/volume", variable],
-            overrides,
-        );
+        let config = load(file, &["SORDINI_DEFAULT_LOG_DIRS=/volume", variable], overrides);
         config.expect("a configuration").metadata_log_dir
     };
-    for found in [
-        directory("", "", &[]),
-        directory("num.partitions=2", "", &[]),
-    ] {
+    for found in [directory("", "", &[]), directory("num.partitions=2", "", &[])] {
         assert_eq!(found.as_os_str(), "/volume");
     }
     for found in [
@@ -162,10 +134,7 @@ fn the_images_default_directory_gives_way_to_every_source() {
 
 #[test]
 fn the_images_default_cluster_id_gives_way() {
-    let (image, bitnami) = (
-        "CLUSTER_ID=5L6g3nShT-eMCtK--X86sw",
-        "KAFKA_KRAFT_CLUSTER_ID=b",
-    );
+    let (image, bitnami) = ("CLUSTER_ID=5L6g3nShT-eMCtK--X86sw", "KAFKA_KRAFT_CLUSTER_ID=b");
     for (variables, id, is_of_image) in [
         (&[image][..], "5L6g3nShT-eMCtK--X86sw", true),
         (&[image, bitnami], "b", true),
@@ -173,10 +142,7 @@ fn the_images_default_cluster_id_gives_way() {
     ] {
         let config = load("", variables, &[]).expect("a configuration");
         assert_eq!(
-            (
-                config.cluster_id.as_deref(),
-                config.has_cluster_id_of_image()
-            ),
+            (config.cluster_id.as_deref(), config.has_cluster_id_of_image()),
             (Some(id), is_of_image)
         );
     }
@@ -186,9 +152,7 @@ fn the_images_default_cluster_id_gives_way() {
 fn a_variable_that_names_another_cluster_than_the_volume_is_warned_of() {
     let warning = |variable, actual| {
         let config = load("", &["CLUSTER_ID=5L6g3nShT-eMCtK--X86sw", variable], &[]);
-        config
-            .expect("a configuration")
-            .warning_of_cluster_id(actual)
+        config.expect("a configuration").warning_of_cluster_id(actual)
     };
     let warned = warning("KAFKA_CLUSTER_ID=b", "a").expect("a warning");
     assert!(warned.ends_with("Set the variable to a"), "{warned}");
@@ -208,10 +172,7 @@ fn a_volume_with_data_that_a_file_leaves_out_is_warned_of() {
     std::fs::write(volume.path().join("meta.properties"), "").expect("a file");
     for file in ["log.dirs=/own", "log.dir=/own"] {
         let warned = warnings(file);
-        assert!(
-            warned.starts_with(&format!("{path} has the data")),
-            "{warned}"
-        );
+        assert!(warned.starts_with(&format!("{path} has the data")), "{warned}");
         assert!(warned.contains("server.properties"), "{warned}");
     }
     assert_eq!(warnings(""), "");

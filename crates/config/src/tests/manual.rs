@@ -107,15 +107,10 @@ fn page() -> String {
 
     let nodes = ["num.partitions=1", ""].map(|file| load(file, &[], &[]).expect("a configuration"));
     let of_broker = |keys: Vec<&Key>| {
-        rows("dynamic", keys, |key| {
-            [broker_default(key, &nodes), update_mode(key).to_owned()]
-        })
+        rows("dynamic", keys, |key| [broker_default(key, &nodes), update_mode(key).to_owned()])
     };
-    let of_resource = |keys: Vec<&Key>| {
-        rows("broker key", keys, |key| {
-            [value(key.default), value(key.broker)]
-        })
-    };
+    let of_resource =
+        |keys: Vec<&Key>| rows("broker key", keys, |key| [value(key.default), value(key.broker)]);
     let client_metrics = (table::CLIENT_METRICS.iter())
         .map(|key| format!("|`{}`|{}|{}|\n", key.name, value(key.default), effect(key)));
     format!(
@@ -187,14 +182,7 @@ fn keys_with_effect() -> BTreeSet<&'static str> {
 
 /// A table whose `cells` are the default and the column `third`.
 fn rows(third: &str, keys: Vec<&Key>, cells: impl Fn(&Key) -> [String; 2]) -> String {
-    let row = |key: &Key| {
-        format!(
-            "|`{}`|{}|{}|\n",
-            key.name,
-            cells(key).join("|"),
-            effect(key)
-        )
-    };
+    let row = |key: &Key| format!("|`{}`|{}|{}|\n", key.name, cells(key).join("|"), effect(key));
     let rows: Vec<String> = keys.into_iter().map(row).collect();
     let rows = rows.concat();
     format!("|key|default|{third}|effect|\n|---|---|---|---|\n{rows}")

@@ -48,10 +48,7 @@ fn a_reference_without_a_value_is_never_a_password() {
     ] {
         let allowed = "config.providers.dir.param.allowed.paths=/proc";
         let refused = with_password(written, allowed).expect_err(written);
-        assert!(
-            refused.contains(written) && refused.contains(why),
-            "{refused}"
-        );
+        assert!(refused.contains(written) && refused.contains(why), "{refused}");
     }
     let key = "listener.name.new.plain.sasl.jaas.config";
     let asked = [(key.to_owned(), "${env:OF_A}".to_owned())].into();
@@ -66,10 +63,7 @@ fn the_lines_of_a_pasted_key_are_not_shown_as_unknown_keys() {
     for before in ["", "\n"] {
         let refused = load(&format!("ssl.keystore.key={before}{pem}"), &[], &[]);
         let refused = refused.expect_err("the key has no end").to_string();
-        assert!(
-            refused.contains("backslash") && !refused.contains("MIGH"),
-            "{refused}"
-        );
+        assert!(refused.contains("backslash") && !refused.contains("MIGH"), "{refused}");
     }
 }
 
@@ -82,10 +76,7 @@ fn a_password_inside_of_another_value_is_not_shown() {
         org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler\x20
         sasl.oauthbearer.jwks.endpoint.url=http://user:geheim@127.0.0.1/keys";
     for (lines, key) in [
-        (
-            "num.partitions=3 \\\nssl.key.password=geheim",
-            "num.partitions",
-        ),
+        ("num.partitions=3 \\\nssl.key.password=geheim", "num.partitions"),
         (
             "sasl.enabled.mechanisms=PLAIN\\\nsasl.jaas.config=user_a=geheim",
             "sasl.enabled.mechanisms",
@@ -93,10 +84,7 @@ fn a_password_inside_of_another_value_is_not_shown() {
         (of_tokens, "jwks.endpoint.url"),
     ] {
         let refused = with_login(&[lines], &[]).expect_err(key);
-        assert!(
-            refused.contains(key) && !refused.contains("geheim"),
-            "{refused}"
-        );
+        assert!(refused.contains(key) && !refused.contains("geheim"), "{refused}");
     }
 }
 
@@ -107,18 +95,10 @@ fn a_jaas_file_is_read_as_java_reads_it() {
         "KafkaServer {{ {PLAIN} user_a=\"<${{pw}}>\"; {PLAIN} user_a=late user_b=second; }};"
     );
     std::fs::write(&file, [b"// f\xfcr alle\n", modules.as_bytes()].concat()).expect("written");
-    let named = format!(
-        "KAFKA_OPTS=-Djava.security.auth.login.config={}",
-        file.path().display()
-    );
+    let named = format!("KAFKA_OPTS=-Djava.security.auth.login.config={}", file.path().display());
 
     let config = with_login(&[], &[&format!("{named} -Dpw=first")]).expect("a configuration");
-    let logins = [
-        ("a", "<first>"),
-        ("b", "second"),
-        ("a", "late"),
-        ("a", "<${pw}>"),
-    ];
+    let logins = [("a", "<first>"), ("b", "second"), ("a", "late"), ("a", "<${pw}>")];
     let accepted = logins.map(|(user, password)| accepts(&config, user, password));
     assert_eq!(accepted, [true, true, false, false]);
 
@@ -131,9 +111,7 @@ fn accepts(config: &crate::Config, user: &str, password: &str) -> bool {
     let Some(Users::Listed(accounts)) = offer.map(|it| &it.users) else {
         panic!("PLAIN is offered");
     };
-    accounts
-        .check(format!("\0{user}\0{password}").as_bytes())
-        .is_ok()
+    accounts.check(format!("\0{user}\0{password}").as_bytes()).is_ok()
 }
 
 #[test]
@@ -150,10 +128,7 @@ fn blanks_and_kafkas_own_classes_change_nothing() {
 fn a_class_for_the_principals_of_one_listener_is_refused() {
     let line = "listener.name.plaintext.principal.builder.class=com.acme.Names";
     let refused = load(line, &[], &[]).expect_err("a Java class").to_string();
-    assert!(
-        refused.contains("users would have other names"),
-        "{refused}"
-    );
+    assert!(refused.contains("users would have other names"), "{refused}");
 }
 
 #[test]

@@ -17,15 +17,9 @@ fn a_directory_is_enough_and_the_rest_has_kafkas_defaults() {
     let config = tiered("");
     assert_eq!(config.warnings(), [""; 0]);
     let tiering = config.tiering.expect("tiering");
-    let no_limit = RemoteQuota {
-        bytes_per_second: None,
-        window: Duration::from_secs(1),
-        window_count: 11,
-    };
-    assert_eq!(
-        (tiering.copy_quota, tiering.fetch_quota),
-        (no_limit, no_limit)
-    );
+    let no_limit =
+        RemoteQuota { bytes_per_second: None, window: Duration::from_secs(1), window_count: 11 };
+    assert_eq!((tiering.copy_quota, tiering.fetch_quota), (no_limit, no_limit));
     assert_eq!(tiering.task_interval, Duration::from_secs(30));
     assert_eq!((tiering.copier_threads, tiering.follower_threads), (10, 2));
     assert_eq!(
@@ -41,18 +35,11 @@ fn a_directory_is_enough_and_the_rest_has_kafkas_defaults() {
 
 #[test]
 fn only_a_build_with_the_feature_runs_a_tiered_broker() {
-    let settings = [
-        ("remote.log.storage.system.enable", "true"),
-        ("rsm.config.storage.root", "/tier"),
-    ];
+    let settings =
+        [("remote.log.storage.system.enable", "true"), ("rsm.config.storage.root", "/tier")];
     let overrides = settings.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let of = |build| Config::of(build, Vec::new(), &[], &overrides);
-    assert!(
-        of(Build::Tiered)
-            .expect("a configuration")
-            .tiering
-            .is_some()
-    );
+    assert!(of(Build::Tiered).expect("a configuration").tiering.is_some());
     let error = of(Build::Plain).expect_err("a refusal").to_string();
     assert!(
         error.contains("built without tiered storage") && error.contains("FEATURES=tiered"),
@@ -96,13 +83,7 @@ fn the_file_of_a_broker_with_aivens_plug_in_is_accepted() {
         ]
     );
     let tiering = config.tiering.expect("tiering");
-    assert_eq!(
-        (
-            tiering.metadata_replication_factor,
-            tiering.follower_threads
-        ),
-        (Some(2), 4)
-    );
+    assert_eq!((tiering.metadata_replication_factor, tiering.follower_threads), (Some(2), 4));
     let endless = tiered("rlmm.config.remote.log.metadata.topic.retention.ms=-1");
     assert_eq!(endless.warnings(), [""; 0]);
 }
@@ -118,10 +99,7 @@ fn the_prefixes_of_the_plug_ins_keys_can_be_changed() {
         ["unknown configuration key rsm.config.storage.root (server.properties:2), ignored"]
     );
     let tiering = config.tiering.expect("tiering");
-    assert_eq!(
-        (tiering.bucket.cache_bytes(), tiering.metadata_partitions),
-        (32 << 20, 5)
-    );
+    assert_eq!((tiering.bucket.cache_bytes(), tiering.metadata_partitions), (32 << 20, 5));
 }
 
 #[test]
@@ -148,18 +126,10 @@ fn a_refusal_names_the_key_and_its_line() {
             "log.local.retention.ms: Value must not be -1 as log.retention.ms value is set as 604800000.",
         ),
     ] {
-        let error = load(&format!("{ON}{line}"), &[], &[])
-            .expect_err(line)
-            .to_string();
-        assert!(
-            error.contains(want) && error.contains("set by server.properties:3"),
-            "{error}"
-        );
+        let error = load(&format!("{ON}{line}"), &[], &[]).expect_err(line).to_string();
+        assert!(error.contains(want) && error.contains("set by server.properties:3"), "{error}");
     }
-    assert!(
-        load("log.local.retention.ms=-1", &[], &[]).is_ok(),
-        "tiering is off"
-    );
+    assert!(load("log.local.retention.ms=-1", &[], &[]).is_ok(), "tiering is off");
 }
 
 #[test]
@@ -184,13 +154,8 @@ fn secrets_come_from_variables_and_providers_and_are_never_shown() {
     assert!(!shown.contains("hunter2"), "{shown}");
 
     let swallowed = "broker.rack=a\\\nrsm.config.storage.aws.secret.access.key=hunter2";
-    let error = load(swallowed, &[], &[])
-        .expect_err("a refusal")
-        .to_string();
-    assert!(
-        error.contains("a backslash is too many") && !error.contains("hunter2"),
-        "{error}"
-    );
+    let error = load(swallowed, &[], &[]).expect_err("a refusal").to_string();
+    assert!(error.contains("a backslash is too many") && !error.contains("hunter2"), "{error}");
 }
 
 #[test]
@@ -203,10 +168,7 @@ fn quotas_follow_dynamic_values_and_the_bucket_does_not() {
     assert_eq!(changed.idle_dynamic(), ["rsm.config.storage.root"]);
     let [before, after] = [config, changed].map(|it| it.tiering.expect("tiering"));
     assert_eq!(
-        (
-            after.copy_quota.bytes_per_second,
-            after.fetch_quota.bytes_per_second
-        ),
+        (after.copy_quota.bytes_per_second, after.fetch_quota.bytes_per_second),
         (Some(5), None)
     );
     assert_eq!(after.bucket, before.bucket);
@@ -254,14 +216,8 @@ fn the_limits_of_a_tiered_topic_must_fit_each_other() {
         ("cleanup.policy=", ""),
         ("cleanup.policy=compact", POLICY),
         ("cleanup.policy=delete,compact", POLICY),
-        (
-            "retention.ms=5 local.retention.ms=5 remote.copy.lag.ms=5",
-            "",
-        ),
-        (
-            "retention.ms=-1 local.retention.ms=-1 remote.copy.lag.ms=5",
-            "",
-        ),
+        ("retention.ms=5 local.retention.ms=5 remote.copy.lag.ms=5", ""),
+        ("retention.ms=-1 local.retention.ms=-1 remote.copy.lag.ms=5", ""),
         (
             "local.retention.ms=-1",
             "Invalid value -1 for configuration local.retention.ms: Value must not be -1 as retention.ms value is set as 604800000.",
@@ -278,10 +234,7 @@ fn the_limits_of_a_tiered_topic_must_fit_each_other() {
             "local.retention.bytes=0 remote.copy.lag.bytes=1",
             "Invalid value 1 for configuration remote.copy.lag.bytes: Value must not exceed local.retention.bytes (effective value: 0)",
         ),
-        (
-            "remote.log.copy.disable=true retention.ms=5 local.retention.ms=5",
-            "",
-        ),
+        ("remote.log.copy.disable=true retention.ms=5 local.retention.ms=5", ""),
         (
             "remote.log.copy.disable=true local.retention.ms=5",
             "When `remote.log.copy.disable` is set to true, the `local.retention.ms` and `retention.ms` must be set to the identical \
@@ -290,11 +243,7 @@ fn the_limits_of_a_tiered_topic_must_fit_each_other() {
     ] {
         let topic = values(&format!("remote.storage.enable=true {settings}"));
         assert_eq!(message(config.check_topic(&topic)), want, "{settings}");
-        assert_eq!(
-            config.check_topic(&values(settings)),
-            Ok(()),
-            "not tiered: {settings}"
-        );
+        assert_eq!(config.check_topic(&values(settings)), Ok(()), "not tiered: {settings}");
     }
 }
 
@@ -331,12 +280,7 @@ fn the_brokers_defaults_must_fit_each_other_when_they_change() {
         );
     }
     // A stored value holds all the same.
-    assert_eq!(
-        config
-            .following(&values("log.retention.ms=999"), &BTreeMap::new())
-            .1,
-        []
-    );
+    assert_eq!(config.following(&values("log.retention.ms=999"), &BTreeMap::new()).1, []);
 }
 
 #[test]
@@ -351,19 +295,9 @@ fn no_change_of_a_topic_loses_remote_records_by_the_way() {
             "",
             "It is invalid to disable remote storage without deleting remote data.",
         ),
-        (
-            "t",
-            "remote.storage.enable=true",
-            "remote.log.delete.on.disable=true",
-            "",
-        ),
+        ("t", "remote.storage.enable=true", "remote.log.delete.on.disable=true", ""),
         ("t", "", "retention.ms=5 cleanup.policy=compact", ""),
-        (
-            "__share_group_state",
-            "",
-            "remote.storage.enable=true",
-            "cannot be tiered",
-        ),
+        ("__share_group_state", "", "remote.storage.enable=true", "cannot be tiered"),
         (METADATA, "", KAFKAS, ""),
         (METADATA, KAFKAS, "retention.ms=-1 flush.messages=1", ""),
         (
@@ -378,48 +312,18 @@ fn no_change_of_a_topic_loses_remote_records_by_the_way() {
             "retention.ms=-1 unclean.leader.election.enable=true",
             "must have unclean.leader.election.enable=false",
         ),
-        (
-            METADATA,
-            "",
-            "min.insync.replicas=2",
-            "must have retention.ms=-1",
-        ),
-        (
-            METADATA,
-            KAFKAS,
-            "cleanup.policy=delete",
-            "must have retention.ms=-1",
-        ),
-        (
-            METADATA,
-            KAFKAS,
-            "retention.ms=5",
-            "must have retention.ms=-1",
-        ),
-        (
-            METADATA,
-            KAFKAS,
-            "retention.ms=-1 retention.bytes=5",
-            "must have retention.bytes=-1",
-        ),
+        (METADATA, "", "min.insync.replicas=2", "must have retention.ms=-1"),
+        (METADATA, KAFKAS, "cleanup.policy=delete", "must have retention.ms=-1"),
+        (METADATA, KAFKAS, "retention.ms=5", "must have retention.ms=-1"),
+        (METADATA, KAFKAS, "retention.ms=-1 retention.bytes=5", "must have retention.bytes=-1"),
         (
             METADATA,
             KAFKAS,
             "retention.ms=-1 cleanup.policy=compact",
             "must have cleanup.policy=delete",
         ),
-        (
-            METADATA,
-            KAFKAS,
-            "retention.ms=-1 remote.storage.enable=true",
-            "cannot be tiered",
-        ),
-        (
-            METADATA,
-            "retention.ms=5",
-            "retention.ms=5 min.insync.replicas=2",
-            "",
-        ),
+        (METADATA, KAFKAS, "retention.ms=-1 remote.storage.enable=true", "cannot be tiered"),
+        (METADATA, "retention.ms=5", "retention.ms=5 min.insync.replicas=2", ""),
     ] {
         let got = message(config.check_topic_change(name, &values(proposed), &values(existing)));
         assert!(
@@ -434,12 +338,8 @@ fn tiered(more: &str) -> Config {
 }
 
 fn values(settings: &str) -> BTreeMap<String, String> {
-    let pairs = settings
-        .split_whitespace()
-        .filter_map(|it| it.split_once('='));
-    pairs
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect()
+    let pairs = settings.split_whitespace().filter_map(|it| it.split_once('='));
+    pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 /// Empty if the change is accepted.

@@ -48,8 +48,7 @@ impl Config {
                 "The internal topic {name} cannot be tiered."
             )));
         }
-        self.internal_topic(name)
-            .map_or(Ok(()), |it| it.check(name, &new, proposed, existing))
+        self.internal_topic(name).map_or(Ok(()), |it| it.check(name, &new, proposed, existing))
     }
 }
 
@@ -91,10 +90,7 @@ pub(crate) fn check(settings: &Settings, topic: &Resolved<'_>) -> Result<(), Str
 pub(crate) fn check_changed_defaults(old: &Settings, new: &Settings) -> Result<(), String> {
     let ([old_bytes, old_ms], [bytes, ms]) = (Limits::of_broker(old), Limits::of_broker(new));
     let changed = [(ms, old_ms), (bytes, old_bytes)];
-    let mut changed = changed
-        .iter()
-        .filter(|(new, old)| new != old)
-        .map(|(new, _)| new);
+    let mut changed = changed.iter().filter(|(new, old)| new != old).map(|(new, _)| new);
     changed.clone().try_for_each(Limits::check_local)?;
     changed.try_for_each(Limits::check_lag)
 }
@@ -137,10 +133,7 @@ impl Limits {
     }
 
     fn of_broker(settings: &Settings) -> [Self; 2] {
-        Self::of(
-            &Resolved::new(table::TOPIC, settings, &Values::new()),
-            "log.",
-        )
+        Self::of(&Resolved::new(table::TOPIC, settings, &Values::new()), "log.")
     }
 
     fn key(&self, name: &str) -> String {

@@ -100,11 +100,7 @@ impl Remedy {
             ("resource_name", acl.resource_name),
             ("pattern", acl.pattern),
         ];
-        Self {
-            label,
-            action,
-            params,
-        }
+        Self { label, action, params }
     }
 }
 

@@ -225,9 +225,7 @@ impl Action {
     }
 
     fn page(&self, cx: &Cx, subtitle: &str, body: Markup) -> Page {
-        Page::new(cx, self.section, self.title)
-            .subtitle(html! { (subtitle) })
-            .body(body)
+        Page::new(cx, self.section, self.title).subtitle(html! { (subtitle) }).body(body)
     }
 
     fn path(&self) -> String {

@@ -29,9 +29,7 @@ use crate::{
 const FINDINGS_MAX: usize = 20;
 
 pub(super) fn routes() -> Router {
-    Router::new()
-        .route("/clients", get(list))
-        .route("/client", get(one))
+    Router::new().route("/clients", get(list)).route("/client", get(one))
 }
 
 pub(super) fn tabs() -> [(&'static str, String); 2] {
@@ -59,11 +57,7 @@ fn troubles(cx: &Cx, clients: &[Client]) -> Vec<Finding> {
 }
 
 async fn list(cx: Cx) -> Result<Page, Failure> {
-    let Survey {
-        mut clients,
-        unlisted,
-        missing,
-    } = Survey::take(&cx, None).await?;
+    let Survey { mut clients, unlisted, missing } = Survey::take(&cx, None).await?;
     // The bits of floats that are not negative have the order of their values.
     clients.sort_by_cached_key(|it| {
         let (level, rates) = (it.troubles().next().map(|it| it.level), it.rates());
@@ -121,10 +115,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
         (principal(name))
         @for software in client.software() { " · " (software) }
     };
-    let (is_subscribed, params) = (
-        is_subscribed(&cx, id),
-        [("client", id), ("principal", name)],
-    );
+    let (is_subscribed, params) = (is_subscribed(&cx, id), [("client", id), ("principal", name)]);
     let actions = html! {
         @if is_subscribed { (ui::action(&cx, "End the subscription", "unsubscribe", &params)) }
         @else if !id.is_empty() { (ui::action(&cx, "Subscribe to its metrics", "subscribe", &params)) }

@@ -56,19 +56,11 @@ pub(crate) async fn card(cx: &Cx, query: &Events) -> Markup {
 
 /// The events of all brokers, newest first, and the brokers without a report.
 pub(super) async fn gather(cx: &Cx, query: &Events) -> (Vec<Seen>, Vec<(i32, Refusal)>) {
-    let (
-        Gathered {
-            mut reports,
-            missing,
-        },
-        states,
-    ) = tokio::join!(cx.query_all(query), last_states(cx));
+    let (Gathered { mut reports, missing }, states) =
+        tokio::join!(cx.query_all(query), last_states(cx));
     let image = cx.image();
     for mut state in states {
-        let is_current = image
-            .brokers
-            .get(&state.node)
-            .is_some_and(|it| it.epoch == state.epoch);
+        let is_current = image.brokers.get(&state.node).is_some_and(|it| it.epoch == state.epoch);
         // A fenced broker's own console has its events already.
         if !is_current || reports.iter().all(|(node, _)| *node != state.node) {
             state.events.retain(|it| query.selects(&it.kind));
@@ -102,11 +94,7 @@ pub(super) fn table(cx: &Cx, id: &str, events: Vec<Seen>, empty: Markup) -> Mark
 async fn page(cx: Cx) -> Result<Page, Failure> {
     super::access::require(&cx, Operation::DESCRIBE)?;
     let param = |name| Some(cx.params.get(name).to_owned()).filter(|it| !it.is_empty());
-    let query = Events {
-        group: param("group"),
-        topic: param("topic"),
-        limit: EVENTS_MAX,
-    };
+    let query = Events { group: param("group"), topic: param("topic"), limit: EVENTS_MAX };
     let (events, missing) = gather(&cx, &query).await;
     let subtitle = html! {
         "Each broker remembers its last " (fmt::count(EVENTS_MAX as i64)) " events. When it stops, two others keep the last 100."
@@ -164,10 +152,7 @@ mod tests {
             first_ms: last_ms,
             last_ms,
             count: 1,
-            kind: Kind::Fencing {
-                node: 3,
-                is_fenced: true,
-            },
+            kind: Kind::Fencing { node: 3, is_fenced: true },
         };
         let reports = vec![
             (1, vec![fencing(900_000), fencing(1000)]),

@@ -47,8 +47,7 @@ async fn all(cx: Cx) -> Page {
     let page = Page::new(&cx, Section::Groups, "Groups").live();
     let empty = html! { "There are no groups that you may see. A consumer creates its group when it joins." };
     let empty = ui::empty(empty, Some(&consume_command(&cx, "TOPIC")));
-    page.missing(&listing.missing)
-        .body(listing.table(&cx, empty))
+    page.missing(&listing.missing).body(listing.table(&cx, empty))
 }
 
 async fn of_topic(cx: Cx) -> Result<Page, Failure> {
@@ -57,9 +56,7 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
     let listing = Listing::examined(&cx, Some(name)).await;
     let empty = html! { "No group that you may see has committed an offset in this topic." };
     let empty = ui::empty(empty, Some(&consume_command(&cx, name)));
-    Ok(page
-        .missing(&listing.missing)
-        .body(listing.table(&cx, empty)))
+    Ok(page.missing(&listing.missing).body(listing.table(&cx, empty)))
 }
 
 fn consume_command(cx: &Cx, topic: &str) -> String {
@@ -105,11 +102,7 @@ pub(crate) async fn passed(cx: &Cx, topic: &str, partition: i32, offset: i64) ->
     // A queue finishes records in any order, so it may have finished one beyond its start offset.
     before.retain(|it| !it.is_queue);
     let names = |readers: &[&Reader]| {
-        let (noun, verb) = if readers.len() == 1 {
-            ("group", "has")
-        } else {
-            ("groups", "have")
-        };
+        let (noun, verb) = if readers.len() == 1 { ("group", "has") } else { ("groups", "have") };
         let links = some_of(readers.iter().map(|it| reader_link(it)), READERS_NAMED);
         html! { "The " (noun) " " (links) " " (verb) }
     };
@@ -167,10 +160,7 @@ pub(super) fn coordinator_of(
         return Ok((node, detail, missing));
     }
     Err(match missing.first() {
-        None => Failure::new(
-            StatusCode::NOT_FOUND,
-            format!("The group \"{id}\" does not exist."),
-        ),
+        None => Failure::new(StatusCode::NOT_FOUND, format!("The group \"{id}\" does not exist.")),
         Some((_, refusal @ Refusal::Forbidden(_))) => refusal.clone().into(),
         Some((node, why)) => Failure::new(
             StatusCode::SERVICE_UNAVAILABLE,
@@ -198,19 +188,12 @@ pub(super) async fn inspect(
     let queries = by_leader.into_iter().map(|(leader, places)| async move {
         let chosen = places.iter().take(INSPECTED_MAX);
         let positions = chosen.map(|at| positions[*at].clone()).collect();
-        (
-            leader,
-            cx.query(leader, &Inspect { positions }).await,
-            places,
-        )
+        (leader, cx.query(leader, &Inspect { positions }).await, places)
     });
     let mut logs = vec![None; positions.len()];
     for (leader, report, places) in join_all(queries.collect::<Vec<_>>()).await {
         match report {
-            Ok(report) => places
-                .into_iter()
-                .zip(report)
-                .for_each(|(at, log)| logs[at] = log),
+            Ok(report) => places.into_iter().zip(report).for_each(|(at, log)| logs[at] = log),
             Err(refusal) => missing.push((leader, refusal)),
         }
     }

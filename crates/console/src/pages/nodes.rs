@@ -30,10 +30,7 @@ pub(super) fn routes() -> Router {
 
 async fn list(cx: Cx) -> Result<Page, Failure> {
     let survey = Survey::take(&cx).await;
-    let of_nodes = survey
-        .node_ids()
-        .into_iter()
-        .flat_map(|id| findings::of_node(&survey, id));
+    let of_nodes = survey.node_ids().into_iter().flat_map(|id| findings::of_node(&survey, id));
     let body = html! {
         (ui::findings(of_nodes.collect()))
         (ui::card("Brokers", brokers(&cx, &survey)))
@@ -50,13 +47,8 @@ async fn list(cx: Cx) -> Result<Page, Failure> {
 fn brokers(cx: &Cx, survey: &Survey) -> Markup {
     let image = cx.image();
     let rack = |id: i32| image.brokers.get(&id).and_then(|it| it.rack.clone());
-    let share = |id: i32| {
-        survey
-            .health
-            .by_node
-            .get(&id)
-            .map_or((0, 0), |it| (it.leaders, it.replicas))
-    };
+    let share =
+        |id: i32| survey.health.by_node.get(&id).map_or((0, 0), |it| (it.leaders, it.replicas));
     let log_bytes = |broker: &Broker| {
         let directories = broker.status.as_ref()?.directories.iter();
         Some(directories.map(|it| it.log_bytes).sum::<u64>())
@@ -70,14 +62,10 @@ fn brokers(cx: &Cx, survey: &Survey) -> Markup {
             known(cx.address_of(*id).map(|it| html! { span.mono { (it) } }))
         });
     if image.brokers.values().any(|it| it.rack.is_some()) {
-        table = table
-            .column("Rack", |(id, _)| known(rack(*id)))
-            .sorted_by(|(id, _)| rack(*id));
+        table = table.column("Rack", |(id, _)| known(rack(*id))).sorted_by(|(id, _)| rack(*id));
     }
     table
-        .column("Version", |(_, it)| {
-            known(it.status.as_ref().map(|it| &it.version))
-        })
+        .column("Version", |(_, it)| known(it.status.as_ref().map(|it| &it.version)))
         .number("Leaders", |(id, _)| count(share(*id).0))
         .sorted_by(|(id, _)| share(*id).0)
         .number("Replicas", |(id, _)| count(share(*id).1))
@@ -86,13 +74,9 @@ fn brokers(cx: &Cx, survey: &Survey) -> Markup {
         .sorted_by(|(_, it)| log_bytes(it))
         .number("In", |(_, it)| known(it.last(BYTES_IN).map(fmt::byte_rate)))
         .sorted_by(|(_, it)| it.last(BYTES_IN).map(key))
-        .number("Out", |(_, it)| {
-            known(it.last(BYTES_OUT).map(fmt::byte_rate))
-        })
+        .number("Out", |(_, it)| known(it.last(BYTES_OUT).map(fmt::byte_rate)))
         .sorted_by(|(_, it)| it.last(BYTES_OUT).map(key))
-        .number("CPU", |(_, it)| {
-            known(it.last(CPU).map(|cpu| format!("{cpu:.0} %")))
-        })
+        .number("CPU", |(_, it)| known(it.last(CPU).map(|cpu| format!("{cpu:.0} %"))))
         .sorted_by(|(_, it)| it.last(CPU).map(key))
         .render()
 }
@@ -100,15 +84,9 @@ fn brokers(cx: &Cx, survey: &Survey) -> Markup {
 fn state(survey: &Survey, id: i32, broker: &Broker) -> Markup {
     let levels = findings::of_node(survey, id).into_iter().map(|it| it.level);
     match broker {
-        Broker {
-            is_fenced: true, ..
-        } => ui::badge(Level::Critical, "fenced"),
-        Broker {
-            silence: Some(_), ..
-        } => ui::badge(Level::Critical, "no response"),
-        Broker {
-            is_stopping: true, ..
-        } => ui::badge(Level::Info, "shutting down"),
+        Broker { is_fenced: true, .. } => ui::badge(Level::Critical, "fenced"),
+        Broker { silence: Some(_), .. } => ui::badge(Level::Critical, "no response"),
+        Broker { is_stopping: true, .. } => ui::badge(Level::Info, "shutting down"),
         _ => match levels.max() {
             Some(level @ (Level::Warning | Level::Critical)) => {
                 ui::badge(level, "running, in trouble")
@@ -120,13 +98,7 @@ fn state(survey: &Survey, id: i32, broker: &Broker) -> Markup {
 }
 
 fn quorum(cx: &Cx, quorum: &Quorum) -> Markup {
-    let Quorum::Led {
-        leader,
-        epoch,
-        high_watermark,
-        voters,
-    } = quorum
-    else {
+    let Quorum::Led { leader, epoch, high_watermark, voters } = quorum else {
         return ui::findings(Vec::from_iter(findings::of_quorum(quorum)));
     };
     let table = Table::new(cx, "voters", voters.clone())
@@ -144,12 +116,8 @@ fn quorum(cx: &Cx, quorum: &Quorum) -> Markup {
 fn voter_state(voter: &Voter, leader: i32) -> Markup {
     match voter {
         _ if voter.id == leader => ui::badge(Level::Good, "active controller"),
-        Voter {
-            is_silent: true, ..
-        } => ui::badge(Level::Critical, "away"),
-        Voter {
-            is_behind: true, ..
-        } => ui::badge(Level::Warning, "behind"),
+        Voter { is_silent: true, .. } => ui::badge(Level::Critical, "away"),
+        Voter { is_behind: true, .. } => ui::badge(Level::Warning, "behind"),
         _ => ui::badge(Level::Info, "follower"),
     }
 }
@@ -158,19 +126,14 @@ fn reassignments(cx: &Cx) -> Markup {
     let (image, access) = (cx.image(), cx.access());
     let mut rows = Vec::new();
     for topic in image.topics() {
-        let moving = topic
-            .partitions
-            .iter()
-            .filter(|(_, it)| it.is_reassigning());
+        let moving = topic.partitions.iter().filter(|(_, it)| it.is_reassigning());
         let visible = moving.filter(|_| access.sees_topic(&topic.name));
         rows.extend(visible.map(|(index, info)| (&*topic.name, *index, &**info)));
     }
     rows.sort_by_key(|(topic, index, _)| (*topic, *index));
     Table::new(cx, "moves", rows)
         .search(|(topic, ..)| topic)
-        .column("Partition", |(topic, index, _)| {
-            link::partition(topic, *index)
-        })
+        .column("Partition", |(topic, index, _)| link::partition(topic, *index))
         .column("Adding", |(.., it)| nodes(&it.adding_replicas))
         .column("Removing", |(.., it)| nodes(&it.removing_replicas))
         .column("ISR", |(.., it)| nodes(&it.isr))

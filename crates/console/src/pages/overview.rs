@@ -33,11 +33,7 @@ pub(super) fn routes() -> Router {
 }
 
 async fn page(cx: Cx) -> Result<Page, Failure> {
-    let latest = Events {
-        group: None,
-        topic: None,
-        limit: EVENTS_MAX,
-    };
+    let latest = Events { group: None, topic: None, limit: EVENTS_MAX };
     let (survey, events, listing, checks, (of_transactions, silent), clients) = tokio::join!(
         Survey::take(&cx),
         events::card(&cx, &latest),
@@ -56,31 +52,20 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
         findings.push(all_is_well(&survey));
     }
     let of_kafka = survey.brokers.iter().filter(|(_, it)| it.is_kafka());
-    findings.extend(findings::of_kafka(&Vec::from_iter(
-        of_kafka.map(|(id, _)| *id),
-    )));
+    findings.extend(findings::of_kafka(&Vec::from_iter(of_kafka.map(|(id, _)| *id))));
 
     let (image, config, access) = (cx.image(), cx.config(), cx.access());
-    let own = image
-        .topics()
-        .filter(|it| !topics::is_internal(&config, &it.name));
+    let own = image.topics().filter(|it| !topics::is_internal(&config, &it.name));
     let own = own.filter(|it| access.sees_topic(&it.name));
-    let (topic_count, partitions) = own.fold((0, 0), |(topics, sum), it| {
-        (topics + 1, sum + it.partitions.len())
-    });
+    let (topic_count, partitions) =
+        own.fold((0, 0), |(topics, sum), it| (topics + 1, sum + it.partitions.len()));
     let internal = survey.health.partitions.saturating_sub(partitions);
     let [bytes_in, bytes_out, records_in] =
         [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| survey.sum(metric));
     let p99 = Line::combine(survey.lines(PRODUCE_P99), f32::max);
     let rate = |line: &Line| known(line.last().map(|it| fmt::byte_rate(it.into())));
-    let running = survey
-        .brokers
-        .values()
-        .filter(|it| !it.is_fenced && it.silence.is_none());
-    let disks = survey
-        .brokers
-        .iter()
-        .flat_map(|(id, broker)| Disk::all(*id, broker));
+    let running = survey.brokers.values().filter(|it| !it.is_fenced && it.silence.is_none());
+    let disks = survey.brokers.iter().flat_map(|(id, broker)| Disk::all(*id, broker));
     let disks: Vec<Disk<'_>> = disks.collect();
 
     let body = html! {
@@ -115,12 +100,7 @@ async fn page(cx: Cx) -> Result<Page, Failure> {
 }
 
 fn unreported(missing: &[&Missing]) -> Option<Finding> {
-    let ids: BTreeSet<i32> = missing
-        .iter()
-        .copied()
-        .flatten()
-        .map(|(id, _)| *id)
-        .collect();
+    let ids: BTreeSet<i32> = missing.iter().copied().flatten().map(|(id, _)| *id).collect();
     let ids = Vec::from_iter(ids);
     let sentence = html! { "The state of some topics, groups or transactions on " (events::sentence::nodes(&ids)) " is not known." };
     (!ids.is_empty()).then(|| finding(Level::Unknown, sentence))
@@ -143,10 +123,7 @@ fn all_is_well(survey: &Survey) -> Finding {
 }
 
 fn first_steps(cx: &Cx) -> Markup {
-    let produce = format!(
-        "echo hello | {}",
-        command(cx, "produce", "--topic greetings")
-    );
+    let produce = format!("echo hello | {}", command(cx, "produce", "--topic greetings"));
     let body = html! {
         p { (topics::no_topics(cx)) " Create one, write a record and read it back. Any Kafka client can connect to the same address." }
         (ui::command(command(cx, "topics", "--create --topic greetings")))

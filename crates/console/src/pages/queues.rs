@@ -41,16 +41,12 @@ struct Partition {
 }
 
 pub(super) fn routes() -> Router {
-    Router::new()
-        .route("/queues", get(all))
-        .route("/queue", get(one))
+    Router::new().route("/queues", get(all)).route("/queue", get(one))
 }
 
 async fn all(cx: Cx) -> Page {
     let listing = Listing::of_queues(&cx).await;
-    let page = Page::new(&cx, Section::Queues, "Queues")
-        .missing(&listing.missing)
-        .live();
+    let page = Page::new(&cx, Section::Queues, "Queues").missing(&listing.missing).live();
     let (note, has_rows) = (listing.note(), !listing.rows.is_empty());
     let findings = ui::findings(listing.headlines("/queues"));
     let command = command(&cx, "share-consume", "--topic TOPIC --group my-queue");
@@ -83,13 +79,8 @@ async fn all(cx: Cx) -> Page {
 
 async fn one(cx: Cx) -> Result<Response, Failure> {
     let id = cx.params.get("id");
-    let (group, queues) = (
-        Group { id: id.to_owned() },
-        Queues {
-            id: Some(id.to_owned()),
-            topic: None,
-        },
-    );
+    let (group, queues) =
+        (Group { id: id.to_owned() }, Queues { id: Some(id.to_owned()), topic: None });
     let (group, queues, connections, rebalances) = join4(
         cx.query_all(&group),
         cx.query_all(&queues),
@@ -116,35 +107,19 @@ async fn one(cx: Cx) -> Result<Response, Failure> {
     let logs = inspect(&cx, &starts, &mut missing).await;
     let now = clock::now();
     let partitions = queued.into_iter().zip(logs).map(|(queued, log)| Partition {
-        age_ms: if queued.length == Some(0) {
-            Some(0)
-        } else {
-            age_ms(log.as_ref(), now)
-        },
+        age_ms: if queued.length == Some(0) { Some(0) } else { age_ms(log.as_ref(), now) },
         queued,
         log,
     });
     let partitions: Vec<Partition> = partitions.collect();
-    let length = partitions
-        .iter()
-        .filter_map(|it| it.queued.length)
-        .reduce(i64::saturating_add);
+    let length = partitions.iter().filter_map(|it| it.queued.length).reduce(i64::saturating_add);
     let oldest = length.map(|_| Age::oldest(partitions.iter().map(|it| it.age_ms)).cell());
     let is_partial = partitions.iter().any(|it| it.queued.length.is_none());
     let members = members::with_connections(detail.members, &connections);
 
     let params = [("group", id), ("kind", SHARE)];
-    let mut verdicts = verdicts(
-        &cx,
-        id,
-        members.len(),
-        length.unwrap_or(0),
-        is_partial,
-        &total,
-    );
-    GroupRefusals::gather(&cx, Some(id))
-        .await
-        .add(id, &mut verdicts);
+    let mut verdicts = verdicts(&cx, id, members.len(), length.unwrap_or(0), is_partial, &total);
+    GroupRefusals::gather(&cx, Some(id)).await.add(id, &mut verdicts);
     let page = Page::new(&cx, Section::Queues, id)
         .subtitle(html! { (state_badge(&detail.state)) " A share group, coordinated by node " (link::node(coordinator)) })
         .actions(html! {
@@ -247,9 +222,7 @@ fn partitions_card(cx: &Cx, partitions: Vec<Partition>) -> Markup {
                 _ => html! { (at.offset) },
             }
         })
-        .number("End offset", |it| {
-            known(it.log.map(|log| log.high_watermark))
-        })
+        .number("End offset", |it| known(it.log.map(|log| log.high_watermark)))
         .number("Length", |it| known(it.queued.length.map(fmt::count)))
         .sorted_by(|it| it.queued.length)
         .number("Oldest", |it| age_cell(it.age_ms))
@@ -272,18 +245,12 @@ fn outcomes_card(cx: &Cx, by_topic: BTreeMap<String, Outcomes>) -> Markup {
         .number("Rejected", |(_, it)| fmt::count(it.rejected))
         .number("At the delivery limit", |(_, it)| fmt::count(it.exhausted))
         .number("Dead letters", |(_, it)| fmt::count(it.dead_letters));
-    ui::card(
-        "Outcomes",
-        html! { (table.render()) p.muted { (COUNTS_NOTE) } },
-    )
+    ui::card("Outcomes", html! { (table.render()) p.muted { (COUNTS_NOTE) } })
 }
 
 fn config(cx: &Cx, id: &str) -> ShareGroupConfig {
     let image = cx.image();
-    let overrides = image
-        .config(ResourceKind::Group, id)
-        .cloned()
-        .unwrap_or_default();
+    let overrides = image.config(ResourceKind::Group, id).cloned().unwrap_or_default();
     let mut config = cx.config().share_group(&overrides);
     // Brokers write dead letters from this level on.
     if image.feature("share.version") < 2 {
@@ -294,8 +261,7 @@ fn config(cx: &Cx, id: &str) -> ShareGroupConfig {
 
 fn sees_config(cx: &Cx, id: &str) -> bool {
     let allowed =
-        cx.access()
-            .operations(1 << Operation::DESCRIBE_CONFIGS.0, ResourceType::GROUP, id);
+        cx.access().operations(1 << Operation::DESCRIBE_CONFIGS.0, ResourceType::GROUP, id);
     allowed != 0
 }
 
@@ -305,18 +271,12 @@ fn settings_card(config: &ShareGroupConfig) -> Markup {
         None => html! { "None: records that the queue gives up on are skipped" },
     };
     let facts = ui::facts(&[
-        (
-            "Lock duration",
-            html! { (fmt::duration(config.record_lock_duration_ms.into())) },
-        ),
+        ("Lock duration", html! { (fmt::duration(config.record_lock_duration_ms.into())) }),
         (
             "Locks for a partition",
             html! { "At most " (fmt::count(config.partition_max_record_locks)) },
         ),
-        (
-            "Deliveries of a record",
-            html! { "At most " (config.delivery_count_limit) },
-        ),
+        ("Deliveries of a record", html! { "At most " (config.delivery_count_limit) }),
         ("Dead letter topic", dead_letters),
     ]);
     ui::card("Settings", facts)

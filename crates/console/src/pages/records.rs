@@ -74,12 +74,7 @@ async fn page(cx: Cx) -> Result<Response, Failure> {
             Err(failure) => return Err(failure),
         },
     };
-    Ok((
-        status,
-        page.actions(write_button(&cx, cx.params.get("name")))
-            .body(body),
-    )
-        .into_response())
+    Ok((status, page.actions(write_button(&cx, cx.params.get("name"))).body(body)).into_response())
 }
 
 /// Nothing for an internal topic.
@@ -180,11 +175,8 @@ fn form(cx: &Cx) -> Markup {
 }
 
 fn wrong_filter(text: &str, mistake: &Mistake) -> Markup {
-    let (before, wrong, after) = (
-        &text[..mistake.place.start],
-        &text[mistake.place.clone()],
-        &text[mistake.place.end..],
-    );
+    let (before, wrong, after) =
+        (&text[..mistake.place.start], &text[mistake.place.clone()], &text[mistake.place.end..]);
     html! {
         p.error { "The filter is wrong at character " (before.chars().count() + 1) ". " (mistake.message) }
         pre.code { (before) mark { @if wrong.is_empty() { " " } @else { (wrong) } } (after) }

@@ -68,11 +68,7 @@ async fn table(cx: &Cx, mut names: Vec<String>, empty: Markup) -> Markup {
         Table::new(cx, "", names.iter().collect()).search(|name: &&String| name.as_str())
     }
     names.sort_unstable();
-    let shown: Vec<&String> = by_name(cx, &names)
-        .shown_rows()
-        .into_iter()
-        .copied()
-        .collect();
+    let shown: Vec<&String> = by_name(cx, &names).shown_rows().into_iter().copied().collect();
     let requests: Vec<_> = shown.iter().map(|name| Summary::read(cx, name)).collect();
     let summaries = join_all(requests).await;
     let summaries: BTreeMap<_, _> = shown.into_iter().zip(summaries).collect();
@@ -83,21 +79,11 @@ async fn table(cx: &Cx, mut names: Vec<String>, empty: Markup) -> Markup {
     };
     by_name(cx, &names)
         .column("Subject", |name| link::subject(name))
-        .column("Format", |name| {
-            cell(name, |it| html! { (it.latest.format) })
-        })
-        .column("Compatibility", |name| {
-            cell(name, |it| html! { (it.compatibility) })
-        })
-        .number("Versions", |name| {
-            cell(name, |it| html! { (it.version_count) })
-        })
-        .number("Latest version", |name| {
-            cell(name, |it| html! { (it.latest.version) })
-        })
-        .number("Latest id", |name| {
-            cell(name, |it| html! { (it.latest.id) })
-        })
+        .column("Format", |name| cell(name, |it| html! { (it.latest.format) }))
+        .column("Compatibility", |name| cell(name, |it| html! { (it.compatibility) }))
+        .number("Versions", |name| cell(name, |it| html! { (it.version_count) }))
+        .number("Latest version", |name| cell(name, |it| html! { (it.latest.version) }))
+        .number("Latest id", |name| cell(name, |it| html! { (it.latest.id) }))
         .empty(empty)
         .render()
 }
@@ -106,10 +92,7 @@ async fn subject(cx: Cx) -> Result<Page, Failure> {
     let name = cx.params.get("name");
     let page = Page::new(&cx, Section::Schemas, name);
     if name.is_empty() {
-        return Err(Failure::new(
-            StatusCode::BAD_REQUEST,
-            "The URL names no subject.",
-        ));
+        return Err(Failure::new(StatusCode::BAD_REQUEST, "The URL names no subject."));
     } else if !has_registry(&cx) {
         return Ok(page.body(turn_on()));
     }
@@ -129,10 +112,7 @@ async fn subject(cx: Cx) -> Result<Page, Failure> {
     let mut facts = vec![
         ("Id", html! { (shown.id) }),
         ("Format", html! { (shown.format) }),
-        (
-            "Compatibility",
-            html! { (level) " " span.muted { (meaning(&level)) } },
-        ),
+        ("Compatibility", html! { (level) " " span.muted { (meaning(&level)) } }),
     ];
     facts.extend(shown.ts.map(|ms| ("Registered", ui::fmt::time(ms))));
     facts.extend(topic.map(|it| ("Topic", link::topic(it))));
@@ -164,15 +144,10 @@ async fn subject(cx: Cx) -> Result<Page, Failure> {
     };
     let of_subject = ("subject", name);
     let imports = shown.references.iter();
-    let imports: String = imports
-        .map(|it| format!("{}={}:{}\n", it.name, it.subject, it.version))
-        .collect();
-    let draft = [
-        of_subject,
-        ("format", &shown.format),
-        ("references", &imports),
-        ("schema", &text),
-    ];
+    let imports: String =
+        imports.map(|it| format!("{}={}:{}\n", it.name, it.subject, it.version)).collect();
+    let draft =
+        [of_subject, ("format", &shown.format), ("references", &imports), ("schema", &text)];
     let fits = ui::url("", &draft).len() <= DRAFT_SIZE_MAX;
     let actions = html! {
         (action(&cx, "Try a new version", "register-schema", if fits { &draft[..] } else { &draft[..2] }))
@@ -188,21 +163,14 @@ async fn subject(cx: Cx) -> Result<Page, Failure> {
 /// The versions whose schemas refer to this one.
 async fn referrers(cx: &Cx, subject: &str, version: i32) -> Result<Vec<Reference>, Failure> {
     let limit = REFERRERS_MAX + 1;
-    let target = format!(
-        "{}/versions/{version}/referencedby?limit={limit}",
-        path(subject)
-    );
+    let target = format!("{}/versions/{version}/referencedby?limit={limit}", path(subject));
     let ids: Vec<i32> = subjects::get(cx, target).await?;
     // The subject tells the context of an id.
     let query = format!("subject={}&limit={limit}", encoded(subject));
     let uses =
         |id| subjects::get::<Vec<Reference>>(cx, format!("/schemas/ids/{id}/versions?{query}"));
     let requests: Vec<_> = ids.into_iter().map(uses).collect();
-    Ok(try_join_all(requests)
-        .await?
-        .into_iter()
-        .flatten()
-        .collect())
+    Ok(try_join_all(requests).await?.into_iter().flatten().collect())
 }
 
 fn references(references: &[Reference]) -> Markup {
@@ -240,12 +208,7 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
         let demand = demand.unwrap_or_else(|| html! { "Off. The broker accepts any " (part) "." });
         facts.extend(sees_configs.then_some(("Validation", demand)));
         let key = format!("confluent.{part}.schema.validation");
-        let setting = [
-            ("type", "topics"),
-            ("name", topic),
-            ("key", &key),
-            ("value", "true"),
-        ];
+        let setting = [("type", "topics"), ("name", topic), ("key", &key), ("value", "true")];
         let format = latest.as_ref().map_or("", |it| &it.format);
         cards.push(ui::card(title, html! {
             (ui::facts(&facts))
@@ -266,23 +229,17 @@ async fn of_topic(cx: Cx) -> Result<Page, Failure> {
 /// nothing. It reveals the topic's settings.
 pub(super) fn demands(cx: &Cx, topic: &str) -> [(&'static str, &'static str, Option<Markup>); 2] {
     let (config, image) = (cx.config(), cx.image());
-    let overrides = image
-        .config(ResourceKind::Topic, topic)
-        .cloned()
-        .unwrap_or_default();
+    let overrides = image.config(ResourceKind::Topic, topic).cloned().unwrap_or_default();
     let validation = config.topic(&overrides).schema_validation;
     let [of_keys, of_values] = config.schema_contracts(&overrides);
-    [
-        ("Values", "value", validation.value, of_values),
-        ("Keys", "key", validation.key, of_keys),
-    ]
-    .map(|(title, part, check, is_contract)| {
-        let demand = check.map(|check| match is_contract {
-            true => contract(topic, part),
-            false => validated(topic, part, check),
-        });
-        (title, part, demand)
-    })
+    [("Values", "value", validation.value, of_values), ("Keys", "key", validation.key, of_keys)]
+        .map(|(title, part, check, is_contract)| {
+            let demand = check.map(|check| match is_contract {
+                true => contract(topic, part),
+                false => validated(topic, part, check),
+            });
+            (title, part, demand)
+        })
 }
 
 fn contract(topic: &str, part: &str) -> Markup {
@@ -327,10 +284,6 @@ impl Summary {
         let latest = Version::read(cx, name, None);
         let (latest, all, compatibility) =
             try_join3(latest, versions(cx, name), compatibility(cx, name)).await?;
-        Ok(Self {
-            latest,
-            version_count: all.len(),
-            compatibility,
-        })
+        Ok(Self { latest, version_count: all.len(), compatibility })
     }
 }

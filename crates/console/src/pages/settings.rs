@@ -72,9 +72,7 @@ pub(super) fn table(cx: &Cx, kind: Kind, name: &str, settings: Vec<Setting>) -> 
         .sorted_by(|it| it.name.to_string())
         .column(labels[1], value);
     if kind != Kind::Loggers {
-        table = table
-            .column("Source", source)
-            .sorted_by(|it| it.config_source);
+        table = table.column("Source", source).sorted_by(|it| it.config_source);
     }
     let change = move |setting: &Setting| {
         let params = [
@@ -111,10 +109,7 @@ fn source(setting: &Setting) -> Markup {
         (Source::DynamicDefaultBroker, "dynamic, all brokers"),
         (Source::StaticBroker, "broker's start"),
     ];
-    match sources
-        .iter()
-        .find(|it| it.0.code() == setting.config_source)
-    {
+    match sources.iter().find(|it| it.0.code() == setting.config_source) {
         Some((_, label)) => ui::badge(Level::Info, label),
         None => html! { span.muted { "default" } },
     }

@@ -163,9 +163,7 @@ fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Markup {
             .sorted_by(|row| row.size_bytes);
     }
     table
-        .number("Records in", move |row| {
-            shown(row, |it| it.records_in, fmt::rate)
-        })
+        .number("Records in", move |row| shown(row, |it| it.records_in, fmt::rate))
         .sorted_by(|row| key(row.rate(|it| it.records_in)))
         .number("In", move |row| shown(row, bytes_in, fmt::byte_rate))
         .sorted_by(move |row| key(row.rate(bytes_in)))
@@ -177,23 +175,14 @@ fn table(cx: &Cx, rows: Vec<Row<'_>>, coverage: &Coverage) -> Markup {
             );
             html! { @if 1 < line.values.len() { (ui::sparkline(&line.values)) } }
         })
-        .number("Out", move |row| {
-            shown(row, |it| it.bytes_out, fmt::byte_rate)
-        })
+        .number("Out", move |row| shown(row, |it| it.bytes_out, fmt::byte_rate))
         .sorted_by(|row| key(row.rate(|it| it.bytes_out)))
-        .number("Groups", |row| {
-            count(row.groups.map_or(0, |(count, _)| count))
-        })
+        .number("Groups", |row| count(row.groups.map_or(0, |(count, _)| count)))
         .sorted_by(|row| row.groups)
-        .number("Lag", |row| {
-            known(row.groups.map(|(_, lag)| fmt::count(lag)))
-        })
+        .number("Lag", |row| known(row.groups.map(|(_, lag)| fmt::count(lag))))
         .sorted_by(|row| row.groups.map(|(_, lag)| lag))
         .default_sort("Topic", Ascending)
-        .empty(ui::empty(
-            no_topics(cx),
-            Some(&command(cx, "topics", "--create --topic greetings")),
-        ))
+        .empty(ui::empty(no_topics(cx), Some(&command(cx, "topics", "--create --topic greetings"))))
         .render()
 }
 
@@ -201,9 +190,7 @@ async fn topic_settings(cx: Cx) -> Result<Page, Failure> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     if !cx.access().sees_configs(name) {
-        return Err(Failure::forbidden(format!(
-            "DESCRIBE_CONFIGS on the topic {name}"
-        )));
+        return Err(Failure::forbidden(format!("DESCRIBE_CONFIGS on the topic {name}")));
     }
     let own_id = cx.config().node_id;
     let settings = settings::describe(&cx, own_id, Kind::Topic, name).await?;
@@ -222,12 +209,7 @@ fn frame(cx: &Cx) -> Result<(Page, Arc<Topic>), Failure> {
 fn leaders_logs<'a>(topic: &Topic, logs: &'a Gathered<TopicLogs>) -> HashMap<i32, &'a Log> {
     let mut by_index = HashMap::new();
     for (id, logs) in &logs.reports {
-        let is_leader = |index| {
-            topic
-                .partitions
-                .get(&index)
-                .is_some_and(|it| it.leader == *id)
-        };
+        let is_leader = |index| topic.partitions.get(&index).is_some_and(|it| it.leader == *id);
         let led = logs.led.iter().filter(|log| is_leader(log.index));
         by_index.extend(led.map(|log| (log.index, log)));
     }
@@ -237,9 +219,7 @@ fn leaders_logs<'a>(topic: &Topic, logs: &'a Gathered<TopicLogs>) -> HashMap<i32
 /// The brokers that have a replica.
 fn holders(topic: &Topic) -> BTreeSet<i32> {
     let partitions = topic.partitions.values();
-    partitions
-        .flat_map(|it| it.replicas.iter().copied())
-        .collect()
+    partitions.flat_map(|it| it.replicas.iter().copied()).collect()
 }
 
 pub(super) fn is_internal(config: &Config, topic: &str) -> bool {

@@ -59,9 +59,7 @@ struct Row<'a> {
 }
 
 pub(super) fn routes() -> Router {
-    Router::new()
-        .route("/transactions", get(all))
-        .route("/transaction", get(one))
+    Router::new().route("/transactions", get(all)).route("/transaction", get(one))
 }
 
 async fn all(cx: Cx) -> Page {
@@ -74,9 +72,7 @@ async fn all(cx: Cx) -> Page {
     let has_table = !rows.is_empty() || unowned.is_empty();
     let table = Table::new(&cx, "", rows)
         .search(|row| &row.transaction.id)
-        .column("Transactional id", |row| {
-            link::transaction(&row.transaction.id)
-        })
+        .column("Transactional id", |row| link::transaction(&row.transaction.id))
         .sorted_by(|row| row.transaction.id.clone())
         .column("State", |row| row.transaction.state.clone())
         .column("Topics", |row| {
@@ -85,12 +81,8 @@ async fn all(cx: Cx) -> Page {
         .column("Waiting groups", |row| group_links(&row.waiting))
         .number("Held records", |row| known(row.held().map(fmt::count)))
         .sorted_by(Row::held)
-        .number("Timeout", |row| {
-            fmt::duration(row.transaction.timeout_ms.into())
-        })
-        .number("Open for", |row| {
-            fmt::duration(now - row.transaction.start_ms)
-        })
+        .number("Timeout", |row| fmt::duration(row.transaction.timeout_ms.into()))
+        .number("Open for", |row| fmt::duration(now - row.transaction.start_ms))
         .sorted_by(|row| now - row.transaction.start_ms)
         .default_sort("Open for", Descending)
         .empty(ui::empty(empty, None));
@@ -102,10 +94,7 @@ async fn all(cx: Cx) -> Page {
             (ui::card(title, holds_table(&cx, unowned, &readers, open.is_complete)))
         }
     };
-    Page::new(&cx, Section::Transactions, "Transactions")
-        .missing(&open.missing)
-        .live()
-        .body(body)
+    Page::new(&cx, Section::Transactions, "Transactions").missing(&open.missing).live().body(body)
 }
 
 /// The findings of the list, and the brokers that have not reported.
@@ -119,17 +108,11 @@ pub(super) async fn headlines(cx: &Cx) -> (Vec<Finding>, Missing) {
 
 /// The latest failures of one transactional id, or of all. A broker of an earlier release reports none.
 async fn failures(cx: &Cx, id: Option<&str>, silent: &[(i32, Refusal)]) -> Vec<Finding> {
-    let query = Failures {
-        id: id.map(str::to_owned),
-    };
+    let query = Failures { id: id.map(str::to_owned) };
     let (reports, _) = query_others(cx, &query, silent).await;
     let mut failures = Vec::from_iter(reports.into_iter().flatten());
     failures.sort_unstable_by_key(|it| Reverse(it.last_ms));
-    failures
-        .iter()
-        .take(FINDINGS_MAX)
-        .map(failure_finding)
-        .collect()
+    failures.iter().take(FINDINGS_MAX).map(failure_finding).collect()
 }
 
 fn failure_finding(failure: &transactions::Failure) -> Finding {
@@ -148,9 +131,7 @@ fn failure_finding(failure: &transactions::Failure) -> Finding {
 async fn one(cx: Cx) -> Result<Page, Failure> {
     let id = cx.params.get("id");
     if !cx.access().sees_transactional_id(id) {
-        return Err(Failure::forbidden(format!(
-            "DESCRIBE on the transactional id {id}"
-        )));
+        return Err(Failure::forbidden(format!("DESCRIBE on the transactional id {id}")));
     }
     let mut open = Open::gather(&cx, Some(id), &[]).await;
     let Some(transaction) = open.transactions.first().cloned() else {
@@ -162,8 +143,7 @@ async fn one(cx: Cx) -> Result<Page, Failure> {
             Some((_, refusal)) => refusal.clone().into(),
         });
     };
-    open.holds
-        .retain(|hold| hold.producer_id == transaction.producer_id);
+    open.holds.retain(|hold| hold.producer_id == transaction.producer_id);
     let (readers, now) = (Readers::gather(&cx, &open).await, clock::now());
     let row = Row::new(&transaction, open.holds.iter().collect(), &readers);
     let is_hanging = |hold: &&Hold| {
@@ -228,18 +208,12 @@ impl Open {
         holds.sort_unstable_by(|a, b| {
             (&a.topic, a.partition, a.start_offset).cmp(&(&b.topic, b.partition, b.start_offset))
         });
-        Self {
-            transactions,
-            holds,
-            ..Self::default()
-        }
+        Self { transactions, holds, ..Self::default() }
     }
 
     /// With `id`, that transactional id in any state. It does not wait again for a broker in `silent`.
     pub(super) async fn gather(cx: &Cx, id: Option<&str>, silent: &[(i32, Refusal)]) -> Self {
-        let query = Transactions {
-            id: id.map(str::to_owned),
-        };
+        let query = Transactions { id: id.map(str::to_owned) };
         let (reports, missing) = query_others(cx, &query, silent).await;
         let is_complete = missing.is_empty() && reports.iter().all(|it| it.is_complete);
         let (mut transactions, mut holds) = (Vec::new(), Vec::new());
@@ -247,28 +221,19 @@ impl Open {
             transactions.extend(report.transactions);
             holds.extend(report.holds);
         }
-        Self {
-            is_complete,
-            missing,
-            ..Self::new(transactions, holds)
-        }
+        Self { is_complete, missing, ..Self::new(transactions, holds) }
     }
 
     /// The transaction at the partition's last stable offset.
     pub(super) fn first_hold(&self, topic: &str, partition: i32) -> Option<&Hold> {
-        let at = self
-            .holds
-            .partition_point(|it| (it.topic.as_str(), it.partition) < (topic, partition));
-        self.holds
-            .get(at)
-            .filter(|it| it.topic == topic && it.partition == partition)
+        let at =
+            self.holds.partition_point(|it| (it.topic.as_str(), it.partition) < (topic, partition));
+        self.holds.get(at).filter(|it| it.topic == topic && it.partition == partition)
     }
 
     /// `None` if the transaction is hanging, or the user may not see its id.
     pub(super) fn transaction_of(&self, hold: &Hold) -> Option<&Transaction> {
-        let at = self
-            .transactions
-            .binary_search_by_key(&hold.producer_id, |it| it.producer_id);
+        let at = self.transactions.binary_search_by_key(&hold.producer_id, |it| it.producer_id);
         self.transactions.get(at.ok()?).filter(|it| it.has(hold))
     }
 
@@ -289,33 +254,19 @@ impl Open {
 
     /// The holds that have lasted, and that no listed transaction has.
     fn unowned(&self, now: i64) -> Vec<&Hold> {
-        let unowned = self
-            .holds
-            .iter()
-            .filter(|it| self.transaction_of(it).is_none());
-        unowned
-            .filter(|it| HANGING_AFTER_MS <= now.saturating_sub(it.written_ms))
-            .collect()
+        let unowned = self.holds.iter().filter(|it| self.transaction_of(it).is_none());
+        unowned.filter(|it| HANGING_AFTER_MS <= now.saturating_sub(it.written_ms)).collect()
     }
 
     /// Oldest first.
     fn rows<'a>(&'a self, readers: &'a Readers) -> Vec<Row<'a>> {
         let mut holds: HashMap<i64, Vec<&Hold>> = HashMap::new();
-        for hold in self
-            .holds
-            .iter()
-            .filter(|it| self.transaction_of(it).is_some())
-        {
+        for hold in self.holds.iter().filter(|it| self.transaction_of(it).is_some()) {
             holds.entry(hold.producer_id).or_default().push(hold);
         }
         let rows = self.transactions.iter();
-        let rows = rows.map(|it| {
-            Row::new(
-                it,
-                holds.remove(&it.producer_id).unwrap_or_default(),
-                readers,
-            )
-        });
+        let rows =
+            rows.map(|it| Row::new(it, holds.remove(&it.producer_id).unwrap_or_default(), readers));
         let mut rows: Vec<_> = rows.collect();
         rows.sort_by_key(|row| row.transaction.start_ms);
         rows
@@ -335,37 +286,23 @@ impl Transaction {
 impl Readers {
     async fn gather(cx: &Cx, open: &Open) -> Self {
         let mut readers: HashMap<_, Vec<Reader>> = HashMap::new();
-        let partitions: BTreeSet<_> = open
-            .holds
-            .iter()
-            .map(|it| (it.topic.clone(), it.partition))
-            .collect();
+        let partitions: BTreeSet<_> =
+            open.holds.iter().map(|it| (it.topic.clone(), it.partition)).collect();
         if !partitions.is_empty() {
-            let query = Offsets {
-                partitions: partitions.into_iter().collect(),
-            };
-            for reader in query_others(cx, &query, &open.missing)
-                .await
-                .0
-                .into_iter()
-                .flatten()
-            {
+            let query = Offsets { partitions: partitions.into_iter().collect() };
+            for reader in query_others(cx, &query, &open.missing).await.0.into_iter().flatten() {
                 let key = (reader.position.topic.clone(), reader.position.partition);
                 readers.entry(key).or_default().push(reader);
             }
         }
-        readers
-            .values_mut()
-            .for_each(|it| it.sort_unstable_by_key(|it| it.position.offset));
+        readers.values_mut().for_each(|it| it.sort_unstable_by_key(|it| it.position.offset));
         Self(readers)
     }
 
     /// The groups whose offset is at the transaction's first record. Some clients commit the offset of the marker before it.
     fn waiting(&self, hold: &Hold) -> &[Reader] {
-        let readers = self
-            .0
-            .get(&(hold.topic.clone(), hold.partition))
-            .map_or(&[][..], Vec::as_slice);
+        let readers =
+            self.0.get(&(hold.topic.clone(), hold.partition)).map_or(&[][..], Vec::as_slice);
         let below = |offset| readers.partition_point(|it| it.position.offset < offset);
         &readers[below(hold.start_offset - 1)..below(hold.start_offset + 1)]
     }
@@ -376,19 +313,12 @@ impl<'a> Row<'a> {
         let mut waiting: Vec<&Reader> = holds.iter().flat_map(|it| readers.waiting(it)).collect();
         waiting.sort_unstable_by_key(|it| &it.group);
         waiting.dedup_by(|a, b| a.group == b.group);
-        Self {
-            transaction,
-            holds,
-            waiting,
-        }
+        Self { transaction, holds, waiting }
     }
 
     /// `None` if it has not written yet, or the user may not read its topics.
     fn held(&self) -> Option<i64> {
-        self.holds
-            .iter()
-            .map(|it| held(it))
-            .reduce(i64::saturating_add)
+        self.holds.iter().map(|it| held(it)).reduce(i64::saturating_add)
     }
 
     fn finding(&self, now: i64) -> Option<Finding> {
@@ -428,15 +358,11 @@ fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool
     let table = Table::new(cx, "partitions", holds)
         .search(|it| &it.topic)
         .column("Partition", |it| link::partition(&it.topic, it.partition))
-        .column("Waiting groups", |it| {
-            group_links(&readers.waiting(it).iter().collect::<Vec<_>>())
-        })
+        .column("Waiting groups", |it| group_links(&readers.waiting(it).iter().collect::<Vec<_>>()))
         .column("Last write", |it| fmt::time(it.written_ms))
         .sorted_by(|it| it.written_ms)
         .number("Producer id", |it| it.producer_id)
-        .number("First record", |it| {
-            link::record(&it.topic, it.partition, it.start_offset)
-        })
+        .number("First record", |it| link::record(&it.topic, it.partition, it.start_offset))
         .number("Held records", |it| fmt::count(held(it)))
         .sorted_by(|it| held(it));
     if !offers_abort || cx.is_read_only() {
@@ -444,11 +370,8 @@ fn holds_table(cx: &Cx, holds: Vec<&Hold>, readers: &Readers, offers_abort: bool
     }
     let abort = |it: &&Hold| {
         let (partition, offset) = (it.partition.to_string(), it.start_offset.to_string());
-        let params = [
-            ("topic", it.topic.as_str()),
-            ("partition", &partition),
-            ("start_offset", &offset),
-        ];
+        let params =
+            [("topic", it.topic.as_str()), ("partition", &partition), ("start_offset", &offset)];
         ui::action(cx, "Abort", "abort-transaction", &params)
     };
     table.number("Action", abort).render()
@@ -463,9 +386,7 @@ fn partition_links(transaction: &Transaction) -> Markup {
     let all: Vec<_> = topics
         .flat_map(|(topic, indexes)| indexes.iter().map(move |index| (topic, *index)))
         .collect();
-    let links = all
-        .iter()
-        .map(|(topic, index)| link::partition(topic, *index));
+    let links = all.iter().map(|(topic, index)| link::partition(topic, *index));
     known((!all.is_empty()).then(|| some_of(links, 10)))
 }
 
@@ -477,10 +398,7 @@ async fn query_others<Q: Query>(
 ) -> (Vec<Q::Report>, Missing) {
     if silent.is_empty() {
         let gathered = cx.query_all(query).await;
-        return (
-            gathered.reports.into_iter().map(|(_, it)| it).collect(),
-            gathered.missing,
-        );
+        return (gathered.reports.into_iter().map(|(_, it)| it).collect(), gathered.missing);
     }
     let mut nodes: Vec<i32> = cx.image().brokers.keys().copied().collect();
     nodes.retain(|id| silent.iter().all(|(node, _)| node != id));

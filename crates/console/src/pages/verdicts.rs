@@ -37,10 +37,7 @@ pub(super) fn sentences(verdicts: Vec<Verdict>) -> Markup {
 
 /// The worst come first.
 pub(super) fn badges(verdicts: &[Verdict]) -> Markup {
-    let mut labels: Vec<_> = verdicts
-        .iter()
-        .map(|it| (it.finding.level, it.label))
-        .collect();
+    let mut labels: Vec<_> = verdicts.iter().map(|it| (it.finding.level, it.label)).collect();
     labels.sort_by_key(|(level, _)| Reverse(*level));
     labels.dedup();
     html! { @for (level, label) in labels { (ui::badge(level, label)) " " } }
@@ -53,10 +50,7 @@ pub(super) fn worst(verdicts: &[Verdict]) -> Option<Level> {
 /// The worst of the findings, and one that counts the others. `list` is the URL of the list that has them all.
 pub(super) fn headlines(mut findings: Vec<Finding>, list: &str) -> Vec<Finding> {
     findings.sort_by_key(|it| Reverse(it.level));
-    if let Some(next) = findings
-        .get(HEADLINES_MAX)
-        .filter(|_| HEADLINES_MAX + 1 < findings.len())
-    {
+    if let Some(next) = findings.get(HEADLINES_MAX).filter(|_| HEADLINES_MAX + 1 < findings.len()) {
         let sentence = html! { a href=(list) { "The list" } " has " (count(findings.len() - HEADLINES_MAX)) " more findings." };
         let others = finding(next.level, sentence);
         findings.truncate(HEADLINES_MAX);

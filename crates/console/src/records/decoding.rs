@@ -61,11 +61,7 @@ pub(super) struct Content<'a> {
 
 impl<'a> Schemas<'a> {
     pub fn new(look_up: &'a dyn Fn(Part, SchemaId) -> Lookup) -> Self {
-        Self {
-            look_up,
-            cache: RefCell::default(),
-            decoders: Decoders::default(),
-        }
+        Self { look_up, cache: RefCell::default(), decoders: Decoders::default() }
     }
 
     #[doc(hidden)]
@@ -99,9 +95,7 @@ impl<'a> Schemas<'a> {
         let schema = cache.entry((part == Part::Key, framed.id));
         let schema = schema.or_insert_with(|| (self.look_up)(part, framed.id));
         let schema = schema.as_ref().map_err(String::clone)?;
-        let (indexes, payload) = framed
-            .split(schema.format())
-            .map_err(|err| err.to_string())?;
+        let (indexes, payload) = framed.split(schema.format()).map_err(|err| err.to_string())?;
         if PAYLOAD_SIZE_MAX < payload.len() {
             return Err("the payload is larger than 1 MiB".to_owned());
         }
@@ -138,11 +132,7 @@ impl<'a> Content<'a> {
             Some(Err(err)) if has_header => Some(Err(err.to_string())),
             _ => None,
         };
-        Some(Self {
-            decoder,
-            framed,
-            ..Self::plain(bytes, schemas)
-        })
+        Some(Self { decoder, framed, ..Self::plain(bytes, schemas) })
     }
 
     /// Bytes that have no schema, whatever they begin with.
@@ -171,11 +161,7 @@ impl<'a> Content<'a> {
     /// `None` for binary data.
     pub(super) fn text(&self) -> Option<&str> {
         let is_plain = self.framed.is_none() && self.decoder == Decoder::Automatic;
-        let plain = || {
-            str::from_utf8(self.bytes)
-                .ok()
-                .filter(|it| is_plain && !it.contains('\0'))
-        };
+        let plain = || str::from_utf8(self.bytes).ok().filter(|it| is_plain && !it.contains('\0'));
         self.decoded().map(|(_, text)| text).or_else(plain)
     }
 
@@ -223,10 +209,8 @@ impl<'a> Content<'a> {
             Detail::Preview | Detail::Export => {
                 data.failure = self.failure();
                 // Escapes would make such a text six times as large.
-                let has_escapes = |text: &&str| {
-                    text.bytes()
-                        .any(|it| it < b' ' && !it.is_ascii_whitespace())
-                };
+                let has_escapes =
+                    |text: &&str| text.bytes().any(|it| it < b' ' && !it.is_ascii_whitespace());
                 // A guessed number would not tell how many bytes it had.
                 let is_guessed = self.decoder == Decoder::Automatic
                     && standard.is_none()
@@ -289,10 +273,7 @@ fn decode(decoder: Decoder, bytes: &[u8]) -> Option<(Format, String)> {
         (Decoder::Automatic, _) if !is_integer(bytes) => return None,
         (Decoder::Automatic | Decoder::Integer, 1 | 2 | 4 | 8) => {
             let sign = i64::from(bytes[0].cast_signed() >> 7);
-            (bytes
-                .iter()
-                .fold(sign, |it, byte| it << 8 | i64::from(*byte)))
-            .to_string()
+            (bytes.iter().fold(sign, |it, byte| it << 8 | i64::from(*byte))).to_string()
         }
         (Decoder::Float, 4) => format!("{:?}", f32::from_be_bytes(bytes.try_into().ok()?)),
         (Decoder::Float, 8) => format!("{:?}", f64::from_be_bytes(bytes.try_into().ok()?)),
@@ -300,14 +281,7 @@ fn decode(decoder: Decoder, bytes: &[u8]) -> Option<(Format, String)> {
     };
     // JSON has no NaN and no infinity.
     let is_finite = number.ends_with(|c: char| c.is_ascii_digit());
-    Some((
-        if is_finite {
-            Format::Json
-        } else {
-            Format::Utf8
-        },
-        number,
-    ))
+    Some((if is_finite { Format::Json } else { Format::Utf8 }, number))
 }
 
 /// Whether the bytes have the size of an `Integer` or a `Long`, and are no text.

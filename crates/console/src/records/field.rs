@@ -73,16 +73,13 @@ impl Test {
 
     fn holds_at(&self, json: &Json, path: &[Step], format: Format, budget: &Budget) -> bool {
         match (json, path) {
-            (Json::Array(items), [Step::Item(index), rest @ ..]) => self.holds_at(
-                items.get(*index).unwrap_or(&Json::Null),
-                rest,
-                format,
-                budget,
-            ),
+            (Json::Array(items), [Step::Item(index), rest @ ..]) => {
+                self.holds_at(items.get(*index).unwrap_or(&Json::Null), rest, format, budget)
+            }
             (Json::Array(_) | Json::Object(_), []) if matches!(self, Self::IsNotNull) => true,
-            (Json::Array(items), _) => items
-                .iter()
-                .any(|it| self.holds_at(it, path, format, budget)),
+            (Json::Array(items), _) => {
+                items.iter().any(|it| self.holds_at(it, path, format, budget))
+            }
             (Json::Object(members), _) => {
                 if let [Step::Member(wanted), rest @ ..] = path
                     && let Some((_, member)) =
@@ -128,13 +125,8 @@ impl Literal {
             return Some(scalar.cmp(self.text.as_bytes()));
         };
         let text = str::from_utf8(scalar).ok()?;
-        let of_time = || {
-            Number::parse(
-                &(format == Format::Avro)
-                    .then(|| number_of_time(text))??
-                    .to_string(),
-            )
-        };
+        let of_time =
+            || Number::parse(&(format == Format::Avro).then(|| number_of_time(text))??.to_string());
         Some(Number::parse(text).or_else(of_time)?.compare(number))
     }
 }

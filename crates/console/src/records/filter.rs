@@ -102,8 +102,7 @@ impl Filter {
     pub(crate) fn likely_partitions(&self, count: i32) -> Vec<i32> {
         let keys = self.condition.keys().into_iter();
         let by_crc = |key| (crc32(key) % count.max(1).cast_unsigned()).cast_signed();
-        keys.flat_map(|key| [partitioner::of_key(key, count), by_crc(key)])
-            .collect()
+        keys.flat_map(|key| [partitioner::of_key(key, count), by_crc(key)]).collect()
     }
 
     /// False if none of these encoded records can match, unless it is decoded.
@@ -194,10 +193,7 @@ impl<'a> Candidate<'a> {
                 Some((_, text)) => is_wanted(text.as_bytes()),
                 None => is_wanted(content.bytes),
             };
-            has_text
-                || content
-                    .unescaped()
-                    .is_some_and(|it| is_wanted(it.as_bytes()))
+            has_text || content.unescaped().is_some_and(|it| is_wanted(it.as_bytes()))
         };
         let is_in_header = |value| is_in(&Content::plain(value, self.schemas));
         let mut headers = self.record.headers();

@@ -30,16 +30,9 @@ impl Number {
         let significant = all.trim_start_matches('0');
         let (sign, exponent) = match significant {
             "" => (Ordering::Equal, 0),
-            _ => (
-                sign,
-                exponent + significant.len() as i64 - fraction.len() as i64,
-            ),
+            _ => (sign, exponent + significant.len() as i64 - fraction.len() as i64),
         };
-        Some(Self {
-            sign,
-            exponent,
-            digits: significant.trim_end_matches('0').to_owned(),
-        })
+        Some(Self { sign, exponent, digits: significant.trim_end_matches('0').to_owned() })
     }
 
     pub(super) fn compare(&self, other: &Self) -> Ordering {

@@ -42,19 +42,12 @@ impl Pattern {
             // The lines before the last one draw the pattern.
             let message = err.to_string();
             let reason = message.lines().last().unwrap_or_default();
-            reason
-                .trim_start_matches("error: ")
-                .trim_end_matches('.')
-                .to_owned()
+            reason.trim_start_matches("error: ").trim_end_matches('.').to_owned()
         };
         let regex = RegexBuilder::new(pattern).size_limit(SIZE_MAX).build();
         let regex = regex.map_err(|err| reason(&err))?;
         let dfa = DFA::builder()
-            .configure(
-                DFA::config()
-                    .unicode_word_boundary(true)
-                    .skip_cache_capacity_check(true),
-            )
+            .configure(DFA::config().unicode_word_boundary(true).skip_cache_capacity_check(true))
             .syntax(syntax::Config::new().utf8(false))
             .thompson(thompson::Config::new().utf8(false))
             .build(pattern);
@@ -73,9 +66,7 @@ impl Pattern {
         }
         let outcome = self.step_through(text, budget);
         let outcome = outcome.or_else(|| budget.spend(cost, 0).map(|()| self.regex.is_match(text)));
-        budget
-            .has_failed
-            .set(budget.has_failed() || outcome.is_none());
+        budget.has_failed.set(budget.has_failed() || outcome.is_none());
         outcome.unwrap_or(false)
     }
 
@@ -112,10 +103,7 @@ impl fmt::Debug for Pattern {
 
 impl Budget {
     pub(super) fn new() -> Self {
-        Self {
-            steps: Cell::new(STEPS_MAX),
-            has_failed: Cell::new(false),
-        }
+        Self { steps: Cell::new(STEPS_MAX), has_failed: Cell::new(false) }
     }
 
     /// Whether a match was given up.
@@ -125,11 +113,7 @@ impl Budget {
 
     /// `None` unless `reserve` steps would be left.
     fn spend(&self, cost: usize, reserve: usize) -> Option<()> {
-        let left = self
-            .steps
-            .get()
-            .checked_sub(cost)
-            .filter(|left| reserve <= *left)?;
+        let left = self.steps.get().checked_sub(cost).filter(|left| reserve <= *left)?;
         self.steps.set(left);
         Some(())
     }
@@ -144,17 +128,13 @@ mod tests {
     /// Whether it matches, and whether it was given up.
     fn outcome(pattern: &str, text: &[u8]) -> (bool, bool) {
         let budget = Budget::new();
-        (
-            Pattern::new(pattern).unwrap().is_match(text, &budget),
-            budget.has_failed(),
-        )
+        (Pattern::new(pattern).unwrap().is_match(text, &budget), budget.has_failed())
     }
 
     #[test]
     fn a_large_record_is_searched_to_its_end_unless_the_pattern_explodes() {
-        let mut text: Vec<u8> = (0..900_000_u32)
-            .map(|at| b'a' + u8::from(at.count_ones() % 2 == 0))
-            .collect();
+        let mut text: Vec<u8> =
+            (0..900_000_u32).map(|at| b'a' + u8::from(at.count_ones() % 2 == 0)).collect();
         assert_eq!(outcome(r"order-\d+$", &text), (false, false));
         assert_eq!(outcome("a[ab]{12000}c", &text), (false, true));
         text.extend(b" order-4711");

@@ -103,9 +103,7 @@ impl Scanner<'_> {
             header.compression() != Compression::None || self.filter.may_match_within(&bytes);
         let searched = Batch::parse(bytes).and_then(|batch| {
             let records = batch.records(protocol::memory::scaled(DECOMPRESSED_MAX))?;
-            let blocks = blocks(records.views(), |it| {
-                may_match || self.schemas.may_decode(it)
-            })?;
+            let blocks = blocks(records.views(), |it| may_match || self.schemas.may_decode(it))?;
             Ok(self.scan_blocks(header, blocks, may_match, found))
         });
         searched.unwrap_or_else(|err| {
@@ -169,13 +167,7 @@ impl Scanner<'_> {
 
 impl Found {
     fn new(span: Span) -> Self {
-        Self {
-            span,
-            hits: Vec::new(),
-            counts: Counts::default(),
-            damage: None,
-            hits_size: 0,
-        }
+        Self { span, hits: Vec::new(), counts: Counts::default(), damage: None, hits_size: 0 }
     }
 
     /// Removes these offsets from the span, and all that come before them in the order.

@@ -200,12 +200,7 @@ pub enum Departure {
 impl Rebalance {
     /// With the id of its group, and without its departure. `None` for another kind of event.
     pub fn of(event: Event) -> Option<(String, Self)> {
-        let Kind::Rebalance {
-            group,
-            member,
-            cause,
-        } = event.kind
-        else {
+        let Kind::Rebalance { group, member, cause } = event.kind else {
             return None;
         };
         let rebalance = Self {

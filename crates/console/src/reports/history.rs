@@ -116,12 +116,7 @@ impl Line {
         let times = (0..).map(|back| end_ms.saturating_sub(back * STEP_MS));
         let at = |time| lines.iter().filter_map(|it| it.at(time)).reduce(combine);
         let mut values: Vec<Option<f32>> = times.take(VALUES_MAX).map(at).collect();
-        values.truncate(
-            values
-                .iter()
-                .rposition(Option::is_some)
-                .map_or(0, |at| at + 1),
-        );
+        values.truncate(values.iter().rposition(Option::is_some).map_or(0, |at| at + 1));
         values.reverse();
         Line { end_ms, values }
     }
@@ -140,29 +135,21 @@ impl Line {
         let (newest, oldest) = (known.next()?, known.last()?);
         let over_ms = (oldest.0 - newest.0) * STEP_MS;
         let per_second = (newest.1 - oldest.1) * 1000.0 / over_ms as f64;
-        Some(Trend {
-            per_second,
-            over_ms,
-        })
+        Some(Trend { per_second, over_ms })
     }
 
     /// The time of the first value.
     #[doc(hidden)]
     pub fn start_ms(&self) -> i64 {
-        self.end_ms
-            .saturating_sub((self.values.len() as i64 - 1) * STEP_MS)
+        self.end_ms.saturating_sub((self.values.len() as i64 - 1) * STEP_MS)
     }
 
     /// This line, with the values of an earlier one where it has none.
     pub(crate) fn or(&self, earlier: &Line) -> Line {
         let end_ms = self.end_ms.max(earlier.end_ms);
-        let times = (0..)
-            .map(|back| end_ms.saturating_sub(back * STEP_MS))
-            .take(VALUES_MAX);
+        let times = (0..).map(|back| end_ms.saturating_sub(back * STEP_MS)).take(VALUES_MAX);
         let times = times.take_while(|time| self.start_ms().min(earlier.start_ms()) <= *time);
-        let mut values: Vec<_> = times
-            .map(|time| self.at(time).or(earlier.at(time)))
-            .collect();
+        let mut values: Vec<_> = times.map(|time| self.at(time).or(earlier.at(time))).collect();
         values.reverse();
         Line { end_ms, values }
     }
@@ -185,15 +172,10 @@ mod tests {
     #[test]
     fn a_trend_is_of_the_known_values_of_the_last_quarter_hour() {
         let trend = |values: &[Option<f32>]| {
-            line(1000, values)
-                .trend()
-                .map(|it| (it.per_second, it.over_ms))
+            line(1000, values).trend().map(|it| (it.per_second, it.over_ms))
         };
         assert_eq!(trend(&[None, Some(1.0)]), None);
-        assert_eq!(
-            trend(&[Some(10.0), None, Some(50.0), None]),
-            Some((2.0, 20_000))
-        );
+        assert_eq!(trend(&[Some(10.0), None, Some(50.0), None]), Some((2.0, 20_000)));
         let settled = [vec![Some(0.0)], vec![Some(7.0); 91]].concat();
         assert_eq!(trend(&settled), Some((0.0, 900_000)));
     }

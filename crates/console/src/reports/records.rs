@@ -303,13 +303,7 @@ impl Span {
     const FIRST_WINDOW: i64 = 64;
 
     pub fn new(partition: i32, start: i64, end: i64) -> Self {
-        Self {
-            partition,
-            start,
-            end,
-            reached_ms: None,
-            window: Self::FIRST_WINDOW,
-        }
+        Self { partition, start, end, reached_ms: None, window: Self::FIRST_WINDOW }
     }
 
     pub fn offset_count(&self) -> u64 {

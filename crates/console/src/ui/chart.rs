@@ -124,16 +124,9 @@ mod tests {
             end_ms,
             values: values.iter().copied().map(Some).collect(),
         };
-        let lines = [
-            line(50_000, &[1.0]),
-            line(40_000, &[2.0, 3.0]),
-            line(0, &[]),
-        ];
-        let series = vec![
-            vec![None, None, Some(1.0)],
-            vec![Some(2.0), Some(3.0), None],
-            vec![None; 3],
-        ];
+        let lines = [line(50_000, &[1.0]), line(40_000, &[2.0, 3.0]), line(0, &[])];
+        let series =
+            vec![vec![None, None, Some(1.0)], vec![Some(2.0), Some(3.0), None], vec![None; 3]];
         assert_eq!(aligned(lines.iter()), (50_000, series));
     }
 

@@ -36,12 +36,7 @@ pub(crate) fn byte_rate(bytes_per_second: f64) -> String {
 
 /// The two largest units: `3 min 5 s`. A negative duration, which clocks of different nodes can give, is 0.
 pub(crate) fn duration(ms: i64) -> String {
-    const UNITS: [(i64, &str); 4] = [
-        (DAY_MS, "d"),
-        (3_600_000, "h"),
-        (60_000, "min"),
-        (1000, "s"),
-    ];
+    const UNITS: [(i64, &str); 4] = [(DAY_MS, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")];
     let mut units = UNITS.into_iter().skip_while(|(size, _)| ms < *size);
     match (units.next(), units.next()) {
         (None, _) => format!("{} ms", ms.max(0)),

@@ -7,9 +7,7 @@ pub(crate) fn url(path: &str, params: &[(&str, &str)]) -> String {
     if params.is_empty() {
         return path.to_owned();
     }
-    let query = form_urlencoded::Serializer::new(String::new())
-        .extend_pairs(params)
-        .finish();
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(params).finish();
     format!("{path}?{query}")
 }
 
@@ -53,11 +51,7 @@ pub(crate) fn transaction(id: &str) -> Markup {
 /// Reads as the bare offset.
 pub(crate) fn record(topic: &str, partition: i32, offset: i64) -> Markup {
     let (partition, offset) = (partition.to_string(), offset.to_string());
-    let params = [
-        ("topic", topic),
-        ("partition", &partition),
-        ("offset", &offset),
-    ];
+    let params = [("topic", topic), ("partition", &partition), ("offset", &offset)];
     link("/record", &params, &offset)
 }
 

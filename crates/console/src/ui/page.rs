@@ -59,10 +59,7 @@ pub(crate) struct Page {
 
 impl Page {
     pub(crate) fn new(cx: &Cx, section: Section, title: impl Display) -> Self {
-        Self {
-            section: Some(section),
-            ..Self::without_section(cx, title)
-        }
+        Self { section: Some(section), ..Self::without_section(cx, title) }
     }
 
     pub(super) fn without_section(cx: &Cx, title: impl Display) -> Self {
@@ -92,9 +89,7 @@ impl Page {
 
     /// Each tab is a label and a URL.
     pub(crate) fn tabs(mut self, tabs: &[(&str, String)]) -> Self {
-        let tabs = tabs
-            .iter()
-            .map(|(label, url)| ((*label).to_owned(), url.clone()));
+        let tabs = tabs.iter().map(|(label, url)| ((*label).to_owned(), url.clone()));
         self.tabs = tabs.collect();
         self
     }

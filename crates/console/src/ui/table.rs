@@ -239,13 +239,8 @@ impl<'a, T> Table<'a, T> {
     fn params_without(&self, names: &[&str]) -> Vec<(&str, &str)> {
         let names = names.iter().chain(&["page"]);
         let names: Vec<String> = names.map(|name| self.name(name)).collect();
-        let kept = self
-            .params
-            .0
-            .iter()
-            .filter(|(name, _)| !names.contains(name));
-        kept.map(|(name, value)| (name.as_str(), value.as_str()))
-            .collect()
+        let kept = self.params.0.iter().filter(|(name, _)| !names.contains(name));
+        kept.map(|(name, value)| (name.as_str(), value.as_str())).collect()
     }
 
     fn param(&self, name: &str) -> &str {

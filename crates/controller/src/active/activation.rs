@@ -75,9 +75,8 @@ fn bootstrap_records(
     disk: &dyn Disk,
     dir: &Path,
 ) -> Result<Vec<MetadataRecord>, Error> {
-    let first = SnapshotFile::list(disk, dir)?
-        .into_iter()
-        .find(|snapshot| snapshot.end_offset == 0);
+    let first =
+        SnapshotFile::list(disk, dir)?.into_iter().find(|snapshot| snapshot.end_offset == 0);
     let bootstrap_file = SnapshotFile::bootstrap(disk, config.directory.path())?;
     for formatted in first.iter().chain(&bootstrap_file) {
         let records = formatted.records(disk)?;
@@ -122,11 +121,7 @@ fn bootstrap(
 
 /// The configured feature levels. metadata.version comes first, because it determines how the other records are read.
 fn features(config: &ControllerConfig) -> Vec<MetadataRecord> {
-    let mut features: Vec<_> = config
-        .features
-        .iter()
-        .filter(|(_, level)| **level != 0)
-        .collect();
+    let mut features: Vec<_> = config.features.iter().filter(|(_, level)| **level != 0).collect();
     features.sort_by_key(|(name, _)| *name != METADATA_VERSION);
     features
         .into_iter()

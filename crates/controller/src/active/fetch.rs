@@ -36,10 +36,7 @@ impl Controller {
             },
             Err(err @ StorageError::Corrupt { .. }) => err.to_string(),
             Err(StorageError::OffsetOutOfRange { start, .. }) if offset < start => {
-                format!(
-                    "no snapshot in {} reaches offset {start}",
-                    log.dir().display()
-                )
+                format!("no snapshot in {} reaches offset {start}", log.dir().display())
             }
             Err(err) => return Err(err.into()),
         };

@@ -138,22 +138,15 @@ impl Handover {
 
 impl HandoverGuard {
     fn new(list: &Handovers, leader: i32, partitions: PartitionIds) -> Self {
-        let handover = Arc::new(Handover {
-            leader,
-            partitions,
-            is_drained: watch::Sender::new(false),
-        });
+        let handover =
+            Arc::new(Handover { leader, partitions, is_drained: watch::Sender::new(false) });
         list.send_modify(|all| all.push(Arc::clone(&handover)));
-        Self {
-            handover,
-            list: list.clone(),
-        }
+        Self { handover, list: list.clone() }
     }
 }
 
 impl Drop for HandoverGuard {
     fn drop(&mut self) {
-        self.list
-            .send_modify(|all| all.retain(|it| !Arc::ptr_eq(it, &self.handover)));
+        self.list.send_modify(|all| all.retain(|it| !Arc::ptr_eq(it, &self.handover)));
     }
 }

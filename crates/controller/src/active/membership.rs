@@ -125,11 +125,7 @@ impl Controller {
             let voter_set = voters.membership.voter_set();
             let (host, port) = split_address(voter_set.addresses.get(&id)?)?;
             let name = voters.node.settings.listener.clone()?;
-            Some(vec![VoterEndpoint {
-                name,
-                host: host.to_owned(),
-                port,
-            }])
+            Some(vec![VoterEndpoint { name, host: host.to_owned(), port }])
         };
         let recorded = image.voter(id);
         let mut state = VoterState {
@@ -194,11 +190,7 @@ impl Controller {
             // its Raft log.
             if has_caught_up
                 && self.has_raft_log_in(id, directory).await
-                && self
-                    .voters()
-                    .identities
-                    .register_learner(id, directory)
-                    .await?
+                && self.voters().identities.register_learner(id, directory).await?
             {
                 break;
             }
@@ -302,9 +294,7 @@ impl Controller {
                 format!("Node {id} does not support kraft.version {level}."),
             );
         }
-        let known = image
-            .voter(id)
-            .map_or(Uuid::nil(), |it| it.voter_directory_id);
+        let known = image.voter(id).map_or(Uuid::nil(), |it| it.voter_directory_id);
         let is_voter = self.voters().membership.voter_set().is_voter(id)
             && (known.is_nil()
                 || known == node.voter_directory_id
@@ -330,9 +320,7 @@ impl Controller {
             )
         };
         let lacks_it = |features: &BTreeMap<String, (i16, i16)>| {
-            features
-                .get(KRAFT_VERSION)
-                .is_none_or(|(_, max)| *max < level)
+            features.get(KRAFT_VERSION).is_none_or(|(_, max)| *max < level)
         };
         if !(SUPPORTED.min_supported_version..=SUPPORTED.max_supported_version).contains(&level) {
             return invalid("This controller only supports versions 0-1");
@@ -343,10 +331,7 @@ impl Controller {
         } else if image.feature(METADATA_VERSION) < SINCE {
             return invalid("It depends on metadata.version=21 (3.9-IV0).");
         } else if let Some(broker) = image.brokers.values().find(|it| lacks_it(&it.features)) {
-            return invalid(&format!(
-                "Broker {} does not support this feature.",
-                broker.id
-            ));
+            return invalid(&format!("Broker {} does not support this feature.", broker.id));
         } else if image
             .controllers
             .get(&self.shared.node_id)
@@ -355,10 +340,8 @@ impl Controller {
             return invalid("This controller has no listener (controller.listener.names).");
         }
         let responding = self.responding_voters().await?;
-        if let Some(id) = self
-            .voters()
-            .ids()
-            .find(|id| responding.iter().all(|it| it.voter_id != *id))
+        if let Some(id) =
+            self.voters().ids().find(|id| responding.iter().all(|it| it.voter_id != *id))
         {
             return invalid(&format!(
                 "The directory id of the voter {id} is not known: all voters must run sordini, and respond."
@@ -373,10 +356,7 @@ impl Controller {
 
     fn begin_change(&self) -> Result<OwnedSemaphorePermit, Failure> {
         if !self.is_active() {
-            return Err(Error::NotController {
-                leader: self.leader().borrow().id,
-            }
-            .into());
+            return Err(Error::NotController { leader: self.leader().borrow().id }.into());
         }
         match self.shared.changing.clone().try_acquire_owned() {
             Ok(changing) => Ok(changing),
@@ -427,20 +407,14 @@ impl Controller {
             let voters = self.voters().clone();
             async move { (id, voters.client.describe(id, false).await) }
         };
-        let described: JoinSet<_> = self
-            .voters()
-            .membership
-            .others()
-            .into_iter()
-            .map(describe)
-            .collect();
+        let described: JoinSet<_> =
+            self.voters().membership.others().into_iter().map(describe).collect();
         let mut responding = vec![node(self.shared.node_id, self.voters().node.directory_id())];
         for (id, described) in described.join_all().await {
             match described {
-                Ok(Description {
-                    directory,
-                    state: ReportedState::Member { .. },
-                }) => responding.push(node(id, directory)),
+                Ok(Description { directory, state: ReportedState::Member { .. } }) => {
+                    responding.push(node(id, directory))
+                }
                 Err(err) if err.kind() == io::ErrorKind::Unsupported => {
                     return refuse(
                         Reason::UnsupportedVersion,
@@ -477,10 +451,7 @@ fn check_observer(
             ),
         ),
         Ok(it)
-            if matches!(
-                it.state,
-                ReportedState::Unavailable | ReportedState::Waiting { .. }
-            ) =>
+            if matches!(it.state, ReportedState::Unavailable | ReportedState::Waiting { .. }) =>
         {
             (
                 Reason::RequestTimedOut,

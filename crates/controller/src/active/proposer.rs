@@ -236,8 +236,7 @@ impl Proposer {
         if leads && *self.active.borrow() == Some(leader.epoch) {
             return;
         }
-        self.active
-            .send_if_modified(|active| active.take().is_some());
+        self.active.send_if_modified(|active| active.take().is_some());
         if !leads {
             return;
         }
@@ -266,9 +265,7 @@ impl Proposer {
     }
 
     fn not_controller(&self) -> Error {
-        Error::NotController {
-            leader: self.leaders.borrow().id,
-        }
+        Error::NotController { leader: self.leaders.borrow().id }
     }
 
     /// Proposes `first` and the proposals queued after it in one entry. Returns the first other message, if one was dequeued.
@@ -357,12 +354,8 @@ impl Proposer {
         let mut leaders = self.leaders.clone();
         let node_id = self.config.node_id;
         // `wait_for` returns a read lock. Reading again while it is held would deadlock with a change of leader that waits in between.
-        let has_lost = async {
-            leaders
-                .wait_for(|leader| leader.id != Some(node_id))
-                .await
-                .is_ok()
-        };
+        let has_lost =
+            async { leaders.wait_for(|leader| leader.id != Some(node_id)).await.is_ok() };
         let written = tokio::select! {
             written = written => written,
             // The outcome is unknown: the entry may still be committed.
@@ -413,10 +406,7 @@ impl Proposer {
         // One of openraft's tasks drops the last handle of the Raft log soon after this. Wait for that: the next controller to open the
         // directory must be its only writer.
         drop(self.raft);
-        if tokio::time::timeout(CLOSE_TIMEOUT, self.journal_closed)
-            .await
-            .is_err()
-        {
+        if tokio::time::timeout(CLOSE_TIMEOUT, self.journal_closed).await.is_err() {
             tracing::error!(target: LOG, "the Raft log (raft.journal) is still open after the controller's shutdown");
         }
         let log = self.log;
@@ -437,13 +427,7 @@ pub(super) struct Draft {
 
 impl Draft {
     fn new(image: &ClusterImage, epoch: i32, now: i64) -> Draft {
-        Draft {
-            image: image.clone(),
-            epoch,
-            now,
-            bytes: BytesMut::new(),
-            unclean_elections: 0,
-        }
+        Draft { image: image.clone(), epoch, now, bytes: BytesMut::new(), unclean_elections: 0 }
     }
 
     /// Adds records as one batch: all of them or, if they cannot be replayed, none.
@@ -536,17 +520,11 @@ mod tests {
             supported_features: Default::default(),
             features: Default::default(),
             accounts: Vec::new(),
-            defaults: Defaults {
-                partition_count: 1,
-                replication_factor: 1,
-            },
+            defaults: Defaults { partition_count: 1, replication_factor: 1 },
             rules: Arc::new(Rules),
         };
         let mut proposer = Proposer::new(config, raft, images, log, fixture.closed, queue, active);
-        let (_leader, leaders) = watch::channel(Leader {
-            id: Some(1),
-            epoch: 1,
-        });
+        let (_leader, leaders) = watch::channel(Leader { id: Some(1), epoch: 1 });
         proposer.leaders = leaders;
         proposer.follow_leader().await;
         assert_eq!(*is_active.borrow(), None, "no majority has elected it");

@@ -167,21 +167,15 @@ impl Registrar {
 
     /// Sends the request for `step`. The error is the reason for a failure.
     async fn send(&self, address: &str, step: Step, image: &ClusterImage) -> Result<(), String> {
-        let caller = self
-            .voters
-            .node
-            .security
-            .caller(&format!("sordini-controller-{}", self.own.voter_id));
-        let mut peer = Peer::connect(address, &caller, TIMEOUT)
-            .await
-            .map_err(|err| err.to_string())?;
+        let caller =
+            self.voters.node.security.caller(&format!("sordini-controller-{}", self.own.voter_id));
+        let mut peer =
+            Peer::connect(address, &caller, TIMEOUT).await.map_err(|err| err.to_string())?;
         if Program::of(peer.versions()) == Program::Kafka {
             return Err("Apache Kafka runs the active controller".to_owned());
         }
-        let (code, message) = self
-            .request(&mut peer, step, image)
-            .await
-            .map_err(|err| err.to_string())?;
+        let (code, message) =
+            self.request(&mut peer, step, image).await.map_err(|err| err.to_string())?;
         match (ErrorCode::try_from_code(code), step) {
             (Some(code), _) => return Err(format!("{code:?} {}", message.unwrap_or_default())),
             (None, Step::Add) => info!(target: LOG, "this controller has joined the voters"),

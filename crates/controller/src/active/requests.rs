@@ -47,22 +47,19 @@ impl Controller {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
         let defaults = self.shared.defaults;
-        self.propose(move |ctx| topics::create(ctx, defaults, &topics, validate_only))
-            .await
+        self.propose(move |ctx| topics::create(ctx, defaults, &topics, validate_only)).await
     }
 
     pub async fn delete_topics(
         &self,
         topics: Vec<TopicRef>,
     ) -> Result<Vec<Result<Deleted, Refusal>>, Error> {
-        self.propose(move |ctx| topics::delete(ctx.image, &topics))
-            .await
+        self.propose(move |ctx| topics::delete(ctx.image, &topics)).await
     }
 
     #[doc(hidden)]
     pub async fn undelete_topic(&self, plan: Plan) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| undelete::decide(ctx.image, &plan, clock::now()))
-            .await
+        self.propose(move |ctx| undelete::decide(ctx.image, &plan, clock::now())).await
     }
 
     /// Replaces the disk report of broker `id`, and has other replicas take over from the reported ones. Returns the number of changed
@@ -84,8 +81,7 @@ impl Controller {
             }
             reports.clone()
         };
-        self.propose(move |ctx| disks::relieve(ctx, id, epoch, &reports))
-            .await
+        self.propose(move |ctx| disks::relieve(ctx, id, epoch, &reports)).await
     }
 
     pub async fn create_partitions(
@@ -96,8 +92,7 @@ impl Controller {
         if let Some(refusal) = self.refuse_if_full(topics.iter().map(|it| &*it.topic)) {
             return Ok(topics.iter().map(|_| Err(refusal.clone())).collect());
         }
-        self.propose(move |ctx| topics::create_partitions(ctx, &topics, validate_only))
-            .await
+        self.propose(move |ctx| topics::create_partitions(ctx, &topics, validate_only)).await
     }
 
     /// Refuses new partitions when most of the reserve of the metadata's disk is used, so that topics can still be deleted. Internal topics
@@ -129,8 +124,7 @@ impl Controller {
         changes: Vec<(Resource, Vec<Operation>)>,
         validate_only: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        self.propose(move |ctx| configs::alter(ctx.image, ctx.rules, &changes, validate_only))
-            .await
+        self.propose(move |ctx| configs::alter(ctx.image, ctx.rules, &changes, validate_only)).await
     }
 
     /// Replaces all configs of each resource (AlterConfigs).
@@ -149,8 +143,7 @@ impl Controller {
         alterations: Vec<quotas::Alteration>,
         validate_only: bool,
     ) -> Result<Vec<Result<(), Refusal>>, Error> {
-        self.propose(move |ctx| quotas::alter(ctx.image, &alterations, validate_only))
-            .await
+        self.propose(move |ctx| quotas::alter(ctx.image, &alterations, validate_only)).await
     }
 
     /// Registers a broker by [`brokers::register`], and returns its broker epoch.
@@ -210,29 +203,24 @@ impl Controller {
         &self,
         registration: RegisterControllerRecord,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| controllers::register(ctx.image, registration))
-            .await
+        self.propose(move |ctx| controllers::register(ctx.image, registration)).await
     }
 
     /// Removes the registration of a controller other than the active one. Its vote is not affected.
     pub async fn unregister_controller(&self, id: i32) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| controllers::unregister(ctx.image, ctx.node_id, id))
-            .await
+        self.propose(move |ctx| controllers::unregister(ctx.image, ctx.node_id, id)).await
     }
 
     pub async fn unfence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| brokers::unfence(ctx, id, epoch))
-            .await
+        self.propose(move |ctx| brokers::unfence(ctx, id, epoch)).await
     }
 
     pub async fn fence_broker(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| brokers::fence(ctx, id, epoch))
-            .await
+        self.propose(move |ctx| brokers::fence(ctx, id, epoch)).await
     }
 
     pub async fn fence_witnessed(&self, id: i32, epoch: i64) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| brokers::fence_witnessed(ctx, id, epoch))
-            .await
+        self.propose(move |ctx| brokers::fence_witnessed(ctx, id, epoch)).await
     }
 
     /// Records the log directories of a broker's replicas (AssignReplicasToDirs).
@@ -253,8 +241,7 @@ impl Controller {
         broker_epoch: i64,
         online: Vec<uuid::Uuid>,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| directories::fail(ctx, broker_id, broker_epoch, &online))
-            .await
+        self.propose(move |ctx| directories::fail(ctx, broker_id, broker_epoch, &online)).await
     }
 
     /// Records which directories of a broker take no new partitions.
@@ -264,8 +251,7 @@ impl Controller {
         broker_epoch: i64,
         cordoned: Vec<uuid::Uuid>,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| directories::cordon(ctx, broker_id, broker_epoch, &cordoned))
-            .await
+        self.propose(move |ctx| directories::cordon(ctx, broker_id, broker_epoch, &cordoned)).await
     }
 
     /// Moves the broker's leaderships to other brokers. Returns the metadata offset at which they have moved.
@@ -283,8 +269,7 @@ impl Controller {
         broker_id: i32,
         broker_epoch: i64,
     ) -> Result<Result<Block, Refusal>, Error> {
-        self.propose(move |ctx| producer_ids::allocate(ctx.image, broker_id, broker_epoch))
-            .await
+        self.propose(move |ctx| producer_ids::allocate(ctx.image, broker_id, broker_epoch)).await
     }
 
     /// Changes ISRs as the partitions' leader proposes (AlterPartition).
@@ -306,8 +291,7 @@ impl Controller {
         &self,
         raise: leader_epochs::Raise,
     ) -> Result<Result<(), Refusal>, Error> {
-        self.propose(move |ctx| leader_epochs::raise(ctx.image, raise))
-            .await
+        self.propose(move |ctx| leader_epochs::raise(ctx.image, raise)).await
     }
 
     /// Moves partitions back to their preferred leaders, as many as fit in one decision. Returns whether there may be more.
@@ -319,8 +303,7 @@ impl Controller {
 
     /// Elects leaders for partitions without one, as many as fit in one decision. Returns whether there may be more.
     pub async fn find_leaders(&self) -> Result<bool, Error> {
-        self.propose(|ctx| preferred_leaders::find_leaders(ctx))
-            .await
+        self.propose(|ctx| preferred_leaders::find_leaders(ctx)).await
     }
 
     /// Starts or cancels partition reassignments.
@@ -350,10 +333,7 @@ impl Controller {
         mut updates: Vec<Update>,
         validate_only: bool,
     ) -> Result<Result<(), Refusal>, Error> {
-        let Some(kraft) = updates
-            .extract_if(.., |it| it.feature == KRAFT_VERSION)
-            .last()
-        else {
+        let Some(kraft) = updates.extract_if(.., |it| it.feature == KRAFT_VERSION).last() else {
             return self.finalize(updates, validate_only).await;
         };
         // `kraft.version` and the other features are separate decisions. Neither is made if the other would be refused.
@@ -372,8 +352,7 @@ impl Controller {
         validate_only: bool,
     ) -> Result<Result<(), Refusal>, Error> {
         let supported = self.shared.supported_features.clone();
-        self.propose(move |ctx| features::finalize(ctx, &supported, &updates, validate_only))
-            .await
+        self.propose(move |ctx| features::finalize(ctx, &supported, &updates, validate_only)).await
     }
 
     /// Changes the SCRAM credentials of users.
@@ -381,8 +360,7 @@ impl Controller {
         &self,
         changes: Vec<scram::Change>,
     ) -> Result<scram::Altered, Error> {
-        self.propose(move |ctx| scram::alter(ctx.image, &changes))
-            .await
+        self.propose(move |ctx| scram::alter(ctx.image, &changes)).await
     }
 
     pub async fn create_token(
@@ -391,8 +369,7 @@ impl Controller {
         lifetimes: Lifetimes,
         now: i64,
     ) -> Result<Result<DelegationTokenRecord, Refusal>, Error> {
-        self.propose(move |ctx| tokens::create(ctx.image, &new, lifetimes, now))
-            .await
+        self.propose(move |ctx| tokens::create(ctx.image, &new, lifetimes, now)).await
     }
 
     /// Renews a delegation token, if `principal` may. Returns its new expiry time.
@@ -418,14 +395,12 @@ impl Controller {
         period_ms: i64,
         now: i64,
     ) -> Result<Result<i64, Refusal>, Error> {
-        self.propose(move |ctx| tokens::expire(ctx.image, &id, &principal, period_ms, now))
-            .await
+        self.propose(move |ctx| tokens::expire(ctx.image, &id, &principal, period_ms, now)).await
     }
 
     /// Removes expired delegation tokens, as many as fit in one decision.
     pub async fn remove_expired_tokens(&self, now: i64) -> Result<usize, Error> {
-        self.propose(move |ctx| tokens::remove_expired(ctx.image, now))
-            .await
+        self.propose(move |ctx| tokens::remove_expired(ctx.image, now)).await
     }
 
     /// Elects leaders. An unclean election takes the `replica` that the operator has named, if there is one.

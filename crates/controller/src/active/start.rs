@@ -59,15 +59,11 @@ impl Controller {
         directories: &[Arc<Directory>],
     ) -> Result<Controller, Error> {
         let (setup, voters) = (config.setup(), config.voters.clone());
-        voters
-            .node
-            .identify(&config.cluster_id, config.directory.id())?;
+        voters.node.identify(&config.cluster_id, config.directory.id())?;
         let (log, mode) = opening::open(&setup, directories).await?;
         let (proposals, queue) = mpsc::channel(QUEUE_CAPACITY);
         let pending = Pending {
-            images: Arc::new(Images::new(Arc::new(ClusterImage::empty(
-                &config.cluster_id,
-            )))),
+            images: Arc::new(Images::new(Arc::new(ClusterImage::empty(&config.cluster_id)))),
             config,
             log,
             queue,
@@ -82,10 +78,7 @@ impl Controller {
             let failure = handle.failure.clone();
             let mut proposer = pending.into_proposer(handle);
             if !voters.are_several() {
-                proposer
-                    .activate()
-                    .await
-                    .map_err(|err| handle::cause(&failure, err))?;
+                proposer.activate().await.map_err(|err| handle::cause(&failure, err))?;
             }
             task::spawn(background_work);
             task::spawn(proposer.run());
@@ -133,11 +126,8 @@ impl Pending {
 
     /// Runs the observer and the registration, from when the quorum has other nodes until this node stops.
     fn background_work(&self, controller: &Controller) -> impl Future<Output = ()> + use<> {
-        let (voters, images, failed) = (
-            self.config.voters.clone(),
-            self.images.clone(),
-            self.failed.clone(),
-        );
+        let (voters, images, failed) =
+            (self.config.voters.clone(), self.images.clone(), self.failed.clone());
         let registrar =
             Registrar::new(&self.config, images.clone(), controller.active_controller());
         async move {

@@ -26,10 +26,8 @@ use crate::{
 pub(crate) const SINCE: i16 = 21;
 
 /// The `kraft.version` levels that sordini supports.
-pub(crate) const SUPPORTED: KRaftVersionFeature = KRaftVersionFeature {
-    min_supported_version: 0,
-    max_supported_version: 1,
-};
+pub(crate) const SUPPORTED: KRaftVersionFeature =
+    KRaftVersionFeature { min_supported_version: 0, max_supported_version: 1 };
 
 /// The batch that brings the log up to date with the voter set and the `kraft.version` `level`, if one is needed. The entries in `updated`
 /// override those in `image`.
@@ -43,17 +41,12 @@ pub(crate) fn batch(
     if level == 0 || config.endpoints.is_empty() {
         return Ok(None);
     }
-    let (voter_set, settings) = (
-        config.voters.membership.voter_set(),
-        &config.voters.node.settings,
-    );
+    let (voter_set, settings) =
+        (config.voters.membership.voter_set(), &config.voters.node.settings);
     let own = own_node(config);
     let voters = voter_set.ids().into_iter().map(|id| {
-        let known = [&own]
-            .into_iter()
-            .chain(updated)
-            .chain(image.voter_nodes())
-            .chain(&settings.initial);
+        let known =
+            [&own].into_iter().chain(updated).chain(image.voter_nodes()).chain(&settings.initial);
         voter(
             id,
             known.into_iter().find(|it| it.voter_id == id),
@@ -97,10 +90,7 @@ pub(crate) fn batch(
     for (key, value) in records.iter().map(ControlRecord::encode) {
         batch.push(now, Some(&key), Some(&value), &[]);
     }
-    batch
-        .build()
-        .map(Some)
-        .ok_or_else(|| Error::TooLarge("the list of voters".to_owned()))
+    batch.build().map(Some).ok_or_else(|| Error::TooLarge("the list of voters".to_owned()))
 }
 
 /// This node's entry in a VotersRecord.
@@ -142,11 +132,8 @@ fn voter(
     if (voter.endpoints.is_empty() || is_overridden)
         && let Some((host, port)) = address.as_deref().and_then(split_address)
     {
-        voter.endpoints = vec![VoterEndpoint {
-            name: listener.to_owned(),
-            host: host.to_owned(),
-            port,
-        }];
+        voter.endpoints =
+            vec![VoterEndpoint { name: listener.to_owned(), host: host.to_owned(), port }];
     }
     voter
 }

@@ -82,9 +82,7 @@ pub fn delete(
 fn check(acl: &Acl, supports_cidr: bool) -> Result<(), Refusal> {
     let invalid = |why: String| Err(Refusal::invalid_request(why));
     if acl.resource_type == ResourceType::CLUSTER && &*acl.name != CLUSTER_NAME {
-        return invalid(format!(
-            "The only valid name for the CLUSTER resource is {CLUSTER_NAME}"
-        ));
+        return invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER_NAME}"));
     }
     if acl.name.is_empty() {
         return invalid("Invalid empty resource name".to_owned());

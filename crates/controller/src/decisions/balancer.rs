@@ -25,9 +25,7 @@ pub fn decide(
     let mut keep =
         |decided: Option<Vec<MetadataRecord>>| decided.map(|it| records.extend(it)).is_some();
     actions.cancel.retain(|key| keep(cancel(ctx, *key)));
-    actions
-        .start
-        .retain(|planned| keep(start(ctx, planned, reports)));
+    actions.start.retain(|planned| keep(start(ctx, planned, reports)));
     actions.unregister.retain(|id| keep(unregister(ctx, *id)));
     Decision::new(records, actions)
 }
@@ -71,12 +69,7 @@ fn start(
         ..change
     };
     let marker = OwnMove::of(planned).map(|own| record_of(&Update::Move(planned.key(), Some(own))));
-    Some(
-        [change.record()?.into()]
-            .into_iter()
-            .chain(marker)
-            .collect(),
-    )
+    Some([change.record()?.into()].into_iter().chain(marker).collect())
 }
 
 /// Cancels a move that the balancer started, and restores the old replica order. A partition without a leader stays so. A target that has
@@ -84,22 +77,13 @@ fn start(
 fn cancel(ctx: &Context<'_>, key: Key) -> Option<Vec<MetadataRecord>> {
     let own = tasks::own_move(ctx.image, key)?;
     let change = change_of(ctx, key)?;
-    if [&change.isr, &change.eligible, &change.last_known]
-        .iter()
-        .any(|it| it.contains(&own.target))
+    if [&change.isr, &change.eligible, &change.last_known].iter().any(|it| it.contains(&own.target))
     {
         return None;
     }
-    let change = Change {
-        replicas: own.before,
-        adding: Vec::new(),
-        removing: Vec::new(),
-        ..change
-    };
-    Some(vec![
-        change.record()?.into(),
-        record_of(&Update::Move(key, None)),
-    ])
+    let change =
+        Change { replicas: own.before, adding: Vec::new(), removing: Vec::new(), ..change };
+    Some(vec![change.record()?.into(), record_of(&Update::Move(key, None))])
 }
 
 fn unregister(ctx: &Context<'_>, id: i32) -> Option<Vec<MetadataRecord>> {

@@ -117,15 +117,12 @@ fn check(image: &ClusterImage, registration: &Registration) -> Result<(), Refusa
         }
     }
     if registration.feature(METADATA_VERSION).is_none() {
-        return Err(invalid(
-            "Request features do not contain 'metadata.version'".to_owned(),
-        ));
+        return Err(invalid("Request features do not contain 'metadata.version'".to_owned()));
     }
     for (name, finalized) in &image.features {
         // A broker that does not list a feature supports only level 0.
-        let (min, max) = registration
-            .feature(name)
-            .map_or((0, 0), |feature| (feature.min, feature.max));
+        let (min, max) =
+            registration.feature(name).map_or((0, 0), |feature| (feature.min, feature.max));
         if !(min..=max).contains(finalized) {
             return Err(Refusal::new(
                 Reason::UnsupportedVersion,
@@ -204,12 +201,7 @@ fn replay(image: &mut ClusterImage, records: &[MetadataRecord]) {
 
 /// `ctx` with another image.
 fn with_image<'a>(image: &'a ClusterImage, ctx: &'a mut Context<'_>) -> Context<'a> {
-    Context {
-        image,
-        rules: ctx.rules,
-        node_id: ctx.node_id,
-        dice: &mut *ctx.dice,
-    }
+    Context { image, rules: ctx.rules, node_id: ctx.node_id, dice: &mut *ctx.dice }
 }
 
 /// Unfences a broker, and elects leaders for the partitions that were waiting for it.
@@ -301,10 +293,9 @@ pub(super) fn check_epoch(image: &ClusterImage, id: i32, epoch: i64) -> Result<&
     let stale = |message: String| Err(Refusal::new(Reason::StaleBrokerEpoch, message));
     match image.brokers.get(&id) {
         None => stale(format!("No broker registration found for broker id {id}")),
-        Some(broker) if broker.epoch != epoch => stale(format!(
-            "Expected broker epoch {}, but got broker epoch {epoch}",
-            broker.epoch
-        )),
+        Some(broker) if broker.epoch != epoch => {
+            stale(format!("Expected broker epoch {}, but got broker epoch {epoch}", broker.epoch))
+        }
         Some(broker) => Ok(&**broker),
     }
 }

@@ -104,9 +104,7 @@ pub fn replace(
             })
             .map(|(name, value)| record(resource, name, value.clone()))
             .collect();
-        let dropped = current
-            .keys()
-            .filter(|name| configs.iter().all(|(named, _)| named != *name));
+        let dropped = current.keys().filter(|name| configs.iter().all(|(named, _)| named != *name));
         records.extend(dropped.map(|name| record(resource, name, None)));
         check(image, rules, resource, &records)?;
         check_exists(image, resource)?;
@@ -190,12 +188,7 @@ fn clear_eligible(image: &ClusterImage, topic: &str) -> Vec<MetadataRecord> {
     let mut records = vec![MetadataRecord::ClearElr(ClearElrRecord { topic_name })];
     match topic {
         "" => records.extend(image.topics().flat_map(|it| restore_elr(image, it))),
-        name => records.extend(
-            image
-                .topic(name)
-                .into_iter()
-                .flat_map(|it| restore_elr(image, it)),
-        ),
+        name => records.extend(image.topic(name).into_iter().flat_map(|it| restore_elr(image, it))),
     }
     records
 }
@@ -204,10 +197,8 @@ fn clear_eligible(image: &ClusterImage, topic: &str) -> Vec<MetadataRecord> {
 /// nothing, so its ELR still has all committed records.
 fn restore_elr(image: &ClusterImage, topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
     topic.partitions.iter().filter_map(|(index, it)| {
-        let (last_known, mut record) = (
-            &it.last_known_eligible_leader_replicas,
-            unchanged(topic.id, *index),
-        );
+        let (last_known, mut record) =
+            (&it.last_known_eligible_leader_replicas, unchanged(topic.id, *index));
         if it.isr.is_empty() {
             record.eligible_leader_replicas = Some(it.eligible_leader_replicas.clone());
             record.last_known_elr = Some(last_known.clone());
@@ -233,14 +224,10 @@ pub(super) fn effective(
     topic: &str,
     name: &str,
 ) -> Option<String> {
-    [
-        Resource::topic(topic),
-        Resource::broker(node_id),
-        Resource::all_brokers(),
-    ]
-    .iter()
-    .find_map(|resource| image.configs_of(resource)?.get(name).cloned())
-    .or_else(|| rules.static_value(name))
+    [Resource::topic(topic), Resource::broker(node_id), Resource::all_brokers()]
+        .iter()
+        .find_map(|resource| image.configs_of(resource)?.get(name).cloned())
+        .or_else(|| rules.static_value(name))
 }
 
 fn decide<T>(
@@ -391,20 +378,14 @@ fn check_exists(image: &ClusterImage, resource: &Resource) -> Result<(), Refusal
             if image.brokers.contains_key(&id) || image.controllers.contains_key(&id) {
                 return Ok(());
             }
-            Err(Refusal::new(
-                Reason::BrokerIdNotRegistered,
-                format!("No node with id {id} found."),
-            ))
+            Err(Refusal::new(Reason::BrokerIdNotRegistered, format!("No node with id {id} found.")))
         }
         _ => Ok(()),
     }
 }
 
 fn overrides(image: &ClusterImage, resource: &Resource) -> BTreeMap<String, String> {
-    image
-        .configs_of(resource)
-        .map(|configs| BTreeMap::clone(configs))
-        .unwrap_or_default()
+    image.configs_of(resource).map(|configs| BTreeMap::clone(configs)).unwrap_or_default()
 }
 
 fn record(resource: &Resource, name: &str, value: Option<String>) -> ConfigRecord {

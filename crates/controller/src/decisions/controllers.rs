@@ -37,20 +37,14 @@ pub(crate) fn register(
             format!("Controller ID {id} is negative."),
         );
     }
-    let mut protocols = registration
-        .end_points
-        .iter()
-        .map(|it| it.security_protocol);
+    let mut protocols = registration.end_points.iter().map(|it| it.security_protocol);
     if let Some(unknown) = protocols.find(|it| !SECURITY_PROTOCOLS.contains(it)) {
         return Decision::refused_for(
             Reason::InvalidRequest,
             format!("Unknown security protocol {unknown}."),
         );
     }
-    let is_known = image
-        .controllers
-        .get(&id)
-        .is_some_and(|known| **known == registration);
+    let is_known = image.controllers.get(&id).is_some_and(|known| **known == registration);
     let record = (!is_known).then_some(MetadataRecord::RegisterController(registration));
     Decision::accepted(record.into_iter().collect(), ())
 }
@@ -93,14 +87,8 @@ mod tests {
             image.features.insert(METADATA_VERSION.to_owned(), level);
             let unregistration = UnregisterControllerRecord { controller_id: 2 };
             for (decision, record) in [
-                (
-                    register(&image, registration(3)),
-                    MetadataRecord::from(registration(3)),
-                ),
-                (
-                    unregister(&image, 1, 2),
-                    MetadataRecord::from(unregistration),
-                ),
+                (register(&image, registration(3)), MetadataRecord::from(registration(3))),
+                (unregister(&image, 1, 2), MetadataRecord::from(unregistration)),
             ] {
                 let expected = match record.encode_for(level).expect("it encodes") {
                     Some(_) => (Ok(()), vec![record]),

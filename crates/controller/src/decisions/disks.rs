@@ -51,10 +51,7 @@ pub type Reports = BTreeMap<i32, Report>;
 
 impl Report {
     pub fn new(states: impl IntoIterator<Item = (Uuid, State)>) -> Self {
-        let report = Self {
-            states: states.into_iter().collect(),
-            damaged: BTreeSet::new(),
-        };
+        let report = Self { states: states.into_iter().collect(), damaged: BTreeSet::new() };
         match report.worst() {
             State::Healthy => Self::default(),
             _ => report,
@@ -74,10 +71,7 @@ impl Report {
 
     pub fn with_encoded_damaged(self, mut field: &[u8]) -> Self {
         self.with_damaged(std::iter::from_fn(|| {
-            Some((
-                Uuid::from_u128(field.try_get_u128().ok()?),
-                field.try_get_i32().ok()?,
-            ))
+            Some((Uuid::from_u128(field.try_get_u128().ok()?), field.try_get_i32().ok()?))
         }))
     }
 
@@ -155,9 +149,7 @@ pub(super) fn may_take_lead(reports: &Reports, change: &Change<'_>, id: i32) -> 
 }
 
 fn is_damaged(reports: &Reports, change: &Change<'_>, id: i32) -> bool {
-    reports
-        .get(&id)
-        .is_some_and(|it| it.damaged.contains(&(change.topic.id, change.index)))
+    reports.get(&id).is_some_and(|it| it.damaged.contains(&(change.topic.id, change.index)))
 }
 
 /// Whether the full disk of follower `id` would block writes that its leader accepts.

@@ -46,9 +46,7 @@ pub fn finalize(
     validate_only: bool,
 ) -> Decision<Result<(), Refusal>> {
     let mut decision = update(ctx.image, supported, ctx.node_id, updates, validate_only);
-    let eligible = updates
-        .iter()
-        .rfind(|it| it.feature == ELIGIBLE_LEADER_REPLICAS);
+    let eligible = updates.iter().rfind(|it| it.feature == ELIGIBLE_LEADER_REPLICAS);
     if let Some(update) = eligible.filter(|_| !decision.records.is_empty()) {
         let before = match update.level {
             // With the feature disabled, an eligible replica could miss committed records unnoticed.
@@ -92,11 +90,7 @@ fn check(
     update: &Update,
     proposed: &BTreeMap<String, i16>,
 ) -> Result<(), Refusal> {
-    let Update {
-        feature,
-        level,
-        direction,
-    } = update;
+    let Update { feature, level, direction } = update;
     let current = image.feature(feature);
     let invalid = |why: &str| {
         let message = format!("Invalid update version {level} for feature {feature}. {why}");
@@ -172,26 +166,19 @@ fn why_unsupported(
         let range = broker.features.get(feature).copied();
         (format!("Broker {}", broker.id), range)
     });
-    let others = image
-        .controllers
-        .values()
-        .filter(|controller| controller.controller_id != node_id)
-        .map(|controller| {
-            let range = controller
-                .features
-                .iter()
-                .find(|known| known.name == feature)
-                .map(|known| (known.min_supported_version, known.max_supported_version));
-            (format!("Controller {}", controller.controller_id), range)
-        });
-    let local = (
-        format!("Local controller {node_id}"),
-        supported.get(feature).copied(),
-    );
-    std::iter::once(local)
-        .chain(brokers)
-        .chain(others)
-        .find_map(|(node, range)| why(node, range))
+    let others =
+        image.controllers.values().filter(|controller| controller.controller_id != node_id).map(
+            |controller| {
+                let range = controller
+                    .features
+                    .iter()
+                    .find(|known| known.name == feature)
+                    .map(|known| (known.min_supported_version, known.max_supported_version));
+                (format!("Controller {}", controller.controller_id), range)
+            },
+        );
+    let local = (format!("Local controller {node_id}"), supported.get(feature).copied());
+    std::iter::once(local).chain(brokers).chain(others).find_map(|(node, range)| why(node, range))
 }
 
 #[cfg(test)]

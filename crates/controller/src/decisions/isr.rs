@@ -61,11 +61,8 @@ pub fn alter(
     let mut records = Vec::new();
     let mut accept = |proposal: &IsrProposal| {
         let (topic, partition) = check(ctx.image, broker_id, proposal)?;
-        let mut joining = proposal
-            .isr
-            .iter()
-            .map(|it| it.broker_id)
-            .filter(|id| !partition.isr.contains(id));
+        let mut joining =
+            proposal.isr.iter().map(|it| it.broker_id).filter(|id| !partition.isr.contains(id));
         let has_enough =
             || Change::of(ctx, topic, proposal.index, partition).min_isr() < proposal.isr.len();
         if joining.any(|id| {

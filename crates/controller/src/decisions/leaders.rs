@@ -84,10 +84,7 @@ fn elect_one(
     (name, index): (&str, i32),
 ) -> Result<PartitionChangeRecord, Refusal> {
     let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
-    let topic = ctx
-        .image
-        .topic(name)
-        .ok_or_else(|| unknown(format!("No such topic as {name}")))?;
+    let topic = ctx.image.topic(name).ok_or_else(|| unknown(format!("No such topic as {name}")))?;
     let partition = topic
         .partitions
         .get(&index)
@@ -99,10 +96,7 @@ fn elect_one(
     if is_not_needed {
         return Err(Refusal::bare(Reason::ElectionNotNeeded));
     }
-    let change = Change {
-        election,
-        ..Change::of(ctx, topic, index, partition)
-    };
+    let change = Change { election, ..Change::of(ctx, topic, index, partition) };
     // No topic forbids the election of a named replica, because the operator has seen which records it loses.
     if let Some(id) = replica.filter(|id| !change.is_alive(*id)) {
         let why = format!("Broker {id} is not active, or has no online replica of this partition.");
@@ -115,13 +109,8 @@ fn elect_one(
         }
         let logs = reports.compare(ctx.image, topic, index, partition);
         let best = logs.best(|id| change.is_alive(id)).map(|(id, _)| id);
-        chosen = best.or_else(|| {
-            partition
-                .replicas
-                .iter()
-                .copied()
-                .find(|id| change.is_alive(*id))
-        });
+        chosen =
+            best.or_else(|| partition.replicas.iter().copied().find(|id| change.is_alive(*id)));
     }
     Change { chosen, ..change }.record().ok_or_else(|| {
         Refusal::bare(match election {
@@ -170,12 +159,9 @@ pub(super) fn after_unfencing(ctx: &Context<'_>, broker: i32) -> Vec<MetadataRec
         if partition.has_leader() {
             return None;
         }
-        Change {
-            unfencing: Some(broker),
-            ..Change::of(ctx, topic, index, partition)
-        }
-        .unclean_if_configured()
-        .record()
+        Change { unfencing: Some(broker), ..Change::of(ctx, topic, index, partition) }
+            .unclean_if_configured()
+            .record()
     })
 }
 
@@ -224,17 +210,11 @@ pub(super) struct Restart<'a> {
 /// A broker that stays fenced gives up its leaderships. It still has them if no controller noticed that its previous process had exited.
 pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<MetadataRecord> {
     let broker = restart.broker;
-    let last = ctx
-        .image
-        .brokers
-        .get(&broker)
-        .map(|it| (it.epoch, it.incarnation_id));
+    let last = ctx.image.brokers.get(&broker).map(|it| (it.epoch, it.incarnation_id));
     changes(ctx, |topic, index, partition| {
         let is_last = partition.isr == [broker] && partition.eligible_leader_replicas.is_empty();
         let loss = match restart.was_killed {
-            true => restart
-                .intact
-                .map_or(Loss::Tail, |it| it.loss(last, topic.id)),
+            true => restart.intact.map_or(Loss::Tail, |it| it.loss(last, topic.id)),
             false => Loss::None,
         };
         let mut change = Change::of(ctx, topic, index, partition);
@@ -261,10 +241,9 @@ pub(super) fn after_restart(ctx: &Context<'_>, restart: Restart<'_>) -> Vec<Meta
                 false => change.record(),
             };
         }
-        restart.was_killed.then(|| PartitionChangeRecord {
-            leader: broker,
-            ..unchanged(topic.id, index)
-        })
+        restart
+            .was_killed
+            .then(|| PartitionChangeRecord { leader: broker, ..unchanged(topic.id, index) })
     })
 }
 
@@ -289,13 +268,9 @@ fn disqualify(change: Change<'_>, broker: i32, loss: Loss) -> Option<PartitionCh
 
 /// Removes `broker` from the ISR, and elects another leader if it leads.
 fn leave_isr(change: Change<'_>, broker: i32) -> Option<PartitionChangeRecord> {
-    Change {
-        leaving: Some(broker),
-        isr: without(&change.isr, broker),
-        ..change
-    }
-    .unclean_if_configured()
-    .record()
+    Change { leaving: Some(broker), isr: without(&change.isr, broker), ..change }
+        .unclean_if_configured()
+        .record()
 }
 
 /// Removes `broker` from the ISR of every partition whose replica is in a directory that is not `online`.

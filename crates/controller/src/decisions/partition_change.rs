@@ -125,12 +125,7 @@ impl<'a> Change<'a> {
         let partition = self.partition;
         let is_electable_member = |id| self.isr.contains(&id) && self.may_lead(id);
         if !self.may_lead(partition.leader) && self.unfencing.is_some_and(is_electable_member) {
-            self.isr = self
-                .isr
-                .iter()
-                .copied()
-                .filter(|id| self.is_alive(*id))
-                .collect();
+            self.isr = self.isr.iter().copied().filter(|id| self.is_alive(*id)).collect();
         }
         // An ISR that was empty when the ELR feature was disabled is refilled only from the ELR.
         let is_enabled = configs::is_elr_enabled(self.ctx.image);
@@ -158,11 +153,7 @@ impl<'a> Change<'a> {
                 }
             }
         }
-        let removes_a_replica = || {
-            difference(&partition.replicas, &self.replicas)
-                .next()
-                .is_some()
-        };
+        let removes_a_replica = || difference(&partition.replicas, &self.replicas).next().is_some();
         if record.leader == LEADER_UNCHANGED && removes_a_replica() {
             // Bump the leader epoch, which fences the requests of the removed replica.
             record.leader = leader;
@@ -219,11 +210,7 @@ impl<'a> Change<'a> {
             return;
         }
         let bumps_epoch = record.leader != LEADER_UNCHANGED;
-        let leader = if bumps_epoch {
-            record.leader
-        } else {
-            before.leader
-        };
+        let leader = if bumps_epoch { record.leader } else { before.leader };
         let isr = record.isr.as_ref().unwrap_or(&before.isr);
         let (replicas, elr) = (&self.replicas, &self.eligible);
         debug_assert!(
@@ -357,11 +344,7 @@ impl<'a> Change<'a> {
     }
 
     fn directory_is_online(&self, image: &ClusterImage, id: i32) -> bool {
-        let Some(broker) = image
-            .brokers
-            .get(&id)
-            .filter(|_| self.replicas.contains(&id))
-        else {
+        let Some(broker) = image.brokers.get(&id).filter(|_| self.replicas.contains(&id)) else {
             return false;
         };
         let directory = self.directory_of(id);
@@ -370,23 +353,15 @@ impl<'a> Change<'a> {
 
     /// The directory of the broker's replica. `None` if none is recorded, or if the broker has no replica yet.
     fn directory_of(&self, id: i32) -> Option<Uuid> {
-        let at = self
-            .partition
-            .replicas
-            .iter()
-            .position(|known| *known == id)?;
+        let at = self.partition.replicas.iter().position(|known| *known == id)?;
         let directories = self.directories.as_ref();
-        directories
-            .unwrap_or(&self.partition.directories)
-            .get(at)
-            .copied()
+        directories.unwrap_or(&self.partition.directories).get(at).copied()
     }
 
     fn directories_of_replicas(&self) -> Vec<Uuid> {
         let image = self.ctx.image;
         let directory = |id: &i32| {
-            self.directory_of(*id)
-                .unwrap_or_else(|| directories::default_directory(image, *id))
+            self.directory_of(*id).unwrap_or_else(|| directories::default_directory(image, *id))
         };
         self.replicas.iter().map(directory).collect()
     }

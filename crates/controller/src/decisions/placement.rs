@@ -121,13 +121,7 @@ impl Racks {
             rack.unfenced.offset = rng.below(rack.unfenced.ids.len());
         }
         let offset = rng.below(racks.len());
-        Racks {
-            racks,
-            offset,
-            brokers,
-            unfenced,
-            placed: 0,
-        }
+        Racks { racks, offset, brokers, unfenced, placed: 0 }
     }
 
     /// The caller has checked that there are `factor` brokers, one of them unfenced.

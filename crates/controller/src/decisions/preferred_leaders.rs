@@ -23,10 +23,7 @@ pub fn prefer(ctx: &Context<'_>, reports: &Reports) -> Decision<bool> {
         let partition = change.partition;
         let preferred = partition.preferred_leader();
         let is_due = partition.leader != preferred && may_take_lead(reports, &change, preferred);
-        is_due.then_some(Change {
-            election: Election::Preferred,
-            ..change
-        })
+        is_due.then_some(Change { election: Election::Preferred, ..change })
     })
 }
 
@@ -52,10 +49,8 @@ fn elect(
     let changes = partitions.filter_map(|(topic, (index, partition))| {
         due(Change::of(ctx, topic, *index, partition))?.record()
     });
-    let records: Vec<_> = changes
-        .take(ELECTIONS_MAX)
-        .map(MetadataRecord::PartitionChange)
-        .collect();
+    let records: Vec<_> =
+        changes.take(ELECTIONS_MAX).map(MetadataRecord::PartitionChange).collect();
     let response = records.len() == ELECTIONS_MAX;
     Decision::new(records, response)
 }

@@ -35,9 +35,6 @@ pub fn allocate(
             broker_epoch,
             next_producer_id,
         }));
-        Ok(Block {
-            first,
-            count: BLOCK_SIZE,
-        })
+        Ok(Block { first, count: BLOCK_SIZE })
     })
 }

@@ -96,9 +96,7 @@ fn check_entity(entity: &QuotaEntity) -> Result<(), Refusal> {
     }
     for (kind, name) in entity {
         if ![USER, CLIENT_ID, IP].contains(&&**kind) {
-            return Err(invalid(format!(
-                "Unhandled client quota entity type: {kind}"
-            )));
+            return Err(invalid(format!("Unhandled client quota entity type: {kind}")));
         }
         if name.as_ref().is_some_and(String::is_empty) {
             return Err(invalid(format!("Empty {kind} not supported")));
@@ -125,9 +123,9 @@ fn check_limit(key: Key, limit: f64) -> Result<(), Refusal> {
         return refuse(format!("Quota {name} must be greater than 0"));
     }
     match key.is_whole() {
-        true if LONG_MAX <= limit => refuse(format!(
-            "Proposed value for {name} is too large for a LONG."
-        )),
+        true if LONG_MAX <= limit => {
+            refuse(format!("Proposed value for {name} is too large for a LONG."))
+        }
         true if TOLERANCE < (limit - limit.round()).abs() => {
             refuse(format!("{name} cannot be a fractional value."))
         }
@@ -178,33 +176,17 @@ mod tests {
     #[test]
     fn an_invalid_entity_or_quota_is_refused() {
         for (entity, limit, want) in [
-            (
-                "",
-                "producer_byte_rate=1",
-                "Invalid empty client quota entity",
-            ),
+            ("", "producer_byte_rate=1", "Invalid empty client quota entity"),
             ("user=", "producer_byte_rate=1", "Empty user not supported"),
-            (
-                "planet=x",
-                "producer_byte_rate=1",
-                "Unhandled client quota entity type: planet",
-            ),
+            ("planet=x", "producer_byte_rate=1", "Unhandled client quota entity type: planet"),
             (
                 "ip=1.2.3.4 user=a",
                 "producer_byte_rate=1",
                 "Invalid quota entity combination, IP entity should not be combined with User or ClientId",
             ),
-            (
-                "ip=1.2.3.4.5",
-                "connection_creation_rate=1",
-                "1.2.3.4.5 is not a valid IP.",
-            ),
+            ("ip=1.2.3.4.5", "connection_creation_rate=1", "1.2.3.4.5 is not a valid IP."),
             ("ip=::1", "connection_creation_rate=1", "ok"),
-            (
-                "ip=::1",
-                "producer_byte_rate=1",
-                "Invalid configuration key producer_byte_rate",
-            ),
+            ("ip=::1", "producer_byte_rate=1", "Invalid configuration key producer_byte_rate"),
             (
                 "user=a",
                 "connection_creation_rate=1",
@@ -212,11 +194,7 @@ mod tests {
             ),
             ("user=a", "nonsense=1", "Invalid configuration key nonsense"),
             ("user=a", "nonsense=", "ok"),
-            (
-                "user=a",
-                "producer_byte_rate=0",
-                "Quota producer_byte_rate must be greater than 0",
-            ),
+            ("user=a", "producer_byte_rate=0", "Quota producer_byte_rate must be greater than 0"),
             (
                 "user=a",
                 "producer_byte_rate=NaN",
@@ -259,10 +237,7 @@ mod tests {
     #[test]
     fn only_what_changes_is_written() {
         let mut image = ClusterImage::empty("c");
-        let entity = alteration("user=a client-id=*", "")
-            .entity
-            .into_iter()
-            .collect();
+        let entity = alteration("user=a client-id=*", "").entity.into_iter().collect();
         let limits = BTreeMap::from([("producer_byte_rate".to_owned(), 5.0)]);
         image.client_quotas = BTreeMap::from([(entity, limits)]).into();
         let records = |limits: &str, validate_only| {
@@ -303,24 +278,12 @@ mod tests {
         for (filter, strict, want) in [
             ("", false, &all[..]),
             ("", true, &[]),
-            (
-                "user=a",
-                false,
-                &["user=a", "client-id=c user=a", "client-id=* user=a"],
-            ),
+            ("user=a", false, &["user=a", "client-id=c user=a", "client-id=* user=a"]),
             ("user=a", true, &["user=a"]),
             ("user=*", true, &["user=*"]),
             ("user=?", true, &["user=a", "user=*"]),
-            (
-                "client-id=? user=a",
-                true,
-                &["client-id=c user=a", "client-id=* user=a"],
-            ),
-            (
-                "client-id=*",
-                false,
-                &["client-id=*", "client-id=* user=a", "client-id=* user=*"],
-            ),
+            ("client-id=? user=a", true, &["client-id=c user=a", "client-id=* user=a"]),
+            ("client-id=*", false, &["client-id=*", "client-id=* user=a", "client-id=* user=*"]),
             ("ip=?", false, &["ip=1.2.3.4"]),
         ] {
             let parts = parts(filter).map(|(kind, name)| {
@@ -331,10 +294,7 @@ mod tests {
                 };
                 (kind.to_owned(), wanted)
             });
-            let filter = Filter {
-                parts: parts.collect(),
-                strict,
-            };
+            let filter = Filter { parts: parts.collect(), strict };
             let found = all.into_iter();
             let found: Vec<&str> = found
                 .filter(|entity| filter.fits(&alteration(entity, "").entity.into_iter().collect()))
@@ -348,14 +308,10 @@ mod tests {
         let entity = parts(entity)
             .map(|(kind, name)| (kind.to_owned(), (name != "*").then(|| name.to_owned())));
         let limits = parts(limits).map(|(key, limit)| (key.to_owned(), limit.parse().ok()));
-        Alteration {
-            entity: entity.collect(),
-            limits: limits.collect(),
-        }
+        Alteration { entity: entity.collect(), limits: limits.collect() }
     }
 
     fn parts(text: &str) -> impl Iterator<Item = (&str, &str)> {
-        text.split_whitespace()
-            .map(|part| part.split_once('=').expect("a pair"))
+        text.split_whitespace().map(|part| part.split_once('=').expect("a pair"))
     }
 }

@@ -43,9 +43,7 @@ fn find<'a>(
     reassignment: &Reassignment,
 ) -> Result<(&'a Topic, &'a PartitionInfo), Refusal> {
     let unknown = |message| Refusal::new(Reason::UnknownTopicOrPartition, message);
-    let Reassignment {
-        topic: name, index, ..
-    } = reassignment;
+    let Reassignment { topic: name, index, .. } = reassignment;
     let topic = ctx
         .image
         .topic(name)
@@ -68,10 +66,7 @@ fn start<'a>(
     if !may_change_factor && factor != target.len() {
         return Err(Refusal::new(
             Reason::InvalidReplicationFactor,
-            format!(
-                "The replication factor is changed from {factor} to {}",
-                target.len()
-            ),
+            format!("The replication factor is changed from {factor} to {}", target.len()),
         ));
     }
     let mut adding = difference(target, &partition.replicas);
@@ -85,12 +80,7 @@ fn start<'a>(
         adding = change.adding;
         adding.retain(|id| target.contains(id));
     }
-    Ok(Change {
-        replicas: [target, &removing].concat(),
-        adding,
-        removing,
-        ..change
-    })
+    Ok(Change { replicas: [target, &removing].concat(), adding, removing, ..change })
 }
 
 fn cancel(change: Change<'_>) -> Result<Change<'_>, Refusal> {
@@ -112,13 +102,7 @@ fn cancel(change: Change<'_>) -> Result<Change<'_>, Refusal> {
             change.topic.name, change.index
         )));
     }
-    Ok(Change {
-        isr,
-        replicas,
-        adding: Vec::new(),
-        removing: Vec::new(),
-        ..change
-    })
+    Ok(Change { isr, replicas, adding: Vec::new(), removing: Vec::new(), ..change })
 }
 
 /// Those of `ids` that are not in `others`.

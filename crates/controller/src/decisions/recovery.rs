@@ -86,20 +86,14 @@ pub fn decide(ctx: &Context<'_>, reports: &Reports) -> Decision<Vec<Elected>> {
         let Some(leader) = logs.leader().ok().filter(|id| change.is_alive(*id)) else {
             continue;
         };
-        let (partition, is_clean) = (
-            format!("{}-{index}", logs.topic.name),
-            logs.has_complete_log(),
-        );
+        let (partition, is_clean) =
+            (format!("{}-{index}", logs.topic.name), logs.has_complete_log());
         (change.chosen, change.is_best, change.isr) = (Some(leader), true, vec![leader]);
         if !is_clean {
             change.election = Election::Unclean;
         }
         records.extend(change.record().map(MetadataRecord::PartitionChange));
-        response.push(Elected {
-            partition,
-            leader,
-            is_clean,
-        });
+        response.push(Elected { partition, leader, is_clean });
     }
     Decision::new(records, response)
 }
@@ -137,10 +131,7 @@ pub(super) fn is_in_isr_or_elr(partition: &PartitionInfo, id: i32) -> bool {
 
 /// The replicas with [`Loss::Unverified`]. A controller of 0.3.0 may have listed the leader too.
 fn unverified(partition: &PartitionInfo) -> impl Iterator<Item = i32> {
-    let listed = partition
-        .last_known_eligible_leader_replicas
-        .iter()
-        .copied();
+    let listed = partition.last_known_eligible_leader_replicas.iter().copied();
     listed.filter(|id| *id != partition.leader && is_in_isr_or_elr(partition, *id))
 }
 

@@ -93,12 +93,10 @@ fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refus
             let why = "Attempt to delete a user credential that does not exist";
             return Err(Refusal::new(Reason::ResourceNotFound, why));
         }
-        return Ok(MetadataRecord::RemoveUserScramCredential(
-            RemoveUserScramCredentialRecord {
-                name: change.user.clone(),
-                mechanism: change.mechanism,
-            },
-        ));
+        return Ok(MetadataRecord::RemoveUserScramCredential(RemoveUserScramCredentialRecord {
+            name: change.user.clone(),
+            mechanism: change.mechanism,
+        }));
     };
     let iterations = u32::try_from(new.iterations).unwrap_or_default();
     if iterations < *ITERATIONS.start() {
@@ -109,11 +107,7 @@ fn record(image: &ClusterImage, change: &Change) -> Result<MetadataRecord, Refus
     }
     let salt = new.salt.to_vec();
     let credential = Credential::of_salted_password(hash, &new.salted_password, salt, iterations);
-    Ok(MetadataRecord::UserScramCredential(credential_record(
-        &change.user,
-        hash,
-        credential,
-    )))
+    Ok(MetadataRecord::UserScramCredential(credential_record(&change.user, hash, credential)))
 }
 
 /// The metadata record that stores a credential.
@@ -142,9 +136,7 @@ mod tests {
         let mut image = ClusterImage::empty("");
         image.features.insert(METADATA_VERSION.to_owned(), 33);
         for record in records {
-            image
-                .replay(image.offset + 1, record)
-                .expect("a record that fits");
+            image.replay(image.offset + 1, record).expect("a record that fits");
         }
         image
     }
@@ -163,18 +155,12 @@ mod tests {
     }
 
     fn delete(user: &str, mechanism: i8) -> Change {
-        Change {
-            new: None,
-            ..set(user, mechanism, 0)
-        }
+        Change { new: None, ..set(user, mechanism, 0) }
     }
 
     fn reasons(altered: &Altered) -> Vec<(&str, Option<Reason>)> {
         let reason = |result: &Result<(), Refusal>| result.as_ref().err().map(|err| err.reason);
-        altered
-            .iter()
-            .map(|(user, result)| (user.as_str(), reason(result)))
-            .collect()
+        altered.iter().map(|(user, result)| (user.as_str(), reason(result))).collect()
     }
 
     #[test]

@@ -73,11 +73,7 @@ const CLUSTER: &str = "cluster";
 #[track_caller]
 pub(super) fn check(script: &str) {
     let mut cluster = Cluster::new();
-    for line in script
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
-    {
+    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (command, want) = match line.split_once("=>") {
             Some((command, want)) => (command.trim(), Some(want.trim())),
             None => (line, None),
@@ -109,18 +105,12 @@ struct Cluster {
 impl Cluster {
     fn new() -> Cluster {
         let mut image = ClusterImage::empty(CLUSTER);
-        for (name, feature_level) in [
-            ("metadata.version", 33),
-            ("eligible.leader.replicas.version", 1),
-        ] {
+        for (name, feature_level) in
+            [("metadata.version", 33), ("eligible.leader.replicas.version", 1)]
+        {
             let name = name.to_owned();
-            let record = FeatureLevelRecord {
-                name,
-                feature_level,
-            };
-            image
-                .replay(image.offset + 1, &MetadataRecord::FeatureLevel(record))
-                .unwrap();
+            let record = FeatureLevelRecord { name, feature_level };
+            image.replay(image.offset + 1, &MetadataRecord::FeatureLevel(record)).unwrap();
         }
         Cluster {
             image,
@@ -169,15 +159,10 @@ impl Cluster {
                     incarnation_ids: [].into(),
                     topics,
                 });
-                let registration = Registration {
-                    ready: false,
-                    ..self.registration(id, epoch, None)
-                };
+                let registration =
+                    Registration { ready: false, ..self.registration(id, epoch, None) };
                 self.decide(|ctx| {
-                    shown(
-                        brokers::register(ctx, known, &registration, intact.as_ref()),
-                        |_| ok(),
-                    )
+                    shown(brokers::register(ctx, known, &registration, intact.as_ref()), |_| ok())
                 })
             }
             ["brokers-report"] => {
@@ -202,11 +187,7 @@ impl Cluster {
             ["describe", target] => self.describe(target),
             ["leader", target] => {
                 let (topic, index) = partition(target);
-                self.image
-                    .partition(&topic, index)
-                    .unwrap()
-                    .leader
-                    .to_string()
+                self.image.partition(&topic, index).unwrap().leader.to_string()
             }
             ["claim", id] => {
                 let registration = self.registration(number(id), -1, None);
@@ -235,19 +216,13 @@ impl Cluster {
                     index,
                     directory: Uuid::from_u128(number(directory)),
                 };
-                self.broker(id, |ctx, id, epoch| {
-                    directories::assign(ctx, id, epoch, &[assignment])
-                })
+                self.broker(id, |ctx, id, epoch| directories::assign(ctx, id, epoch, &[assignment]))
             }
-            ["online", id, ids] => self.broker(id, |ctx, id, epoch| {
-                directories::fail(ctx, id, epoch, &uuids(ids))
-            }),
+            ["online", id, ids] => {
+                self.broker(id, |ctx, id, epoch| directories::fail(ctx, id, epoch, &uuids(ids)))
+            }
             ["cordon", id, ids] => self.broker(id, |ctx, id, epoch| {
-                let cordoned = if ids == "none" {
-                    Vec::new()
-                } else {
-                    uuids(ids)
-                };
+                let cordoned = if ids == "none" { Vec::new() } else { uuids(ids) };
                 directories::cordon(ctx, id, epoch, &cordoned)
             }),
             ["disks", id, ref states @ ..] => {
@@ -255,9 +230,7 @@ impl Cluster {
                 self.disks.insert(id, disks::tests::parse(states));
                 let reports = self.disks.clone();
                 self.decide(|ctx| {
-                    shown(disks::relieve(ctx, id, epoch(ctx, id), &reports), |it| {
-                        it.to_string()
-                    })
+                    shown(disks::relieve(ctx, id, epoch(ctx, id), &reports), |it| it.to_string())
                 })
             }
             ["fence", id] => self.broker(id, brokers::fence),
@@ -302,19 +275,13 @@ impl Cluster {
                 let name = name.to_owned();
                 let changes = [(resource(on), vec![Operation { name, kind, value }])];
                 self.decide(|ctx| {
-                    first(
-                        configs::alter(ctx.image, ctx.rules, &changes, false),
-                        |()| ok(),
-                    )
+                    first(configs::alter(ctx.image, ctx.rules, &changes, false), |()| ok())
                 })
             }
             ["replace", on, ref configs @ ..] => {
                 let changes = [(resource(on), pairs(configs))];
                 self.decide(|ctx| {
-                    first(
-                        configs::replace(ctx.image, ctx.rules, &changes, false),
-                        |()| ok(),
-                    )
+                    first(configs::replace(ctx.image, ctx.rules, &changes, false), |()| ok())
                 })
             }
             ["elect", kind, target] => {
@@ -351,17 +318,11 @@ impl Cluster {
             }
             ["move", target, to, ref more @ ..] => {
                 let (topic, index) = partition(target);
-                let wanted = Reassignment {
-                    topic,
-                    index,
-                    replicas: (to != "cancel").then(|| list(to)),
-                };
+                let wanted =
+                    Reassignment { topic, index, replicas: (to != "cancel").then(|| list(to)) };
                 let may_change_factor = !more.contains(&"fixed");
                 self.decide(|ctx| {
-                    first(
-                        reassignments::alter(ctx, &[wanted], may_change_factor),
-                        |()| ok(),
-                    )
+                    first(reassignments::alter(ctx, &[wanted], may_change_factor), |()| ok())
                 })
             }
             ["balancer", target, to] => {
@@ -385,22 +346,12 @@ impl Cluster {
                 let reports = self.disks.clone();
                 self.decide(|ctx| {
                     let (records, done) = balancer::decide(ctx, actions, &reports).into_parts();
-                    (
-                        records,
-                        if done.is_empty() {
-                            "dropped".to_owned()
-                        } else {
-                            ok()
-                        },
-                    )
+                    (records, if done.is_empty() { "dropped".to_owned() } else { ok() })
                 })
             }
             ["replicas", target] => {
                 let (topic, index) = partition(target);
-                format!(
-                    "{:?}",
-                    self.image.partition(&topic, index).unwrap().replicas
-                )
+                format!("{:?}", self.image.partition(&topic, index).unwrap().replicas)
             }
             ["feature", name, level, direction, ref more @ ..] => {
                 let update = Update {
@@ -462,10 +413,7 @@ impl Cluster {
             }
             _ => {}
         }
-        let defaults = Defaults {
-            partition_count: 1,
-            replication_factor: 1,
-        };
+        let defaults = Defaults { partition_count: 1, replication_factor: 1 };
         self.decide(|ctx| {
             first(topics::create(ctx, defaults, &[topic], false), |created| {
                 format!("{}x{}", created.partition_count, created.replication_factor)
@@ -504,19 +452,11 @@ impl Cluster {
 
     fn describe(&self, target: &str) -> String {
         let (topic, index) = partition(target);
-        let (topic, reports) = (
-            self.image.topic(&topic).unwrap(),
-            self.reports.as_ref().unwrap(),
-        );
-        let replicas = Description::of(&self.image, reports, topic, index)
-            .unwrap()
-            .replicas;
+        let (topic, reports) = (self.image.topic(&topic).unwrap(), self.reports.as_ref().unwrap());
+        let replicas = Description::of(&self.image, reports, topic, index).unwrap().replicas;
         let shown = replicas.iter().filter_map(|it| Some((it, it.log?)));
         let shown = shown.map(|(it, log)| {
-            format!(
-                "{} {} {} -{}",
-                it.broker_id, it.state, log.end_offset, log.given_up
-            )
+            format!("{} {} {} -{}", it.broker_id, it.state, log.end_offset, log.given_up)
         });
         Vec::from_iter(shown).join(", ")
     }
@@ -580,11 +520,7 @@ impl Cluster {
             endpoints: Vec::new(),
             features: supported()
                 .into_iter()
-                .chain(
-                    self.reports
-                        .as_ref()
-                        .map(|_| (recovery::FEATURE.to_owned(), (0, 1))),
-                )
+                .chain(self.reports.as_ref().map(|_| (recovery::FEATURE.to_owned(), (0, 1))))
                 .map(|(name, (min, max))| SupportedFeature { name, min, max })
                 .collect(),
             rack: rack.map(str::to_owned),
@@ -598,12 +534,8 @@ impl Cluster {
         &mut self,
         decide: impl FnOnce(&mut Context<'_>) -> (Vec<MetadataRecord>, String),
     ) -> String {
-        let mut ctx = Context {
-            image: &self.image,
-            rules: &Rules,
-            node_id: 1,
-            dice: &mut self.rng,
-        };
+        let mut ctx =
+            Context { image: &self.image, rules: &Rules, node_id: 1, dice: &mut self.rng };
         let (records, response) = decide(&mut ctx);
         self.unclean_elections += unclean_elections(&self.image, &records);
         for record in records {
@@ -634,21 +566,15 @@ impl Cluster {
         if partition.is_reassigning() {
             shown += &format!(" replicas {:?}", partition.replicas);
         }
-        for (what, ids) in [
-            ("adding", &partition.adding_replicas),
-            ("removing", &partition.removing_replicas),
-        ] {
+        for (what, ids) in
+            [("adding", &partition.adding_replicas), ("removing", &partition.removing_replicas)]
+        {
             if !ids.is_empty() {
                 shown += &format!(" {what} {ids:?}");
             }
         }
         // Only where a test has given brokers directories to choose from.
-        if self
-            .image
-            .brokers
-            .values()
-            .any(|broker| broker.log_dirs[0] < Uuid::from_u128(1000))
-        {
+        if self.image.brokers.values().any(|broker| broker.log_dirs[0] < Uuid::from_u128(1000)) {
             let dirs: Vec<u128> = partition.directories.iter().map(Uuid::as_u128).collect();
             shown += &format!(" in {dirs:?}");
         }
@@ -658,9 +584,7 @@ impl Cluster {
     fn show_configs(&self, resource: &Resource) -> String {
         let configs = self.image.configs_of(resource).into_iter();
         let pairs = configs.flat_map(|configs| configs.iter());
-        let pairs: Vec<String> = pairs
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect();
+        let pairs: Vec<String> = pairs.map(|(name, value)| format!("{name}={value}")).collect();
         pairs.join(" ")
     }
 }
@@ -769,10 +693,7 @@ fn partition(text: &str) -> (String, i32) {
 }
 
 fn list(text: &str) -> Vec<i32> {
-    text.split(',')
-        .filter(|id| !id.is_empty())
-        .map(number)
-        .collect()
+    text.split(',').filter(|id| !id.is_empty()).map(number).collect()
 }
 
 fn uuids(text: &str) -> Vec<Uuid> {
@@ -781,6 +702,5 @@ fn uuids(text: &str) -> Vec<Uuid> {
 }
 
 fn number<T: std::str::FromStr>(text: &str) -> T {
-    text.parse()
-        .unwrap_or_else(|_| panic!("not a number: {text}"))
+    text.parse().unwrap_or_else(|_| panic!("not a number: {text}"))
 }

@@ -87,11 +87,7 @@ pub enum Step {
 
 impl Sessions {
     pub fn new(timeout_ms: i64) -> Sessions {
-        Sessions {
-            timeout_ms,
-            epoch: -1,
-            brokers: BTreeMap::new(),
-        }
+        Sessions { timeout_ms, epoch: -1, brokers: BTreeMap::new() }
     }
 
     /// Notes that this controller is active in `epoch`, and drops the sessions of any other epoch. Each of `brokers` that has no session
@@ -139,8 +135,7 @@ impl Sessions {
 
     /// Whether the broker with this broker epoch has a live session.
     pub fn is_alive(&self, id: i32, epoch: i64, now: i64) -> bool {
-        self.process(id, epoch, now)
-            .is_some_and(|it| it != Process::Ended)
+        self.process(id, epoch, now).is_some_and(|it| it != Process::Ended)
     }
 
     /// Whether the session is alive although the broker has no connection to this controller.
@@ -170,11 +165,7 @@ impl Sessions {
     fn process(&self, id: i32, epoch: i64, now: i64) -> Option<Process> {
         let session = self.session(id, epoch)?;
         let has_expired = self.timeout_ms <= now - session.last_contact_at;
-        Some(if has_expired {
-            Process::Ended
-        } else {
-            session.process
-        })
+        Some(if has_expired { Process::Ended } else { session.process })
     }
 
     fn session(&self, id: i32, epoch: i64) -> Option<&Session> {
@@ -313,10 +304,7 @@ mod tests {
                 MetadataRecord::RegisterBroker(record)
             })
             .into();
-        records.push(MetadataRecord::Topic(TopicRecord {
-            name: "orders".to_owned(),
-            topic_id,
-        }));
+        records.push(MetadataRecord::Topic(TopicRecord { name: "orders".to_owned(), topic_id }));
         records.push(MetadataRecord::Partition(PartitionRecord {
             topic_id,
             partition_id: 0,
@@ -334,30 +322,19 @@ mod tests {
     fn sessions(image: &ClusterImage) -> Sessions {
         let mut sessions = Sessions::new(TIMEOUT);
         let brokers: Vec<&Arc<Broker>> = image.brokers.values().collect();
-        brokers
-            .iter()
-            .for_each(|broker| sessions.begin(broker, 10, 0));
+        brokers.iter().for_each(|broker| sessions.begin(broker, 10, 0));
         sessions
     }
 
     fn beat(offset: i64, wants_fence: bool, wants_shutdown: bool) -> Heartbeat {
-        Heartbeat {
-            broker_id: 1,
-            offset,
-            wants_fence,
-            wants_shutdown,
-        }
+        Heartbeat { broker_id: 1, offset, wants_fence, wants_shutdown }
     }
 
     #[track_caller]
     fn check(image: &ClusterImage, sessions: &mut Sessions, heartbeat: Heartbeat, want: Step) {
         sessions.note_heartbeat(&heartbeat, 0);
         let broker = &image.brokers[&1];
-        assert_eq!(
-            sessions.step(image, broker, &heartbeat),
-            want,
-            "{heartbeat:?}"
-        );
+        assert_eq!(sessions.step(image, broker, &heartbeat), want, "{heartbeat:?}");
     }
 
     #[test]
@@ -376,19 +353,9 @@ mod tests {
         let mut before = sessions(&image);
         check(&image, &mut before, beat(10, false, false), Step::Stay);
         check(&image, &mut before, beat(10, true, false), Step::Fence);
-        check(
-            &image,
-            &mut before,
-            beat(10, false, true),
-            Step::BeginShutdown,
-        );
+        check(&image, &mut before, beat(10, false, true), Step::BeginShutdown);
         let idle = cluster(2, |_| ());
-        check(
-            &idle,
-            &mut sessions(&idle),
-            beat(10, false, true),
-            Step::Stop,
-        );
+        check(&idle, &mut sessions(&idle), beat(10, false, true), Step::Stop);
 
         let leaving = |broker: &mut RegisterBrokerRecord| broker.in_controlled_shutdown = true;
         let image = cluster(1, leaving);
@@ -398,10 +365,7 @@ mod tests {
         let image = cluster(2, leaving);
         sessions.leave(1, 20);
         check(&image, &mut sessions, beat(20, false, true), Step::Stay);
-        let other = Heartbeat {
-            broker_id: 2,
-            ..beat(20, false, false)
-        };
+        let other = Heartbeat { broker_id: 2, ..beat(20, false, false) };
         sessions.note_heartbeat(&other, 0);
         check(&image, &mut sessions, beat(20, false, true), Step::Stop);
     }
@@ -430,10 +394,8 @@ mod tests {
         let mut fenced = cluster(2, |broker| broker.fenced = true);
         let in_isr = sessions.expired(&fenced, TIMEOUT + 1_000);
         assert_eq!(in_isr, Some((1, 5)), "the leader waits for it");
-        let shrunk = PartitionChangeRecord {
-            isr: Some(vec![2]),
-            ..unchanged(Uuid::from_u128(1 << 70), 0)
-        };
+        let shrunk =
+            PartitionChangeRecord { isr: Some(vec![2]), ..unchanged(Uuid::from_u128(1 << 70), 0) };
         fenced.replay(fenced.offset + 1, &shrunk.into()).unwrap();
         assert_eq!(sessions.expired(&fenced, TIMEOUT + 1_000), Some((2, 5)));
     }
@@ -448,10 +410,7 @@ mod tests {
         sessions.note_heartbeat(&beat(10, false, false), 1_000);
         assert!(sessions.is_alive(1, 5, 1_000));
         sessions.take_over(3, brokers(), 10, 2_000);
-        assert!(
-            !sessions.is_disconnected(1, 5, 2_000),
-            "it is the same epoch"
-        );
+        assert!(!sessions.is_disconnected(1, 5, 2_000), "it is the same epoch");
         sessions.take_over(5, brokers(), 10, 8_000);
         assert_eq!(sessions.expired(&image, 8_000 + TIMEOUT - 1), None);
         assert_eq!(sessions.expired(&image, 8_000 + TIMEOUT), Some((1, 5)));
@@ -497,22 +456,14 @@ mod tests {
             ready: false,
         };
         // With an empty disk, after a kill, and after a clean shutdown.
-        let next = [
-            process(Uuid::max(), -1),
-            process(directory, -1),
-            process(directory, 5),
-        ];
+        let next = [process(Uuid::max(), -1), process(directory, -1), process(directory, 5)];
         let verdicts = |sessions: &Sessions, now| {
-            next.each_ref()
-                .map(|it| sessions.succession(&image.brokers[&1], it, now))
+            next.each_ref().map(|it| sessions.succession(&image.brokers[&1], it, now))
         };
         let mut sessions = sessions(&image);
         assert_eq!(verdicts(&sessions, 0), [Refused, Refused, Allowed]);
         sessions.disconnect(1, 5);
-        assert_eq!(
-            verdicts(&sessions, TIMEOUT - 1),
-            [IfEnded, UnlessResponding, Allowed]
-        );
+        assert_eq!(verdicts(&sessions, TIMEOUT - 1), [IfEnded, UnlessResponding, Allowed]);
         assert_eq!(verdicts(&sessions, TIMEOUT), [Allowed; 3]);
         sessions.end(1, 5);
         sessions.disconnect(1, 5);

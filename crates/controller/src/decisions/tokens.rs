@@ -90,10 +90,7 @@ pub(crate) fn expire(
 
 /// Removes expired tokens. The response is their count.
 pub(crate) fn remove_expired(image: &ClusterImage, now: i64) -> Decision<usize> {
-    let expired = image
-        .tokens()
-        .values()
-        .filter(|token| has_expired(token, now));
+    let expired = image.tokens().values().filter(|token| has_expired(token, now));
     let records: Vec<_> = expired.take(REMOVED_MAX).map(removal).collect();
     let response = records.len();
     Decision::new(records, response)
@@ -151,10 +148,7 @@ mod tests {
     use super::*;
 
     const NOW: i64 = 1_700_000_000_000;
-    const LIFETIMES: Lifetimes = Lifetimes {
-        max: 1000,
-        until_renewed: 100,
-    };
+    const LIFETIMES: Lifetimes = Lifetimes { max: 1000, until_renewed: 100 };
 
     fn image() -> ClusterImage {
         let mut image = ClusterImage::empty("");
@@ -173,9 +167,7 @@ mod tests {
 
     fn apply<T>(image: &mut ClusterImage, decision: Decision<T>) -> T {
         for record in &decision.records {
-            image
-                .replay(image.offset + 1, record)
-                .expect("a record that fits");
+            image.replay(image.offset + 1, record).expect("a record that fits");
         }
         decision.into_parts().1
     }
@@ -188,10 +180,7 @@ mod tests {
     fn renewal_extends_a_token_up_to_its_max_lifetime() {
         let mut image = image();
         let token = image.delegation_tokens["t"].clone();
-        assert_eq!(
-            (token.expiration_timestamp, token.max_timestamp),
-            (NOW + 100, NOW + 150)
-        );
+        assert_eq!((token.expiration_timestamp, token.max_timestamp), (NOW + 100, NOW + 150));
         assert!(!has_expired(&token, NOW + 100) && has_expired(&token, NOW + 101));
         let renewed = renew(&image, "t", "User:bob", -1, LIFETIMES, NOW + 20);
         assert_eq!(reason(apply(&mut image, renewed)), Ok(NOW + 120));
@@ -211,10 +200,7 @@ mod tests {
             reason(decision.response().clone()).unwrap_err()
         };
         let mismatch = Reason::DelegationTokenOwnerMismatch;
-        assert_eq!(
-            refused(renew(&image, "t", stranger, 0, LIFETIMES, NOW)),
-            mismatch
-        );
+        assert_eq!(refused(renew(&image, "t", stranger, 0, LIFETIMES, NOW)), mismatch);
         assert_eq!(refused(expire(&image, "t", stranger, -1, NOW)), mismatch);
         assert_eq!(
             refused(expire(&image, "x", stranger, -1, NOW)),
@@ -222,10 +208,7 @@ mod tests {
         );
         let late = NOW + 101;
         let expired = Reason::DelegationTokenExpired;
-        assert_eq!(
-            refused(renew(&image, "t", "User:bob", 0, LIFETIMES, late)),
-            expired
-        );
+        assert_eq!(refused(renew(&image, "t", "User:bob", 0, LIFETIMES, late)), expired);
         assert_eq!(refused(expire(&image, "t", "User:bob", 5, late)), expired);
         let shortened = expire(&image, "t", "User:bob", 5, NOW);
         assert_eq!(reason(apply(&mut image, shortened)), Ok(NOW + 5));

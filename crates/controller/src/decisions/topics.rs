@@ -124,10 +124,8 @@ fn create_one(
             .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
             .collect(),
     };
-    let mut records = vec![MetadataRecord::Topic(TopicRecord {
-        name: topic.name.clone(),
-        topic_id: id,
-    })];
+    let mut records =
+        vec![MetadataRecord::Topic(TopicRecord { name: topic.name.clone(), topic_id: id })];
     // Kafka's order: the topic, its configs, then its partitions. So a broker knows the configs when it creates a partition's log.
     records.extend(configs);
     records.extend(partition_records(ctx.image, id, 0, partitions));
@@ -144,10 +142,7 @@ fn creation_configs(ctx: &Context<'_>, topic: &NewTopic) -> Result<Vec<MetadataR
     if !nulls.is_empty() {
         return Err(Refusal::new(
             Reason::InvalidConfig,
-            format!(
-                "Null value not supported for topic configs: {}",
-                nulls.join(",")
-            ),
+            format!("Null value not supported for topic configs: {}", nulls.join(",")),
         ));
     }
     let operations: Vec<Operation> = topic
@@ -162,12 +157,7 @@ fn creation_configs(ctx: &Context<'_>, topic: &NewTopic) -> Result<Vec<MetadataR
     if operations.is_empty() {
         return Ok(Vec::new());
     }
-    configs::records_for_new(
-        ctx.image,
-        ctx.rules,
-        &Resource::topic(&topic.name),
-        &operations,
-    )
+    configs::records_for_new(ctx.image, ctx.rules, &Resource::topic(&topic.name), &operations)
 }
 
 /// A new partition's replicas, in order, and its initial ISR.
@@ -299,10 +289,7 @@ pub(super) fn check_not_decommissioned(
     image: &ClusterImage,
     new_replicas: &[i32],
 ) -> Result<(), Refusal> {
-    match new_replicas
-        .iter()
-        .find(|id| balancer::tasks::is_decommissioned(image, **id))
-    {
+    match new_replicas.iter().find(|id| balancer::tasks::is_decommissioned(image, **id)) {
         None => Ok(()),
         Some(id) => Err(invalid_assignment(format!(
             "The manual partition assignment includes broker {id}, but it is decommissioned."
@@ -334,10 +321,7 @@ fn assign(
              fenced or in controlled shutdown."
         )));
     }
-    Ok(Placement {
-        replicas: replicas.to_vec(),
-        isr,
-    })
+    Ok(Placement { replicas: replicas.to_vec(), isr })
 }
 
 pub(super) fn invalid_assignment(why: impl Into<String>) -> Refusal {
@@ -345,11 +329,7 @@ pub(super) fn invalid_assignment(why: impl Into<String>) -> Refusal {
 }
 
 fn active_replicas(image: &ClusterImage, replicas: &[i32]) -> Vec<i32> {
-    replicas
-        .iter()
-        .copied()
-        .filter(|id| image.is_active(*id))
-        .collect()
+    replicas.iter().copied().filter(|id| image.is_active(*id)).collect()
 }
 
 /// The records of new partitions, whose indexes start at `first`.
@@ -398,13 +378,8 @@ pub fn delete(
             let topic = found
                 .filter(|topic| removed.insert(topic.id))
                 .ok_or_else(|| Refusal::bare(reason))?;
-            records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord {
-                topic_id: topic.id,
-            }));
-            Ok(Deleted {
-                name: topic.name.to_string(),
-                id: topic.id,
-            })
+            records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: topic.id }));
+            Ok(Deleted { name: topic.name.to_string(), id: topic.id })
         })
         .collect();
     Decision::new(records, response)
@@ -438,9 +413,8 @@ pub fn create_partitions(
 
 fn grow(ctx: &mut Context<'_>, more: &MorePartitions) -> Result<Vec<MetadataRecord>, Refusal> {
     let image = ctx.image;
-    let topic: &Topic = image
-        .topic(&more.topic)
-        .ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
+    let topic: &Topic =
+        image.topic(&more.topic).ok_or_else(|| Refusal::bare(Reason::UnknownTopicOrPartition))?;
     let have = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
     if more.count == have {
         return Err(Refusal::new(
@@ -467,11 +441,7 @@ fn grow(ctx: &mut Context<'_>, more: &MorePartitions) -> Result<Vec<MetadataReco
             assignments.len()
         )));
     }
-    let factor = topic
-        .partitions
-        .values()
-        .next()
-        .map_or(0, |first| first.replicas.len());
+    let factor = topic.partitions.values().next().map_or(0, |first| first.replicas.len());
     let placements = match &more.assignments {
         Some(assignments) => (have..)
             .zip(assignments)
@@ -513,9 +483,9 @@ fn check_name(
         return Err(invalid(why));
     }
     match image.colliding_topic(name) {
-        Some(existing) => Err(invalid(format!(
-            "Topic '{name}' collides with existing topic: {existing}"
-        ))),
+        Some(existing) => {
+            Err(invalid(format!("Topic '{name}' collides with existing topic: {existing}")))
+        }
         None => Ok(()),
     }
 }
@@ -527,9 +497,7 @@ pub(super) fn why_directories_collide<'a>(
     name: &str,
 ) -> Option<String> {
     let mut brokers = image.brokers.values();
-    let broker = brokers
-        .find(|it| it.features.contains_key(IGNORES_CASE))?
-        .id;
+    let broker = brokers.find(|it| it.features.contains_key(IGNORES_CASE))?.id;
     let mut names = image.topics().map(|it| &*it.name).chain(others);
     let other = names.find(|it| *it != name && it.eq_ignore_ascii_case(name))?;
     Some(format!(
@@ -544,9 +512,9 @@ pub fn why_invalid(name: &str) -> Option<String> {
         "" => Some("the empty string is not allowed".to_owned()),
         "." => Some("'.' is not allowed".to_owned()),
         ".." => Some("'..' is not allowed".to_owned()),
-        _ if NAME_MAX < name.encode_utf16().count() => Some(format!(
-            "the length of '{name}' is longer than the max allowed length {NAME_MAX}"
-        )),
+        _ if NAME_MAX < name.encode_utf16().count() => {
+            Some(format!("the length of '{name}' is longer than the max allowed length {NAME_MAX}"))
+        }
         _ if !name.chars().all(allowed) => Some(format!(
             "'{name}' contains one or more characters other than ASCII alphanumerics, '.', '_' \
              and '-'"

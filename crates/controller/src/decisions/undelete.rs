@@ -16,9 +16,8 @@ use crate::error::{Reason, Refusal};
 /// Idempotent: repeating a plan that was already applied succeeds, and writes nothing.
 pub fn decide(image: &ClusterImage, plan: &Plan, now: i64) -> Decision<Result<(), Refusal>> {
     let deletion = &plan.deletion;
-    let is_undeleted = image
-        .undeleted(deletion.topic_id)
-        .is_some_and(|it| it.offset == deletion.offset);
+    let is_undeleted =
+        image.undeleted(deletion.topic_id).is_some_and(|it| it.offset == deletion.offset);
     if is_undeleted && image.topic_by_id(deletion.topic_id).is_some() {
         return Decision::accepted(Vec::new(), ());
     }
@@ -32,10 +31,7 @@ pub fn decide(image: &ClusterImage, plan: &Plan, now: i64) -> Decision<Result<()
 pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
     let name = &deletion.topic;
     if let Some(why) = topics::why_invalid(name) {
-        return Err(Refusal::new(
-            Reason::InvalidTopic,
-            format!("Topic name is invalid: {why}"),
-        ));
+        return Err(Refusal::new(Reason::InvalidTopic, format!("Topic name is invalid: {why}")));
     }
     if is_outdated(image, deletion) {
         let why = format!("Topic '{name}' has been undeleted since this deletion.");
@@ -62,29 +58,20 @@ pub fn check(image: &ClusterImage, deletion: &Deletion) -> Result<(), Refusal> {
 pub fn is_outdated(image: &ClusterImage, deletion: &Deletion) -> bool {
     let id = deletion.topic_id;
     image.topic_by_id(id).is_some()
-        || image
-            .undeleted(id)
-            .is_some_and(|it| deletion.offset <= it.offset)
-        || image
-            .removal(id)
-            .is_some_and(|it| deletion.offset < it.offset)
+        || image.undeleted(id).is_some_and(|it| deletion.offset <= it.offset)
+        || image.removal(id).is_some_and(|it| deletion.offset < it.offset)
 }
 
 fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRecord>, Refusal> {
     let retriable = |why: String| {
-        Refusal::new(
-            Reason::RequestTimedOut,
-            format!("{why} Nothing was changed: try again."),
-        )
+        Refusal::new(Reason::RequestTimedOut, format!("{why} Nothing was changed: try again."))
     };
     if plan.deadline < now {
         return Err(retriable(
             "The undelete took too long, and the brokers may have removed their copies.".to_owned(),
         ));
     }
-    let Deletion {
-        topic, topic_id, ..
-    } = &plan.deletion;
+    let Deletion { topic, topic_id, .. } = &plan.deletion;
     let mark = Undeleted {
         offset: plan.deletion.offset,
         partition_count: i32::try_from(plan.deletion.partitions.len()).unwrap_or(i32::MAX),
@@ -97,23 +84,11 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
         };
         ended.record(*topic_id, it.index)
     });
-    let partial = plan
-        .partial
-        .iter()
-        .map(|it| Undeleted::partial_record(*topic_id, *it));
-    let marks = image
-        .partition_mark_removals(*topic_id)
-        .chain(endings)
-        .chain(partial);
-    let mut records = Vec::from_iter(
-        marks
-            .chain([mark.record(*topic_id)])
-            .map(MetadataRecord::Config),
-    );
-    records.push(MetadataRecord::Topic(TopicRecord {
-        name: topic.clone(),
-        topic_id: *topic_id,
-    }));
+    let partial = plan.partial.iter().map(|it| Undeleted::partial_record(*topic_id, *it));
+    let marks = image.partition_mark_removals(*topic_id).chain(endings).chain(partial);
+    let mut records =
+        Vec::from_iter(marks.chain([mark.record(*topic_id)]).map(MetadataRecord::Config));
+    records.push(MetadataRecord::Topic(TopicRecord { name: topic.clone(), topic_id: *topic_id }));
     records.extend(plan.deletion.configs.iter().map(|(name, value)| {
         MetadataRecord::Config(ConfigRecord {
             resource_type: ResourceKind::Topic.id(),
@@ -127,9 +102,7 @@ fn records(image: &ClusterImage, plan: &Plan, now: i64) -> Result<Vec<MetadataRe
         if (isr.is_empty() && !plan.partial.contains(index))
             || isr.iter().any(|it| !state.replicas.contains(&it.broker_id))
         {
-            return Err(Refusal::invalid_request(format!(
-                "Partition {index} has no valid ISR."
-            )));
+            return Err(Refusal::invalid_request(format!("Partition {index} has no valid ISR.")));
         }
         let has_left = |holder: &&Holder| {
             let broker = image.brokers.get(&holder.broker_id);
@@ -196,9 +169,8 @@ fn replacement(image: &ClusterImage, index: i32, replicas: &[i32]) -> Option<i32
         !it.is_cordoned() && !is_decommissioned(image, it.id) && !replicas.contains(&it.id)
     };
     let rank = |it: &Broker| {
-        let shares_rack = replicas
-            .iter()
-            .any(|id| it.rack.is_some() && image.brokers[id].rack == it.rack);
+        let shares_rack =
+            replicas.iter().any(|id| it.rack.is_some() && image.brokers[id].rack == it.rack);
         (!it.is_active(), shares_rack)
     };
     let mut usable = Vec::from_iter(image.brokers.values().map(|it| &**it).filter(is_usable));

@@ -109,9 +109,7 @@ pub fn neighbours(image: &ClusterImage, id: i32) -> Vec<&Broker> {
     let Some(at) = ring.iter().position(|it| it.id == id) else {
         return Vec::new();
     };
-    let mut neighbours = [1, ring.len() - 1]
-        .map(|step| ring[(at + step) % ring.len()])
-        .to_vec();
+    let mut neighbours = [1, ring.len() - 1].map(|step| ring[(at + step) % ring.len()]).to_vec();
     neighbours.retain(|it| it.id != id);
     neighbours.sort_by_key(|it| it.id);
     neighbours.dedup_by_key(|it| it.id);
@@ -177,11 +175,8 @@ impl Evidence {
             let earlier = self.by_pair.get(&(id, witness));
             let first_at = earlier.map(|it| it.first_at);
             suspects.extend(first_at.is_none().then_some(suspect));
-            let repeated = RepeatedReport {
-                report,
-                first_at: first_at.unwrap_or(now),
-                last_at: now,
-            };
+            let repeated =
+                RepeatedReport { report, first_at: first_at.unwrap_or(now), last_at: now };
             self.by_pair.insert((id, witness), repeated);
         }
         suspects

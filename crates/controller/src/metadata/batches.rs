@@ -28,17 +28,13 @@ pub(crate) fn replay(
     let corrupt = |offset: i64, why: &dyn std::fmt::Display| {
         Error::Corrupt(format!("metadata record at offset {offset}: {why}"))
     };
-    let records = batch
-        .records(usize::MAX)
-        .map_err(|err| corrupt(base_offset, &err))?;
+    let records = batch.records(usize::MAX).map_err(|err| corrupt(base_offset, &err))?;
     image.timestamp = image.timestamp.max(header.max_timestamp);
     for record in records {
         let record = record.map_err(|err| corrupt(base_offset, &err))?;
         // The base offset in the batch's header may not be assigned yet.
         let offset = base_offset + i64::from(record.offset_delta);
-        let value = record
-            .value
-            .ok_or_else(|| corrupt(offset, &"it is empty"))?;
+        let value = record.value.ok_or_else(|| corrupt(offset, &"it is empty"))?;
         if header.is_control() {
             let key = record.key.unwrap_or_default();
             let control = ControlRecord::decode(key, value).map_err(|err| corrupt(offset, &err))?;
@@ -58,10 +54,7 @@ pub(crate) fn replay(
 
 /// The batch that starts a term.
 pub(crate) fn leader_change(leader: i32, voters: &[i32], now: i64) -> Batch {
-    let voter = |id: &i32| Voter {
-        voter_id: *id,
-        ..Voter::default()
-    };
+    let voter = |id: &i32| Voter { voter_id: *id, ..Voter::default() };
     let message = LeaderChangeMessage {
         leader_id: leader,
         // openraft does not report which other voters have granted their vote.
@@ -100,9 +93,8 @@ pub(crate) fn record_batch(
 ) -> Result<Option<Batch>, Error> {
     let mut batch = Builder::new();
     for record in records {
-        let value = record
-            .encode_for(metadata_version)
-            .map_err(|err| Error::TooLarge(err.to_string()))?;
+        let value =
+            record.encode_for(metadata_version).map_err(|err| Error::TooLarge(err.to_string()))?;
         if let Some(value) = value {
             batch.push(now, None, Some(&value), &[]);
         }

@@ -32,14 +32,7 @@ pub struct Address {
 
 impl Controllers {
     pub(super) fn new(configured: Vec<Address>, listener: Option<String>) -> Controllers {
-        Controllers {
-            configured,
-            listener,
-            leader: None,
-            last: None,
-            unresponsive: None,
-            turn: 0,
-        }
+        Controllers { configured, listener, leader: None, last: None, unresponsive: None, turn: 0 }
     }
 
     /// Records the leader that a response names.
@@ -78,10 +71,7 @@ impl Controllers {
 
     /// The address to try next: the active controller's, or the next in the round robin if that is unknown or has just failed.
     pub(super) fn next(&mut self, image: &ClusterImage) -> Option<String> {
-        let leader = self
-            .leader
-            .clone()
-            .filter(|it| Some(it) != self.last.as_ref());
+        let leader = self.leader.clone().filter(|it| Some(it) != self.last.as_ref());
         let next = leader.or_else(|| {
             let mut known = self.known(image);
             if 1 < known.len() {
@@ -89,9 +79,7 @@ impl Controllers {
             }
             let turn = self.turn;
             self.turn = self.turn.wrapping_add(1);
-            known
-                .get(turn % known.len().max(1))
-                .map(|it| it.address.clone())
+            known.get(turn % known.len().max(1)).map(|it| it.address.clone())
         });
         self.last.clone_from(&next);
         next
@@ -111,10 +99,7 @@ impl Controllers {
             Some((voter.voter_id, &endpoint.host, endpoint.port))
         });
         for (id, host, port) in registered.chain(voters) {
-            let found = Address {
-                id: Some(id),
-                address: host_and_port(host, port.into()),
-            };
+            let found = Address { id: Some(id), address: host_and_port(host, port.into()) };
             match known.iter_mut().find(|it| it.address == found.address) {
                 Some(configured) => *configured = found,
                 None => known.push(found),
@@ -214,10 +199,7 @@ mod tests {
     }
 
     fn controllers(configured: &[&str]) -> Controllers {
-        let address = |address: &&str| Address {
-            id: None,
-            address: (*address).to_owned(),
-        };
+        let address = |address: &&str| Address { id: None, address: (*address).to_owned() };
         let configured = configured.iter().map(address).collect();
         Controllers::new(configured, Some("CONTROLLER".to_owned()))
     }

@@ -103,10 +103,8 @@ impl LogCopy {
         }
         if 0 <= response.diverging_epoch.epoch {
             self.pending.clear();
-            let (epoch, end_offset) = (
-                response.diverging_epoch.epoch,
-                response.diverging_epoch.end_offset,
-            );
+            let (epoch, end_offset) =
+                (response.diverging_epoch.epoch, response.diverging_epoch.end_offset);
             if end_offset <= self.image.offset || epoch < self.image.epoch {
                 return Err(gone_backwards(&self.image, epoch, end_offset));
             }
@@ -161,10 +159,8 @@ mod tests {
         };
         for (epoch, end_offset, is_valid) in [(3, 60, true), (3, 59, false), (2, 70, false)] {
             let mut response = PartitionData::default();
-            (
-                response.diverging_epoch.epoch,
-                response.diverging_epoch.end_offset,
-            ) = (epoch, end_offset);
+            (response.diverging_epoch.epoch, response.diverging_epoch.end_offset) =
+                (epoch, end_offset);
             assert_eq!(apply(&response).is_ok(), is_valid, "{epoch} {end_offset}");
         }
         for (end_offset, is_valid) in [(70, true), (50, false)] {

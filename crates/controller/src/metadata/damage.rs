@@ -55,9 +55,7 @@ pub(crate) fn truncate_at_damage(log: &Log, dir: &Path, from: i64) -> Result<(),
         let reason = match slice.and_then(|slice| slice.read()) {
             Ok(bytes) => match Batch::whole(bytes) {
                 Ok(batches) if !batches.is_empty() => {
-                    valid_end = batches
-                        .last()
-                        .map_or(end, |last| last.header().next_offset());
+                    valid_end = batches.last().map_or(end, |last| last.header().next_offset());
                     continue;
                 }
                 Ok(_) => "no batch is at this offset".to_owned(),

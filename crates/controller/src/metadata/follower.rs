@@ -160,9 +160,7 @@ async fn first_to_know_successor(addresses: Vec<String>, caller: Caller, leader:
     let poll = |address: String| {
         let caller = caller.clone();
         async move {
-            let mut peer = Peer::connect(&address, &caller, REQUEST_TIMEOUT)
-                .await
-                .ok()?;
+            let mut peer = Peer::connect(&address, &caller, REQUEST_TIMEOUT).await.ok()?;
             loop {
                 let described = describe_on(&mut peer).await.ok();
                 let active = described.filter(|it| it.error_code == 0)?.controller_id.0;
@@ -196,9 +194,7 @@ fn explain(code: i16) -> String {
 /// Starts to follow the metadata log, and returns when the image has caught up with the high watermark. Network failures are retried.
 /// Fails if the controllers belong to another cluster, if one of them has this node's id, or if their log cannot be replayed.
 pub async fn follow(setup: Setup) -> Result<Followed, Error> {
-    let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(
-        &setup.cluster_id,
-    ))));
+    let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(&setup.cluster_id))));
     let monitor = Monitor::default();
     let mut following = MetadataFetcher::new(setup, images.clone(), monitor.clone());
     let is_active = following.active.subscribe();
@@ -217,11 +213,7 @@ pub async fn follow(setup: Setup) -> Result<Followed, Error> {
         }
         None
     });
-    Ok(Followed {
-        images,
-        active: ActiveController::new(is_active),
-        task: Task(task, monitor),
-    })
+    Ok(Followed { images, active: ActiveController::new(is_active), task: Task(task, monitor) })
 }
 
 /// The followed metadata. The task stops when `active` and all its clones are dropped.
@@ -282,10 +274,7 @@ struct LeaderSearch {
 
 impl Default for LeaderSearch {
     fn default() -> Self {
-        Self {
-            began: Instant::now(),
-            next_warning: WARN_AFTER,
-        }
+        Self { began: Instant::now(), next_warning: WARN_AFTER }
     }
 }
 
@@ -351,10 +340,8 @@ impl MetadataFetcher {
     /// Sends one Fetch and applies its response. After a network failure it backs off, and the next step tries another controller.
     pub(crate) async fn step(&mut self) -> Result<(), Error> {
         let fetched = self.fetch().await;
-        let (leader, has_response) = (
-            self.copy.leader(),
-            self.connection.is_some() && fetched.is_ok(),
-        );
+        let (leader, has_response) =
+            (self.copy.leader(), self.connection.is_some() && fetched.is_ok());
         self.monitor.update(|status| {
             status.leader = (has_response && 0 <= leader.id).then_some(leader.id);
             status.epoch = leader.epoch;
@@ -381,9 +368,7 @@ impl MetadataFetcher {
             return Ok(());
         };
         let address = peer.address().to_owned();
-        let version = peer
-            .version::<FetchRequest>(FETCH_NEWEST)?
-            .max(FETCH_OLDEST);
+        let version = peer.version::<FetchRequest>(FETCH_NEWEST)?.max(FETCH_OLDEST);
         let request = FetchRequest::default()
             .with_cluster_id(Some(StrBytes::from(self.setup.cluster_id.clone())))
             .with_replica_state(ReplicaState::default().with_replica_id(replica_id))
@@ -442,10 +427,7 @@ impl MetadataFetcher {
     }
 
     fn apply_response(&mut self, response: &FetchResponse) -> Result<Next, FetchError> {
-        let partition = response
-            .responses
-            .first()
-            .and_then(|it| it.partitions.first());
+        let partition = response.responses.first().and_then(|it| it.partitions.first());
         let Some(partition) = partition else {
             if response.error_code == ErrorCode::InconsistentClusterId.code() {
                 return Err(FetchError::Metadata(Error::Setup(format!(
@@ -457,8 +439,7 @@ impl MetadataFetcher {
         };
         let next = self.copy.apply_response(partition)?;
         let (leader, endpoints) = (&partition.current_leader, &response.node_endpoints);
-        self.controllers
-            .note_leader(self.copy.image(), leader, endpoints);
+        self.controllers.note_leader(self.copy.image(), leader, endpoints);
         Ok(next)
     }
 
@@ -557,9 +538,7 @@ async fn call<R: Request>(
 /// Why a controller has sent no metadata.
 fn refusal(address: &str, response: &FetchResponse) -> String {
     let mut partitions = response.responses.iter().flat_map(|it| &it.partitions);
-    let code = partitions
-        .next()
-        .map_or(response.error_code, |it| it.error_code);
+    let code = partitions.next().map_or(response.error_code, |it| it.error_code);
     format!("{address} responds with {}", explain(code))
 }
 

@@ -19,10 +19,7 @@ pub struct Images {
 
 impl Images {
     pub(crate) fn new(image: Arc<ClusterImage>) -> Images {
-        Images {
-            current: ArcSwap::new(image.clone()),
-            changes: watch::Sender::new(image),
-        }
+        Images { current: ArcSwap::new(image.clone()), changes: watch::Sender::new(image) }
     }
 
     /// The newest image. It is immutable: call again for a newer one.

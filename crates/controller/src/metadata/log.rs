@@ -197,11 +197,7 @@ impl MetadataLog {
         let end = self.end_offset();
         // An empty log has no epoch of its own. An interrupted takeover may have left a stale second snapshot at the same offset.
         let has_records = self.log.start_offset() < end;
-        let epoch = if has_records {
-            self.epoch_before(end)
-        } else {
-            -1
-        };
+        let epoch = if has_records { self.epoch_before(end) } else { -1 };
         let is_newer = (epoch, end) < position(&newest);
         if is_newer
             && self.log.start_offset().max(1) <= newest.end_offset
@@ -336,11 +332,5 @@ impl MetadataLog {
 
 /// Turns off retention by age and size: records are deleted only when a snapshot covers them.
 pub(crate) fn log_config(config: &Config) -> Config {
-    Config {
-        retention_ms: -1,
-        retention_bytes: -1,
-        delete: true,
-        compact: false,
-        ..config.clone()
-    }
+    Config { retention_ms: -1, retention_bytes: -1, delete: true, compact: false, ..config.clone() }
 }

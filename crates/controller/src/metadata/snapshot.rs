@@ -64,23 +64,14 @@ pub(crate) struct SnapshotFile {
 
 impl SnapshotFile {
     fn at(path: PathBuf, end_offset: i64, epoch: i32) -> SnapshotFile {
-        SnapshotFile {
-            end_offset,
-            epoch,
-            path,
-            tail: Bytes::new(),
-        }
+        SnapshotFile { end_offset, epoch, path, tail: Bytes::new() }
     }
 
     /// The snapshots in `dir`, oldest first.
     pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotFile>, Error> {
-        let entries = disk
-            .list(dir)
-            .map_err(|source| Error::io("list", dir, source))?;
-        let mut found: Vec<SnapshotFile> = entries
-            .iter()
-            .filter_map(|entry| SnapshotFile::named(dir, &entry.name))
-            .collect();
+        let entries = disk.list(dir).map_err(|source| Error::io("list", dir, source))?;
+        let mut found: Vec<SnapshotFile> =
+            entries.iter().filter_map(|entry| SnapshotFile::named(dir, &entry.name)).collect();
         found.sort_by_key(|snapshot| (snapshot.end_offset, snapshot.epoch));
         Ok(found)
     }
@@ -90,9 +81,7 @@ impl SnapshotFile {
         disk: &dyn Disk,
         log_dir: &Path,
     ) -> Result<Option<SnapshotFile>, Error> {
-        let entries = disk
-            .list(log_dir)
-            .map_err(|source| Error::io("list", log_dir, source))?;
+        let entries = disk.list(log_dir).map_err(|source| Error::io("list", log_dir, source))?;
         let is_there = entries.iter().any(|entry| entry.name == BOOTSTRAP);
         Ok(is_there.then(|| SnapshotFile::at(log_dir.join(BOOTSTRAP), 0, 0)))
     }
@@ -121,9 +110,7 @@ impl SnapshotFile {
         }
         let path = dir.join(self.name());
         let renamed = disk.rename(&self.path, &path);
-        renamed
-            .and_then(|()| disk.sync_dir(dir))
-            .map_err(|err| self.failed("rename", err))?;
+        renamed.and_then(|()| disk.sync_dir(dir)).map_err(|err| self.failed("rename", err))?;
         Ok(SnapshotFile::at(path, self.end_offset, self.epoch))
     }
 
@@ -157,10 +144,7 @@ impl SnapshotFile {
         dir: &Path,
         image: &ClusterImage,
     ) -> Result<SnapshotFile, Error> {
-        let id = SnapshotId {
-            end_offset: image.offset + 1,
-            epoch: image.epoch,
-        };
+        let id = SnapshotId { end_offset: image.offset + 1, epoch: image.epoch };
         let snapshot = SnapshotFile::incoming(dir, id);
         write_image(disk, &snapshot.path, image)?;
         Ok(snapshot)
@@ -249,14 +233,12 @@ impl SnapshotFile {
 
     /// In bytes.
     pub(crate) fn size(&self, disk: &dyn Disk) -> Result<u64, Error> {
-        disk.size(&self.path)
-            .map_err(|source| self.failed("stat", source))
+        disk.size(&self.path).map_err(|source| self.failed("stat", source))
     }
 
     /// The file's modification time, in ms.
     pub(crate) fn written(&self, disk: &dyn Disk) -> Result<i64, Error> {
-        disk.modified(&self.path)
-            .map_err(|source| self.failed("stat", source))
+        disk.modified(&self.path).map_err(|source| self.failed("stat", source))
     }
 
     pub(crate) fn failed(&self, op: &'static str, source: std::io::Error) -> Error {
@@ -264,15 +246,11 @@ impl SnapshotFile {
     }
 
     pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), Error> {
-        disk.remove_file(&self.path)
-            .map_err(|source| self.failed("remove", source))
+        disk.remove_file(&self.path).map_err(|source| self.failed("remove", source))
     }
 
     pub(crate) fn id(&self) -> SnapshotId {
-        SnapshotId {
-            end_offset: self.end_offset,
-            epoch: self.epoch,
-        }
+        SnapshotId { end_offset: self.end_offset, epoch: self.epoch }
     }
 
     fn bytes(&self, disk: &dyn Disk) -> Result<Bytes, Error> {
@@ -396,9 +374,7 @@ pub(crate) fn snapshot_damage(bytes: &Bytes) -> Option<String> {
         return Some("its end is missing".to_owned());
     }
     // The CRC covers neither a batch's base offset nor its epoch.
-    let mut pairs = batches
-        .windows(2)
-        .map(|it| (it[0].header(), it[1].header()));
+    let mut pairs = batches.windows(2).map(|it| (it[0].header(), it[1].header()));
     let are_in_sequence = pairs.all(|(one, next)| {
         let count = i64::from(one.last_offset_delta) + 1;
         one.base_offset.checked_add(count) == Some(next.base_offset)

@@ -99,10 +99,7 @@ mod tests {
 
     /// The epochs of the sender's records, and its snapshot after them.
     const EPOCHS: [i32; 4] = [2, 3, 3, 1003];
-    const ID: SnapshotId = SnapshotId {
-        end_offset: 4,
-        epoch: 1003,
-    };
+    const ID: SnapshotId = SnapshotId { end_offset: 4, epoch: 1003 };
 
     #[test]
     fn a_takeover_keeps_the_tail_through_a_power_cut_at_any_step() {
@@ -169,10 +166,7 @@ mod tests {
 
     /// Opens the metadata log, and appends a record for each of `epochs`.
     fn open(disk: &FaultyDisk, epochs: &[i32]) -> (Directory, MetadataLog) {
-        let identity = Identity {
-            cluster_id: "Epf03KCDRG26zMUBfbeQpw".to_owned(),
-            node_id: 1,
-        };
+        let identity = Identity { cluster_id: "Epf03KCDRG26zMUBfbeQpw".to_owned(), node_id: 1 };
         let directory = Directory::open(disk.disk(), Path::new(ROOT), &identity, 100, 0).unwrap();
         let log = directory.open_log(LOG_NAME, Config::default(), 0).unwrap();
         let (dir, history) = (log.dir(), History { bytes: 0, ms: -1 });

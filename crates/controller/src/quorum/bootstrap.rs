@@ -80,11 +80,7 @@ impl Bootstrap {
                     "the nodes of controller.quorum.voters belong to different clusters: {known:?}"
                 )));
             }
-            match known
-                .first()
-                .map(String::as_str)
-                .or(is_first.then_some(new))
-            {
+            match known.first().map(String::as_str).or(is_first.then_some(new)) {
                 Some(id) => return Ok(self.node.init_cluster_id(id).to_owned()),
                 None => sleep(POLL_INTERVAL).await,
             }
@@ -170,20 +166,12 @@ impl Bootstrap {
         let had_log = |id: &NodeId| {
             let tables = reports.iter().filter_map(|it| it.identities.as_ref());
             // A recovery registers former voters without a directory.
-            tables
-                .filter_map(|it| it.table.get(id))
-                .any(|it| !it.directory.is_nil())
+            tables.filter_map(|it| it.table.get(id)).any(|it| !it.directory.is_nil())
         };
         let without_log = reports.iter().filter(|it| it.status.has_no_log());
-        let lost: BTreeSet<NodeId> = without_log
-            .map(|it| it.id)
-            .chain([self.node.id])
-            .filter(had_log)
-            .collect();
-        let is_majority = self
-            .membership
-            .voter_set()
-            .is_majority(|id| lost.contains(&id));
+        let lost: BTreeSet<NodeId> =
+            without_log.map(|it| it.id).chain([self.node.id]).filter(had_log).collect();
+        let is_majority = self.membership.voter_set().is_majority(|id| lost.contains(&id));
         is_majority.then(|| Vec::from_iter(lost))
     }
 
@@ -238,10 +226,8 @@ impl Bootstrap {
         is_ready: fn(&VoterStatus) -> bool,
     ) -> Result<Vec<Report>, VotersChanged> {
         let mut missing: BTreeSet<NodeId> = self.membership.others().into_iter().collect();
-        let mut polls: JoinSet<_> = missing
-            .iter()
-            .map(|id| self.clone().poll(*id, is_ready))
-            .collect();
+        let mut polls: JoinSet<_> =
+            missing.iter().map(|id| self.clone().poll(*id, is_ready)).collect();
         let mut reports: Vec<Report> = Vec::new();
         loop {
             let waiting = |missing| {
@@ -280,16 +266,8 @@ impl Bootstrap {
                     self.check_voters_unchanged(id, &cluster_id).await?;
                 }
                 // A follower sends requests only to its leader, so that one must have contacted this node instead.
-                if self
-                    .peers
-                    .has_sent_request(status.leader.unwrap_or(id), &cluster_id)
-                {
-                    return Ok(Report {
-                        id,
-                        cluster_id,
-                        status,
-                        identities,
-                    });
+                if self.peers.has_sent_request(status.leader.unwrap_or(id), &cluster_id) {
+                    return Ok(Report { id, cluster_id, status, identities });
                 }
                 if ONE_SIDED_TIMEOUT <= first_response_at.get_or_insert_with(Instant::now).elapsed()
                 {
@@ -317,10 +295,9 @@ impl Bootstrap {
     ) -> Result<(), VotersChanged> {
         loop {
             match self.client.describe(id, false).await.map(|it| it.state) {
-                Ok(ReportedState::Member {
-                    voters: Some(voters),
-                    ..
-                }) if !voters.iter().eq(&self.membership.voter_set().ids()) => {
+                Ok(ReportedState::Member { voters: Some(voters), .. })
+                    if !voters.iter().eq(&self.membership.voter_set().ids()) =>
+                {
                     let cluster_id = cluster_id.to_owned();
                     return Err(VotersChanged { cluster_id, voters });
                 }
@@ -331,9 +308,7 @@ impl Bootstrap {
     }
 
     async fn request_status(&self, id: NodeId) -> io::Result<Response> {
-        self.client
-            .send(id, RequestBody::Status, self.node.timeouts().election)
-            .await
+        self.client.send(id, RequestBody::Status, self.node.timeouts().election).await
     }
 
     fn is_foreign(&self, cluster_id: &str) -> bool {

@@ -133,10 +133,8 @@ impl Election {
         request: VoteRequest<NodeId>,
     ) -> Result<VoteResponse<NodeId>, String> {
         if request.last_log_id < member.log.lost_end() {
-            return Err(
-                "its log was lost, and it votes only for a controller that has all of it"
-                    .to_owned(),
-            );
+            return Err("its log was lost, and it votes only for a controller that has all of it"
+                .to_owned());
         }
         // The candidate has a majority of pre-votes, and has left a term free for this.
         let ends_lease = member.vote().committed
@@ -156,9 +154,7 @@ impl Election {
 
     /// A request of the leader with this vote has arrived.
     pub(super) fn note_leader_contact(&self, vote: &Vote) {
-        let is_back = self
-            .state()
-            .note_leader_contact(vote.leader_id.term, self.now());
+        let is_back = self.state().note_leader_contact(vote.leader_id.term, self.now());
         if is_back {
             self.node.wake_leader_watchers();
         }
@@ -191,9 +187,7 @@ impl Election {
 
     /// Whether this node requests votes in `term`. It does not in a term that only ends a lease.
     pub(super) fn is_candidate_in(&self, term: u64) -> bool {
-        self.state()
-            .candidate_term_min
-            .is_some_and(|min| min <= term)
+        self.state().candidate_term_min.is_some_and(|min| min <= term)
     }
 
     /// This node has stepped down from all earlier terms.

@@ -36,20 +36,12 @@ impl Fixture {
         const LOG: &str = "__cluster_metadata-0";
         let dir = tempfile::tempdir().unwrap();
         let disk = disk::real();
-        let identity = Identity {
-            cluster_id: CLUSTER.to_owned(),
-            node_id: 1,
-        };
+        let identity = Identity { cluster_id: CLUSTER.to_owned(), node_id: 1 };
         let directory = Directory::open(disk.clone(), dir.path(), &identity, 100, now()).unwrap();
         let addresses = [1, 2].map(|id| (id, "127.0.0.1:0".to_owned()));
-        let voters = Voters::new(
-            1,
-            None,
-            addresses.into(),
-            Timeouts::default(),
-            &Security::default(),
-        )
-        .unwrap();
+        let voters =
+            Voters::new(1, None, addresses.into(), Timeouts::default(), &Security::default())
+                .unwrap();
         let setup = Setup {
             node_id: 1,
             voters,

@@ -35,12 +35,8 @@ pub(crate) async fn start(
     let (journal, journal_closed) = wait_for_raft_log(setup, mode, &log, &images).await?;
     let failure = journal.failure();
     let state = blocking({
-        let (images, log, journal, are_several) = (
-            images.clone(),
-            log.clone(),
-            journal.clone(),
-            voters.are_several(),
-        );
+        let (images, log, journal, are_several) =
+            (images.clone(), log.clone(), journal.clone(), voters.are_several());
         move || {
             match are_several {
                 true => quorum_state::seal(log.disk(), log.dir())?,
@@ -57,11 +53,7 @@ pub(crate) async fn start(
     let raft = raft::start(voters, journal.clone(), state).await;
     let raft = raft.map_err(|err| cause(&failure, err))?;
     voters.become_member(raft.clone(), journal, log, images);
-    Ok(RaftHandle {
-        raft,
-        failure,
-        journal_closed,
-    })
+    Ok(RaftHandle { raft, failure, journal_closed })
 }
 
 /// Returns the Raft log's failure if there is one, and otherwise `err`. openraft reports only that it has stopped.
@@ -87,9 +79,7 @@ async fn wait_for_raft_log(
             let (log, node_id) = (log.clone(), setup.node_id);
             let owner = owner(node_id, &setup.cluster_id);
             blocking(move || match inherited {
-                Some(inherited) => inherited
-                    .replace_as_learner(committed)?
-                    .ok_or(Error::Stopped),
+                Some(inherited) => inherited.replace_as_learner(committed)?.ok_or(Error::Stopped),
                 None => {
                     // Start in the leader's term, because a node refuses terms that are far ahead of its own.
                     let vote = Some(Vote::new(committed.leader_id.term, node_id));
@@ -110,15 +100,9 @@ async fn wait_for_raft_log(
 /// Checks that every other node has an address. In a static quorum, only the configuration has them.
 fn check_addresses(setup: &Setup, journal: &RaftLog, state: &State) -> Result<(), Error> {
     let voters = &setup.voters;
-    let voter_set = VoterSet::new(
-        &voters.node.settings,
-        &journal.membership(),
-        state.image().voter_nodes(),
-    );
-    let mut others = voter_set
-        .addresses
-        .iter()
-        .filter(|(id, _)| **id != setup.node_id);
+    let voter_set =
+        VoterSet::new(&voters.node.settings, &journal.membership(), state.image().voter_nodes());
+    let mut others = voter_set.addresses.iter().filter(|(id, _)| **id != setup.node_id);
     // A node that is catching up may have the first membership, and no metadata yet.
     let settings = &voters.node.settings;
     let can_learn = journal.lost_end().is_some() && !settings.bootstrap_servers.is_empty();

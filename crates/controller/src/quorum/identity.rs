@@ -125,10 +125,7 @@ impl Identities {
     /// The identity for a new Raft log of node `id`. Its generation is at least `min_generation`.
     pub(crate) fn next(&self, id: NodeId, directory: Uuid, min_generation: u64) -> Identity {
         let known = self.table.get(&id).map_or(0, |it| it.generation);
-        Identity {
-            generation: known.saturating_add(1).max(min_generation),
-            directory,
-        }
+        Identity { generation: known.saturating_add(1).max(min_generation), directory }
     }
 
     /// The identity that has replaced this node's own, if any. `id` is this node's id.
@@ -204,17 +201,11 @@ mod tests {
     use super::*;
 
     fn journal(generation: u64, directory: u128) -> Identity {
-        Identity {
-            generation,
-            directory: Uuid::from_u128(directory),
-        }
+        Identity { generation, directory: Uuid::from_u128(directory) }
     }
 
     fn node(own: Identity, table: &[(NodeId, Identity)]) -> Identities {
-        Identities {
-            own: Some(own),
-            table: table.iter().copied().collect(),
-        }
+        Identities { own: Some(own), table: table.iter().copied().collect() }
     }
 
     #[test]

@@ -144,10 +144,8 @@ impl RaftLog {
         membership: Membership,
     ) -> Result<Opened, Error> {
         const FIRST_TERM: u64 = 1;
-        let entry = Entry {
-            log_id: log_id(FIRST_TERM, 0),
-            payload: EntryPayload::Membership(membership),
-        };
+        let entry =
+            Entry { log_id: log_id(FIRST_TERM, 0), payload: EntryPayload::Membership(membership) };
         let records = [
             Record::Owner(owner.to_owned()),
             Record::Vote(Vote::new_committed(FIRST_TERM, leader)),
@@ -193,11 +191,8 @@ impl RaftLog {
         base: &Base,
         vote: &Vote,
     ) -> Result<Opened, Error> {
-        let mut records = vec![
-            Record::Owner(owner.to_owned()),
-            Record::Vote(*vote),
-            Record::Base(base.clone()),
-        ];
+        let mut records =
+            vec![Record::Owner(owner.to_owned()), Record::Vote(*vote), Record::Base(base.clone())];
         records.extend(base.applied.map(Record::Purge));
         RaftLog::create(disk, dir, &records)
     }
@@ -211,9 +206,7 @@ impl RaftLog {
         records.extend(base.applied.map(Record::Purge));
         let first = base.applied.map_or(0, |id| id.index + 1);
         for index in first..state.content.end() {
-            let entry = state
-                .entry(index)?
-                .ok_or_else(|| damaged("entry sequence"))?;
+            let entry = state.entry(index)?.ok_or_else(|| damaged("entry sequence"))?;
             records.push(Record::Entry(entry));
         }
         let records: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
@@ -286,9 +279,8 @@ impl RaftLog {
     pub(crate) fn has_conflicting_records(&self, entries: &[Entry]) -> Result<bool, Error> {
         let state = self.state();
         for entry in entries {
-            if let Some(own) = state
-                .entry(entry.log_id.index)?
-                .filter(|it| it.log_id == entry.log_id)
+            if let Some(own) =
+                state.entry(entry.log_id.index)?.filter(|it| it.log_id == entry.log_id)
                 && let (EntryPayload::Normal(own), EntryPayload::Normal(theirs)) =
                     (&own.payload, &entry.payload)
                 && own != theirs
@@ -440,9 +432,7 @@ impl RaftLog {
 
     /// How long the oldest fsync in progress has taken so far. Zero if there is none.
     pub(crate) fn sync_wait(&self) -> Duration {
-        lock(&self.shared.syncing)
-            .first()
-            .map_or(Duration::ZERO, Instant::elapsed)
+        lock(&self.shared.syncing).first().map_or(Duration::ZERO, Instant::elapsed)
     }
 
     /// Passes `result` on, and reports an error as the failure of the Raft log.
@@ -508,8 +498,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
             });
             fitting.count().max(1) as u64
         };
-        self.try_get_log_entries(start..end.min(start + count))
-            .await
+        self.try_get_log_entries(start..end.min(start + count)).await
     }
 }
 
@@ -521,10 +510,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<NodeId>> {
         let state = self.state();
-        Ok(LogState {
-            last_purged_log_id: state.content.purged,
-            last_log_id: state.content.last(),
-        })
+        Ok(LogState { last_purged_log_id: state.content.purged, last_log_id: state.content.last() })
     }
 
     async fn get_log_reader(&mut self) -> RaftLog {
@@ -584,11 +570,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         };
         if !is_covered {
             // Keep the entries: the metadata log may not have their records.
-            return Err(failed(
-                ErrorSubject::Log(log_id),
-                ErrorVerb::Delete,
-                &Error::Stopped,
-            ));
+            return Err(failed(ErrorSubject::Log(log_id), ErrorVerb::Delete, &Error::Stopped));
         }
         let purged = move || {
             let mut state = log.state();

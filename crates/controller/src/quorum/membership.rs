@@ -125,11 +125,7 @@ impl MembershipState {
         if let Some(member) = self.node.member() {
             let _alone = lock(&self.refreshing);
             let (membership, image) = (member.log.membership(), member.images.current());
-            self.set(VoterSet::new(
-                &self.node.settings,
-                &membership,
-                image.voter_nodes(),
-            ));
+            self.set(VoterSet::new(&self.node.settings, &membership, image.voter_nodes()));
         }
     }
 

@@ -71,8 +71,7 @@ impl Observer {
     }
 
     pub(super) fn set_enabled(&self, is_enabled: bool) {
-        self.is_enabled
-            .send_if_modified(|known| replace(known, is_enabled) != is_enabled);
+        self.is_enabled.send_if_modified(|known| replace(known, is_enabled) != is_enabled);
     }
 
     /// The active controller, while this observer has all that it has committed.
@@ -100,8 +99,7 @@ impl Observer {
         if let Some(leader) = leader.as_ref().filter(|it| it.is_kafka) {
             self.check_superseded_by(leader);
         }
-        self.leader
-            .send_if_modified(|known| replace(known, leader) != *known);
+        self.leader.send_if_modified(|known| replace(known, leader) != *known);
     }
 
     fn check_superseded_by(&self, kafka: &ObservedLeader) {
@@ -124,18 +122,11 @@ impl Observer {
         let (node, settings) = (&self.node, &self.node.settings);
         let others = self.membership.others().into_iter();
         let known = others.filter_map(|id| Some((id, self.membership.address_of(id)?)));
-        let known = known
-            .chain(settings.voters.clone())
-            .filter(|(id, _)| *id != node.id);
+        let known = known.chain(settings.voters.clone()).filter(|(id, _)| *id != node.id);
         let known = known.map(|(id, address)| (address, Some(id)));
-        let bootstrap = settings
-            .bootstrap_servers
-            .iter()
-            .map(|it| (it.clone(), None));
+        let bootstrap = settings.bootstrap_servers.iter().map(|it| (it.clone(), None));
         let addresses: BTreeMap<String, Option<i32>> = bootstrap.chain(known).collect();
-        let controllers = addresses
-            .into_iter()
-            .map(|(address, id)| Address { id, address });
+        let controllers = addresses.into_iter().map(|(address, id)| Address { id, address });
         Setup {
             node_id: node.id,
             cluster_id: images.current().cluster_id.to_string(),

@@ -103,9 +103,7 @@ pub fn opening(disk: &dyn Disk, log_dir: &Path) -> Result<Opening, Error> {
     let mut has_records = false;
     for name in names.iter().filter(|name| name.ends_with(".log")) {
         let path = dir.join(name);
-        let size = disk
-            .size(&path)
-            .map_err(|err| Error::io("stat", &path, err))?;
+        let size = disk.size(&path).map_err(|err| Error::io("stat", &path, err))?;
         has_records |= 0 < size;
     }
     let snapshots = SnapshotFile::list(disk, &dir)?;
@@ -348,10 +346,8 @@ fn expand(log: &MetadataLog, journal: &RaftLog, membership: Membership) -> Resul
     let end = journal.end(&base, log.end_offset())?;
     log.truncate(end.end_offset)?;
     log.flush()?;
-    journal.restart_after(&Base {
-        membership: StoredMembership::new(end.applied, membership),
-        ..end
-    })
+    journal
+        .restart_after(&Base { membership: StoredMembership::new(end.applied, membership), ..end })
 }
 
 /// Resumes with the Raft log, unless Apache Kafka has written to the metadata log since sordini last ran.
@@ -378,9 +374,7 @@ fn resume_or_inherit(
     }
     // Apache Kafka's records start where sordini's last epoch ends in the log.
     let term = journal.vote().map_or(0, |vote| vote.leader_id.term);
-    let (_, theirs) = log
-        .log()
-        .end_offset_for_epoch(i32::try_from(term).unwrap_or(i32::MAX));
+    let (_, theirs) = log.log().end_offset_for_epoch(i32::try_from(term).unwrap_or(i32::MAX));
     let ours = journal.position()?.end_offset;
     warn!(
         target: LOG,
@@ -396,10 +390,7 @@ fn resume_or_inherit(
     if !matches!(mode, StartMode::Journal(_)) {
         quorum_state::unseal(log.disk(), log.dir())?;
         opened.0.remove()?;
-        setup
-            .voters
-            .identities
-            .open(setup.disk.clone(), log.dir().to_owned(), false)?;
+        setup.voters.identities.open(setup.disk.clone(), log.dir().to_owned(), false)?;
     }
     Ok(mode)
 }
@@ -485,28 +476,18 @@ fn inherit(setup: &Setup, log: &Arc<MetadataLog>) -> Result<StartMode, Error> {
             log.dir().display()
         )));
     };
-    let named = image
-        .voter_nodes()
-        .iter()
-        .filter(|it| !it.voter_directory_id.is_nil());
-    let directories: BTreeMap<NodeId, Uuid> = named
-        .map(|it| (it.voter_id, it.voter_directory_id))
-        .collect();
+    let named = image.voter_nodes().iter().filter(|it| !it.voter_directory_id.is_nil());
+    let directories: BTreeMap<NodeId, Uuid> =
+        named.map(|it| (it.voter_id, it.voter_directory_id)).collect();
     let is_voter = membership.voter_ids().any(|id| id == node_id)
-        && directories
-            .get(&node_id)
-            .is_none_or(|id| *id == voters.node.directory_id());
+        && directories.get(&node_id).is_none_or(|id| *id == voters.node.directory_id());
     let inherited = Arc::new(Inherited::new(
         node_id,
         log.clone(),
         &image,
         membership.clone(),
         term,
-        Committed::open(
-            setup.disk.clone(),
-            setup.directory.path(),
-            &setup.cluster_id,
-        )?,
+        Committed::open(setup.disk.clone(), setup.directory.path(), &setup.cluster_id)?,
     ));
     if !is_voter {
         info!(target: LOG, "found the metadata of an observer of Apache Kafka: this controller follows the active one, and has no vote");
@@ -590,11 +571,7 @@ fn take_over_alone(
         .map_err(|_| Error::Setup("the metadata log to take over is empty".to_owned()))?;
     let epoch = |epoch: i32| u64::try_from(epoch).unwrap_or(0);
     let applied = Some(log_id(epoch(image.epoch), index));
-    let base = Base {
-        applied,
-        membership: StoredMembership::new(applied, membership),
-        end_offset,
-    };
+    let base = Base { applied, membership: StoredMembership::new(applied, membership), end_offset };
     // The vote is not marked as committed, so sordini first leads in the next term.
     let last_term = epoch(image.epoch.max(log.latest_epoch())).max(term.unwrap_or(0));
     let vote = Vote::new(last_term, setup.node_id);

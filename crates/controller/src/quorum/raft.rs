@@ -55,10 +55,7 @@ pub(crate) async fn start(voters: &Voters, log: RaftLog, state: State) -> Result
         raft.trigger().elect().await.map_err(|err| fatal(&err))?;
     }
     raft.wait(Some(Duration::from_secs(30)))
-        .metrics(
-            |metrics| metrics.current_leader == Some(node_id),
-            "election",
-        )
+        .metrics(|metrics| metrics.current_leader == Some(node_id), "election")
         .await
         .map_err(|err| fatal(&err))?;
     Ok(raft)

@@ -64,9 +64,7 @@ const REMOTE_METADATA_TOPIC: &str = "__remote_log_metadata";
 /// Whether [`KEEP_REMOTE_SEGMENTS`] is set.
 pub fn keeps_remote_segments(image: &ClusterImage) -> bool {
     let configs = image.configs_of(&Resource::all_brokers());
-    configs
-        .and_then(|it| it.get(KEEP_REMOTE_SEGMENTS))
-        .is_some_and(|it| it == "true")
+    configs.and_then(|it| it.get(KEEP_REMOTE_SEGMENTS)).is_some_and(|it| it == "true")
 }
 
 /// The state that every chosen voter starts with.
@@ -112,13 +110,9 @@ impl Plan {
         };
         // FNV-1a. It reveals an operator's mistake, such as a different backup or different voters on one node.
         let ids = membership.voter_ids().flat_map(i32::to_be_bytes);
-        let bytes = encode(&image)?
-            .into_iter()
-            .chain(ids)
-            .chain([u8::from(is_static)]);
-        let hash = bytes.fold(0x811c_9dc5_u32, |hash, byte| {
-            (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
-        });
+        let bytes = encode(&image)?.into_iter().chain(ids).chain([u8::from(is_static)]);
+        let hash = bytes
+            .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
         let (epoch, end_offset) = source.position();
         Ok(Plan {
             image,
@@ -185,41 +179,26 @@ impl Plan {
                 kept
             }
         };
-        let sync = || {
-            disk.sync_dir(log_dir)
-                .map_err(|err| Error::io("fsync", log_dir, err))
-        };
+        let sync = || disk.sync_dir(log_dir).map_err(|err| Error::io("fsync", log_dir, err));
         sync()?;
         storage::directory::create(&**disk, &dir)?;
         // Remove the files of an interrupted attempt.
-        for entry in disk
-            .list(&dir)
-            .map_err(|err| Error::io("list", &dir, err))?
-        {
+        for entry in disk.list(&dir).map_err(|err| Error::io("list", &dir, err))? {
             let path = dir.join(entry.name);
-            disk.remove_file(&path)
-                .map_err(|err| Error::io("remove", &path, err))?;
+            disk.remove_file(&path).map_err(|err| Error::io("remove", &path, err))?;
         }
         directory.forget(&[LOG_NAME.to_owned()])?;
         if 1 < self.membership.voter_ids().count() {
             seal(&**disk, &dir)?;
             mark_several_voters(&**disk, log_dir)?;
         }
-        let log = open_log(
-            directory,
-            disk.clone(),
-            &storage::config::Config::default(),
-            HISTORY,
-        )?;
+        let log = open_log(directory, disk.clone(), &storage::config::Config::default(), HISTORY)?;
         let snapshot = SnapshotFile::write(&**disk, &dir, &self.image)?;
         log.continue_after(snapshot.id())?;
         log.flush()?;
         let term = u64::from(self.image.epoch.unsigned_abs());
         // Above every index of an earlier Raft log, as in a takeover.
-        let applied = Some(log_id(
-            term,
-            (term << 32) + self.image.offset.unsigned_abs(),
-        ));
+        let applied = Some(log_id(term, (term << 32) + self.image.offset.unsigned_abs()));
         let base = Base {
             applied,
             membership: StoredMembership::new(applied, self.membership.clone()),
@@ -227,37 +206,18 @@ impl Plan {
         };
         // Every earlier Raft log counts as replaced. A chosen voter's own identity is one generation higher, and wins at its first message.
         let generation = identity::generation_in(term);
-        let unknown = identity::Identity {
-            generation: generation - 1,
-            directory: uuid::Uuid::nil(),
-        };
-        let own = identity::Identity {
-            generation,
-            directory: directory.id(),
-        };
-        let ids = self
-            .membership
-            .voter_ids()
-            .chain(self.former.iter().copied());
+        let unknown =
+            identity::Identity { generation: generation - 1, directory: uuid::Uuid::nil() };
+        let own = identity::Identity { generation, directory: directory.id() };
+        let ids = self.membership.voter_ids().chain(self.former.iter().copied());
         let mut table: identity::Table = ids.take(TABLE_MAX - 1).map(|id| (id, unknown)).collect();
         table.insert(identity.node_id, own);
-        Identities {
-            own: Some(own),
-            table,
-        }
-        .write(&**disk, &dir)?;
+        Identities { own: Some(own), table }.write(&**disk, &dir)?;
         let owner = owner(identity.node_id, &identity.cluster_id);
-        RaftLog::seed(
-            disk.clone(),
-            &dir,
-            &owner,
-            &base,
-            &Vote::new(term, identity.node_id),
-        )?;
+        RaftLog::seed(disk.clone(), &dir, &owner, &base, &Vote::new(term, identity.node_id))?;
         log.close()?;
         sync()?;
-        disk.remove_file(&marker)
-            .map_err(|err| Error::io("remove", &marker, err))?;
+        disk.remove_file(&marker).map_err(|err| Error::io("remove", &marker, err))?;
         sync()?;
         Ok(kept)
     }
@@ -287,9 +247,7 @@ pub fn brokers_without_reports(source: &Source) -> Vec<i32> {
 fn kept_folder(disk: &dyn Disk, log_dir: &Path) -> Result<Option<PathBuf>, Error> {
     let name = read_file(disk, &log_dir.join(RECOVERING))?;
     let name = name.and_then(|it| String::from_utf8(it).ok());
-    let kept = name
-        .filter(|it| it.starts_with(LOG_NAME))
-        .map(|it| log_dir.join(it));
+    let kept = name.filter(|it| it.starts_with(LOG_NAME)).map(|it| log_dir.join(it));
     Ok(kept.filter(|it| disk.list(it).is_ok()))
 }
 
@@ -340,15 +298,10 @@ fn jump_ahead(source: &ClusterImage, round: u8) -> Result<ClusterImage, Error> {
     for record in &records {
         image.replay(0, record)?;
     }
-    image.epoch = source
-        .epoch
-        .max(0)
-        .checked_add(EPOCH_JUMP * i32::from(round))
-        .ok_or_else(too_high)?;
+    image.epoch =
+        source.epoch.max(0).checked_add(EPOCH_JUMP * i32::from(round)).ok_or_else(too_high)?;
     let offset = source.offset.checked_add(OFFSET_JUMP * i64::from(round));
-    image.offset = offset
-        .filter(|it| *it < i64::MAX / 2)
-        .ok_or_else(too_high)?;
+    image.offset = offset.filter(|it| *it < i64::MAX / 2).ok_or_else(too_high)?;
     image.timestamp = source.timestamp;
     Ok(image)
 }

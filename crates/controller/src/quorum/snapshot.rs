@@ -48,11 +48,7 @@ struct IncomingSnapshot {
 
 impl SnapshotTransfer {
     pub(super) fn new(metadata: Arc<MetadataLog>) -> Self {
-        Self {
-            metadata,
-            incoming: Mutex::default(),
-            installing: Semaphore::new(1),
-        }
+        Self { metadata, incoming: Mutex::default(), installing: Semaphore::new(1) }
     }
 
     /// Writes a chunk, and returns the snapshot after the last one. An error is the reason for a refusal.
@@ -100,10 +96,7 @@ impl SnapshotTransfer {
     ) -> Result<Received, Error> {
         let metadata = self.metadata.clone();
         blocking(move || {
-            let id = SnapshotId {
-                end_offset: chunk.end_offset,
-                epoch: chunk.epoch,
-            };
+            let id = SnapshotId { end_offset: chunk.end_offset, epoch: chunk.epoch };
             let disk = metadata.disk();
             let continued = partial.take_if(|it| {
                 it.snapshot_file.id() == id && it.size == chunk.position && 0 < chunk.position
@@ -116,11 +109,7 @@ impl SnapshotTransfer {
                 None if chunk.position == 0 => {
                     let snapshot_file = SnapshotFile::incoming(metadata.dir(), id);
                     let file = snapshot_file.create(disk)?;
-                    IncomingSnapshot {
-                        snapshot_file,
-                        file,
-                        size: 0,
-                    }
+                    IncomingSnapshot { snapshot_file, file, size: 0 }
                 }
                 None => return Err(Error::Corrupt("a chunk of it is missing".to_owned())),
             };
@@ -239,11 +228,7 @@ mod tests {
     async fn a_damaged_snapshot_is_refused_before_raft_sees_it() {
         let fixture = Fixture::new();
         let metadata = fixture.log.clone();
-        let raft = raft::start(
-            &fixture.setup.voters,
-            fixture.raft_log.clone(),
-            fixture.state,
-        );
+        let raft = raft::start(&fixture.setup.voters, fixture.raft_log.clone(), fixture.state);
         let raft = raft.await.unwrap();
         let transfer = SnapshotTransfer::new(metadata);
         let bytes = Bytes::from_static(b"damaged");

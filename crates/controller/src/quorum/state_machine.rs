@@ -63,11 +63,7 @@ impl State {
             )));
         }
 
-        let Base {
-            applied,
-            membership,
-            end_offset,
-        } = match are_several {
+        let Base { applied, membership, end_offset } = match are_several {
             true => raft_log.end_of_records(&base, log.end_offset())?,
             false => raft_log.end(&base, log.end_offset())?,
         };
@@ -89,10 +85,7 @@ impl State {
                 last_membership: base.membership,
                 snapshot_id: snapshot_file.name(),
             };
-            Snapshot {
-                meta,
-                snapshot: Box::new(snapshot_file),
-            }
+            Snapshot { meta, snapshot: Box::new(snapshot_file) }
         });
         Ok(State {
             log,
@@ -170,8 +163,7 @@ impl RaftStateMachine<TypeConfig> for State {
             });
             self.applied = Some(entry.log_id);
         }
-        self.publish()
-            .map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
+        self.publish().map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
         Ok(results)
     }
 
@@ -217,21 +209,15 @@ impl RaftStateMachine<TypeConfig> for State {
         });
         let (image, snapshot_file) = installed.await.map_err(|err| {
             // openraft is waiting in `purge`, and would not see this error until that returns. The failure ends the wait.
-            self.raft_log.fail(format!(
-                "cannot install the leader's snapshot: {}",
-                error_chain(&err)
-            ));
+            self.raft_log
+                .fail(format!("cannot install the leader's snapshot: {}", error_chain(&err)));
             snapshot_failed(&err)
         })?;
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.image = Arc::new(image);
-        self.publish()
-            .map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
-        let snapshot = Snapshot {
-            meta: meta.clone(),
-            snapshot: Box::new(snapshot_file),
-        };
+        self.publish().map_err(|err| StorageIOError::write_state_machine(AnyError::new(&err)))?;
+        let snapshot = Snapshot { meta: meta.clone(), snapshot: Box::new(snapshot_file) };
         keep_newest(&self.snapshot, &snapshot);
         Ok(())
     }
@@ -318,10 +304,7 @@ mod tests {
         let mut fixture = Fixture::new();
         let last = log_id(3, 40);
         let log = fixture.log.clone();
-        let id = SnapshotId {
-            end_offset: 70,
-            epoch: 3,
-        };
+        let id = SnapshotId { end_offset: 70, epoch: 3 };
         let empty = SnapshotFile::incoming(log.dir(), id);
         empty.create(log.disk()).unwrap();
         let meta = SnapshotMeta {

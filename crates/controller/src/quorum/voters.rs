@@ -50,13 +50,8 @@ impl Voters {
         timeouts: Timeouts,
         security: &Security,
     ) -> Result<Self, Error> {
-        let settings = Settings {
-            node_id,
-            cluster_id,
-            voters: addresses,
-            timeouts,
-            ..Settings::default()
-        };
+        let settings =
+            Settings { node_id, cluster_id, voters: addresses, timeouts, ..Settings::default() };
         Self::with(settings, security)
     }
 
@@ -176,20 +171,14 @@ impl Voters {
     pub fn knows_all_decisions(&self) -> bool {
         let (own, voter_set) = (self.node.id, self.membership.voter_set());
         let is_needed = self.identities.has_vote() && !voter_set.is_majority(|id| id != own);
-        let member = self
-            .node
-            .member()
-            .filter(|_| is_needed && !self.node.is_disk_hung());
+        let member = self.node.member().filter(|_| is_needed && !self.node.is_disk_hung());
         member.is_some_and(|it| it.elected() == Some(own) || it.log.last() <= it.last_applied())
     }
 
     /// This node has Apache Kafka's log and no Raft log. It follows the leader by Fetch until the takeover.
     pub(super) fn become_waiting(&self, inherited: Arc<Inherited>, metadata: Arc<MetadataLog>) {
         let snapshots = Arc::new(SnapshotTransfer::new(metadata));
-        self.node.set_state(NodeState::Waiting(Waiting {
-            inherited,
-            snapshots,
-        }));
+        self.node.set_state(NodeState::Waiting(Waiting { inherited, snapshots }));
         self.observer.set_enabled(true);
     }
 
@@ -208,12 +197,8 @@ impl Voters {
         metadata: Arc<MetadataLog>,
         images: Arc<Images>,
     ) {
-        let member = Member {
-            raft,
-            log,
-            images,
-            snapshots: Arc::new(SnapshotTransfer::new(metadata)),
-        };
+        let member =
+            Member { raft, log, images, snapshots: Arc::new(SnapshotTransfer::new(metadata)) };
         self.node.set_state(NodeState::Member(member.clone()));
         self.membership.refresh();
         match self.are_several() {

@@ -63,19 +63,12 @@ async fn a_broker_that_is_told_of_one_controller_finds_the_active_one_and_its_me
 
     let image = images.current();
     assert_eq!(image.offset, BEFORE_TOPIC - 1);
-    assert_eq!(
-        image.brokers.keys().copied().collect::<Vec<_>>(),
-        [10, 11, 12]
-    );
+    assert_eq!(image.brokers.keys().copied().collect::<Vec<_>>(), [10, 11, 12]);
     let topic = image.topic("t").expect("the topic");
     assert_eq!(topic.partitions.len(), 4);
     assert_eq!(image.feature("metadata.version"), 33);
     assert_eq!(
-        (
-            image.acls.len(),
-            image.client_quotas.len(),
-            image.scram_credentials.len()
-        ),
+        (image.acls.len(), image.client_quotas.len(), image.scram_credentials.len()),
         (1, 1, 1)
     );
     assert!(image.topic("txn-commit").is_none());
@@ -131,10 +124,7 @@ async fn a_broker_with_the_id_of_a_controller_is_refused() {
 async fn until(images: &Images, is_so: impl Fn(&ClusterImage) -> bool) {
     let mut images = images.watch();
     let wait = images.wait_for(|image| is_so(image));
-    tokio::time::timeout(TIMEOUT, wait)
-        .await
-        .expect("it becomes so")
-        .expect("it is followed");
+    tokio::time::timeout(TIMEOUT, wait).await.expect("it becomes so").expect("it is followed");
 }
 
 async fn left(active: &ActiveController, location: Location) {
@@ -189,8 +179,7 @@ impl Quorum {
     }
 
     fn commit(&self, high_watermark: i64) {
-        self.state
-            .send_modify(|state| state.high_watermark = high_watermark);
+        self.state.send_modify(|state| state.high_watermark = high_watermark);
     }
 
     fn elect(&self, leader: i32, epoch: i32) {
@@ -206,10 +195,7 @@ impl Quorum {
 
     /// Of a broker that is told of these controllers, as by `controller.quorum.bootstrap.servers`.
     fn setup(&self, known: &[i32]) -> Setup {
-        let address = |id: &i32| Address {
-            id: None,
-            address: self.addresses[id].to_string(),
-        };
+        let address = |id: &i32| Address { id: None, address: self.addresses[id].to_string() };
         Setup {
             node_id: BROKER,
             cluster_id: CLUSTER_ID.to_owned(),
@@ -246,9 +232,7 @@ impl Quorum {
                 FetchRequest::KEY => {
                     let request: FetchRequest = request(&mut frame, version);
                     response.put_u8(0);
-                    self.fetch(id, &request)
-                        .await
-                        .encode(&mut response, version)
+                    self.fetch(id, &request).await.encode(&mut response, version)
                 }
                 _ => {
                     let request: FetchSnapshotRequest = request(&mut frame, version);
@@ -285,11 +269,7 @@ impl Quorum {
                 || data.diverging_epoch != EpochEndOffset::default()
                 || data.records.as_ref().is_some_and(|it| !it.is_empty())
                 || requested.high_watermark < data.high_watermark;
-            if is_news
-                || tokio::time::timeout_at(deadline, states.changed())
-                    .await
-                    .is_err()
-            {
+            if is_news || tokio::time::timeout_at(deadline, states.changed()).await.is_err() {
                 self.fetch_offset.send_if_modified(|known| {
                     let is_more = *known < requested.fetch_offset;
                     *known = requested.fetch_offset.max(*known);
@@ -325,16 +305,12 @@ fn partition(id: i32, requested: &FetchPartition, state: State) -> PartitionData
         return refused(ErrorCode::NotLeaderOrFollower);
     }
     if state.is_cut {
-        let end = EpochEndOffset::default()
-            .with_epoch(EPOCH)
-            .with_end_offset(SNAPSHOT_END);
+        let end = EpochEndOffset::default().with_epoch(EPOCH).with_end_offset(SNAPSHOT_END);
         return data.with_diverging_epoch(end);
     }
     let data = data.with_high_watermark(state.high_watermark);
     if requested.fetch_offset == 0 {
-        let id = SnapshotId::default()
-            .with_end_offset(SNAPSHOT_END)
-            .with_epoch(EPOCH);
+        let id = SnapshotId::default().with_end_offset(SNAPSHOT_END).with_epoch(EPOCH);
         return data.with_snapshot_id(id);
     }
     assert_eq!(requested.last_fetched_epoch, EPOCH);
@@ -369,16 +345,10 @@ fn request<R: Request>(frame: &mut Bytes, version: i16) -> R {
 }
 
 fn versions() -> ApiVersionsResponse {
-    let served = [
-        (ApiKey::ApiVersions, 0, 4),
-        (ApiKey::Fetch, 4, 18),
-        (ApiKey::FetchSnapshot, 0, 1),
-    ];
+    let served =
+        [(ApiKey::ApiVersions, 0, 4), (ApiKey::Fetch, 4, 18), (ApiKey::FetchSnapshot, 0, 1)];
     let served = served.map(|(key, min, max)| {
-        ApiVersion::default()
-            .with_api_key(key as i16)
-            .with_min_version(min)
-            .with_max_version(max)
+        ApiVersion::default().with_api_key(key as i16).with_min_version(min).with_max_version(max)
     });
     ApiVersionsResponse::default().with_api_keys(served.to_vec())
 }

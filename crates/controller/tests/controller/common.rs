@@ -106,10 +106,7 @@ impl Cluster {
         let address = |id: i32| {
             let host = u8::try_from(10 + id).expect("few nodes");
             let free = std::net::TcpListener::bind((Ipv4Addr::new(127, 1, network, host), 0));
-            (
-                id,
-                free.and_then(|it| it.local_addr()).expect("a free port"),
-            )
+            (id, free.and_then(|it| it.local_addr()).expect("a free port"))
         };
         Cluster {
             timeouts: Timeouts::default(),
@@ -130,11 +127,7 @@ impl Cluster {
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = i32> + use<> {
-        self.addresses
-            .keys()
-            .copied()
-            .collect::<Vec<_>>()
-            .into_iter()
+        self.addresses.keys().copied().collect::<Vec<_>>().into_iter()
     }
 
     /// The two others of three.
@@ -148,9 +141,7 @@ impl Cluster {
     }
 
     pub(crate) async fn start_all(&mut self) {
-        let ids = self
-            .ids()
-            .filter(|id| self.initial.is_empty() || self.initial.contains(id));
+        let ids = self.ids().filter(|id| self.initial.is_empty() || self.initial.contains(id));
         let starting: Vec<_> = ids.map(|id| (id, self.begin_to_start(id))).collect();
         for (id, starting) in starting {
             self.started(id, starting).await;
@@ -158,11 +149,7 @@ impl Cluster {
         let start = self.starts.to_string();
         self.starts += 1;
         // While they start, the first to lead may lose that again.
-        while self
-            .try_decide(self.active().await, "start", &start)
-            .await
-            .is_err()
-        {}
+        while self.try_decide(self.active().await, "start", &start).await.is_err() {}
         self.commit("start", &start).await;
     }
 
@@ -174,11 +161,7 @@ impl Cluster {
     pub(crate) async fn started(&mut self, id: i32, starting: Starting) {
         let started = within(starting, "a start").await.unwrap();
         let (controller, directory, server) = started.unwrap();
-        let node = Node {
-            controller,
-            directory,
-            server,
-        };
+        let node = Node { controller, directory, server };
         self.nodes.insert(id, node);
     }
 
@@ -192,11 +175,7 @@ impl Cluster {
         });
         let own = self.addresses[&id];
         let addresses = addresses.iter().map(|(id, it)| (*id, it.to_string()));
-        let mut settings = Settings {
-            node_id: id,
-            timeouts: self.timeouts,
-            ..Settings::default()
-        };
+        let mut settings = Settings { node_id: id, timeouts: self.timeouts, ..Settings::default() };
         match &self.initial[..] {
             [] => settings.voters = addresses.collect(),
             initial => {
@@ -228,9 +207,7 @@ impl Cluster {
         });
         tokio::spawn(async move {
             let voters = voters?;
-            let listener = TcpListener::bind(own)
-                .await
-                .expect("the port is free again");
+            let listener = TcpListener::bind(own).await.expect("the port is free again");
             let server = tokio::spawn(serve(listener, id, voters.clone(), network));
             let (config, directory) = config(id, own, disk, &dir, voters, snapshot_bytes);
             match Controller::start(config).await {
@@ -326,10 +303,7 @@ impl Cluster {
 
     pub(crate) fn assert_one_leader_in_each_epoch(&self) {
         let leaders = self.leaders.lock().unwrap();
-        assert!(
-            !leaders.is_empty() && leaders.values().all(|ids| ids.len() == 1),
-            "{leaders:?}"
-        );
+        assert!(!leaders.is_empty() && leaders.values().all(|ids| ids.len() == 1), "{leaders:?}");
     }
 
     /// Partitions the node from all others, in both directions.
@@ -341,8 +315,7 @@ impl Cluster {
 
     /// Two nodes do not hear each other any more. Both still hear all others.
     pub(crate) fn part(&self, one: i32, other: i32) {
-        self.parted
-            .send_modify(|parted| parted.extend([(one, other), (other, one)]));
+        self.parted.send_modify(|parted| parted.extend([(one, other), (other, one)]));
     }
 
     /// Undoes every [`Self::part`].
@@ -369,9 +342,8 @@ impl Cluster {
     pub(crate) fn damage_checkpoints(&self, id: i32) -> usize {
         let dir = self.dir(id).join("__cluster_metadata-0");
         let paths = fs::read_dir(dir).unwrap().map(|it| it.unwrap().path());
-        let paths: Vec<_> = paths
-            .filter(|it| it.extension() == Some("checkpoint".as_ref()))
-            .collect();
+        let paths: Vec<_> =
+            paths.filter(|it| it.extension() == Some("checkpoint".as_ref())).collect();
         for path in &paths {
             let mut bytes = fs::read(path).unwrap();
             *bytes.last_mut().unwrap() ^= 1;
@@ -457,9 +429,7 @@ impl Cluster {
     /// Has a node make one decision of more than a megabyte.
     pub(crate) async fn decide_much(&self, id: i32, value: &str) {
         let large = "x".repeat(32_000);
-        let mut changes: Vec<_> = (0..40)
-            .map(|at| set(&format!("large{at}"), &large))
-            .collect();
+        let mut changes: Vec<_> = (0..40).map(|at| set(&format!("large{at}"), &large)).collect();
         changes.push(set("much", value));
         self.try_decide_all(id, changes).await.unwrap();
     }
@@ -490,9 +460,7 @@ impl Cluster {
         for (id, node) in &self.nodes {
             let mut images = node.controller.watch();
             let known = images.wait_for(|image| find(image, name).as_deref() == Some(value));
-            within(known, &format!("{name} on node {id}"))
-                .await
-                .unwrap();
+            within(known, &format!("{name} on node {id}")).await.unwrap();
         }
     }
 
@@ -526,9 +494,7 @@ impl Cluster {
         request.extend(body);
         let mut socket = TcpStream::connect(self.addresses[&id]).await.unwrap();
         socket.write_all(&request).await.unwrap();
-        let response = next_frame(&mut socket, &mut Inbox::default())
-            .await
-            .unwrap();
+        let response = next_frame(&mut socket, &mut Inbox::default()).await.unwrap();
         String::from_utf8_lossy(&response[4..]).into_owned()
     }
 }
@@ -540,11 +506,7 @@ fn formatted(id: i32) -> (TempDir, Uuid) {
 }
 
 pub(crate) fn set(name: &str, value: &str) -> Operation {
-    Operation {
-        name: name.to_owned(),
-        kind: OperationKind::Set,
-        value: Some(value.to_owned()),
-    }
+    Operation { name: name.to_owned(), kind: OperationKind::Set, value: Some(value.to_owned()) }
 }
 
 pub(crate) fn find(image: &ClusterImage, name: &str) -> Option<String> {
@@ -650,10 +612,7 @@ fn sender(request: &[u8]) -> i32 {
 }
 
 pub(crate) fn identity(node_id: i32) -> Identity {
-    Identity {
-        cluster_id: CLUSTER.to_owned(),
-        node_id,
-    }
+    Identity { cluster_id: CLUSTER.to_owned(), node_id }
 }
 
 pub(crate) fn open(disk: Arc<dyn Disk>, dir: &Path, id: i32) -> Directory {
@@ -704,10 +663,7 @@ fn config(
         supported_features: BTreeMap::from([("metadata.version".to_owned(), (7, 33))]),
         features,
         accounts: Vec::new(),
-        defaults: Defaults {
-            partition_count: 1,
-            replication_factor: 1,
-        },
+        defaults: Defaults { partition_count: 1, replication_factor: 1 },
         rules: Arc::new(AnyConfig),
     };
     (config, directory)

@@ -32,10 +32,7 @@ async fn a_single_voter_grows_to_three_and_hands_over_until_another_is_alone() {
     }
     let last = cluster.active().await;
     assert_eq!(recorded(&cluster, last), [last]);
-    assert_eq!(
-        remove(&cluster, last).await.unwrap_err().reason,
-        Reason::VoterNotFound
-    );
+    assert_eq!(remove(&cluster, last).await.unwrap_err().reason, Reason::VoterNotFound);
     cluster.kill(last).await;
     cluster.start(last).await;
     cluster.decide(last, "more", "1").await;
@@ -53,30 +50,17 @@ async fn changes_that_would_harm_the_quorum_are_refused() {
     let (down, up) = (others.next().unwrap(), others.next().unwrap());
     cluster.kill(down).await;
     let why = remove(&cluster, up).await.unwrap_err();
-    assert!(
-        why.to_string()
-            .contains(&format!("[{down}] do not respond")),
-        "{why}"
-    );
+    assert!(why.to_string().contains(&format!("[{down}] do not respond")), "{why}");
 
     let controller = cluster.controller(leader);
     let removed = controller.remove_voter(down, Uuid::from_u128(7)).await;
     assert_eq!(removed.unwrap().unwrap_err().reason, Reason::VoterNotFound);
-    let reason = async |voter| {
-        controller
-            .add_voter(voter, TIMEOUT)
-            .await
-            .unwrap()
-            .unwrap_err()
-            .reason
-    };
+    let reason =
+        async |voter| controller.add_voter(voter, TIMEOUT).await.unwrap().unwrap_err().reason;
     assert_eq!(reason(cluster.voter(down)).await, Reason::DuplicateVoter);
     assert_eq!(reason(cluster.voter(4)).await, Reason::RequestTimedOut);
     let _observer = cluster.begin_to_start(4);
-    let on_another_disk = NewVoter {
-        directory: Uuid::from_u128(7),
-        ..cluster.voter(4)
-    };
+    let on_another_disk = NewVoter { directory: Uuid::from_u128(7), ..cluster.voter(4) };
     // It may not listen yet.
     within(
         async { while reason(on_another_disk.clone()).await != Reason::InvalidRequest {} },
@@ -92,10 +76,7 @@ async fn changes_that_would_harm_the_quorum_are_refused() {
 async fn a_static_quorum_does_not_change() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
-    assert_eq!(
-        remove(&cluster, 3).await.unwrap_err().reason,
-        Reason::UnsupportedVersion
-    );
+    assert_eq!(remove(&cluster, 3).await.unwrap_err().reason, Reason::UnsupportedVersion);
     cluster.stop().await;
 }
 
@@ -167,9 +148,7 @@ async fn nothing_committed_is_lost_while_voters_change_under_faults() {
     let number = |name, default| std::env::var(name).map_or(default, |it| it.parse().unwrap());
     let mut seed: u64 = number("SEED", 1);
     let mut below = |count: usize| {
-        seed = seed
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(seed >> 33).unwrap() % count
     };
     let mut cluster = Cluster::new(5);
@@ -183,10 +162,7 @@ async fn nothing_committed_is_lost_while_voters_change_under_faults() {
     let (ids, mut committed) = (Vec::from_iter(cluster.ids()), Vec::new());
     for round in 0..number("KILLS", 8) {
         let leader = settle(&cluster, &mut committed, format!("before {round}")).await;
-        let (controller, voters) = (
-            cluster.controller(leader).clone(),
-            recorded(&cluster, leader),
-        );
+        let (controller, voters) = (cluster.controller(leader).clone(), recorded(&cluster, leader));
         let voter = cluster.voter(ids[below(ids.len())]);
         let victim = [leader, voter.id, ids[below(ids.len())]][below(3)];
         let mut work = JoinSet::new();
@@ -218,10 +194,8 @@ async fn nothing_committed_is_lost_while_voters_change_under_faults() {
         let mut images = cluster.controller(id).watch();
         let is_there = images.wait_for(|it| crate::common::find(it, "at the end").is_some());
         drop(within(is_there, "the last decision").await.unwrap());
-        let lost: Vec<_> = committed
-            .iter()
-            .filter(|name| cluster.decided(id, name).is_none())
-            .collect();
+        let lost: Vec<_> =
+            committed.iter().filter(|name| cluster.decided(id, name).is_none()).collect();
         assert_eq!(lost, [""; 0], "node {id}");
     }
     cluster.assert_one_leader_in_each_epoch();
@@ -240,9 +214,7 @@ async fn change(controller: Controller, voter: NewVoter, voters: Vec<i32>) -> Op
 /// Is the decision acknowledged?
 async fn decide(controller: &Controller, name: &str) -> bool {
     let changes = vec![(Resource::all_brokers(), vec![set(name, "1")])];
-    within(controller.alter_configs(changes, false), "a response")
-        .await
-        .is_ok()
+    within(controller.alter_configs(changes, false), "a response").await.is_ok()
 }
 
 /// Returns the controller that has made one more decision.
@@ -281,10 +253,7 @@ async fn remove(cluster: &Cluster, id: i32) -> Result<(), Refusal> {
     let removing = async {
         loop {
             let controller = cluster.controller(cluster.active().await);
-            if let Ok(removed) = controller
-                .remove_voter(id, cluster.voter(id).directory)
-                .await
-            {
+            if let Ok(removed) = controller.remove_voter(id, cluster.voter(id).directory).await {
                 return removed;
             }
         }
@@ -295,7 +264,5 @@ async fn remove(cluster: &Cluster, id: i32) -> Result<(), Refusal> {
 /// The voters in a node's metadata.
 fn recorded(cluster: &Cluster, id: i32) -> Vec<i32> {
     let image = cluster.image(id);
-    Vec::from_iter(BTreeSet::from_iter(
-        image.voters("CONTROLLER").map(|(id, ..)| id),
-    ))
+    Vec::from_iter(BTreeSet::from_iter(image.voters("CONTROLLER").map(|(id, ..)| id)))
 }

@@ -34,10 +34,7 @@ async fn a_quorum_that_was_stopped_goes_on() {
 
     cluster.start_all().await;
     let leader = cluster.active().await;
-    assert!(
-        epoch < cluster.image(leader).epoch,
-        "an epoch has one leader"
-    );
+    assert!(epoch < cluster.image(leader).epoch, "an epoch has one leader");
     cluster.commit("orders", "1").await;
     cluster.decide(leader, "more", "1").await;
     cluster.commit("more", "1").await;
@@ -45,10 +42,7 @@ async fn a_quorum_that_was_stopped_goes_on() {
 
     for voters in [&[1][..], &[1, 2], &[1, 2, 3, 4], &[1, 2, 4]] {
         let why = cluster.refused_with(1, voters).await;
-        assert!(
-            why.contains("belongs to a quorum of [1, 2, 3]"),
-            "{voters:?}: {why}"
-        );
+        assert!(why.contains("belongs to a quorum of [1, 2, 3]"), "{voters:?}: {why}");
     }
 }
 
@@ -411,10 +405,7 @@ async fn a_voter_that_lags_behind_the_log_gets_a_checkpoint() {
         cluster.start(late).await;
         let last = format!("{lose_disk} 1399");
         cluster.commit("last", &last).await;
-        assert!(
-            0 < cluster.log_start(late),
-            "its log begins behind a checkpoint"
-        );
+        assert!(0 < cluster.log_start(late), "its log begins behind a checkpoint");
         cluster.assert_same().await;
         // As it does after a restart.
         cluster.kill(late).await;
@@ -431,13 +422,9 @@ async fn a_node_of_another_cluster_is_refused() {
     let mut cluster = Cluster::new(3);
     cluster.start_all().await;
     let leader = cluster.active().await;
-    let why = cluster
-        .request_as("another-cluster", &[1, 2, 3], leader)
-        .await;
+    let why = cluster.request_as("another-cluster", &[1, 2, 3], leader).await;
     assert!(why.contains("belongs to the cluster"), "{why}");
-    let why = cluster
-        .request_as(common::CLUSTER, &[1, 2, 4], leader)
-        .await;
+    let why = cluster.request_as(common::CLUSTER, &[1, 2, 4], leader).await;
     assert!(why.contains("must be the same everywhere"), "{why}");
     cluster.stop().await;
 }

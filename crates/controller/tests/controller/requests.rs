@@ -79,10 +79,8 @@ async fn a_cluster_with_eligible_leader_replicas_gets_the_min_isr_that_it_lacks(
     for (in_file, written) in [("2", Some("2")), ("1", None)] {
         let dir = tempfile::tempdir().unwrap();
         write_as_kafka(dir.path(), |log| {
-            let features = [
-                feature("metadata.version", 33),
-                feature("eligible.leader.replicas.version", 1),
-            ];
+            let features =
+                [feature("metadata.version", 33), feature("eligible.leader.replicas.version", 1)];
             log.append(&leader_change(), 3, 0).unwrap();
             log.append(&records(&features), 3, 0).unwrap();
         });
@@ -298,20 +296,11 @@ async fn a_directory_of_apache_kafka_is_taken_over() {
     let orders = Uuid::from_u128(4711);
     write_as_kafka(dir.path(), |log| {
         log.append(&leader_change(), 3, 0).unwrap();
-        log.append(
-            &records(&[feature("metadata.version", 33), topic("orders", orders)]),
-            3,
-            0,
-        )
-        .unwrap();
+        log.append(&records(&[feature("metadata.version", 33), topic("orders", orders)]), 3, 0)
+            .unwrap();
         // Its transaction never ended: as if it had not begun.
         let begin = MetadataRecord::BeginTransaction(BeginTransactionRecord { name: None });
-        log.append(
-            &records(&[begin, topic("ghost", Uuid::from_u128(42))]),
-            3,
-            0,
-        )
-        .unwrap();
+        log.append(&records(&[begin, topic("ghost", Uuid::from_u128(42))]), 3, 0).unwrap();
     });
     std::fs::write(metadata(dir.path()).join("quorum-state"), QUORUM_STATE).unwrap();
     assert_eq!(found(dir.path()), Opening::Kafkas);
@@ -341,8 +330,7 @@ async fn what_apache_kafka_wrote_after_us_is_taken_over_as_well() {
     node.stop(epoch).await;
     write_as_kafka(dir.path(), |log| {
         log.append(&leader_change(), 9, 0).unwrap();
-        log.append(&records(&[topic("orders", Uuid::from_u128(1 << 70))]), 9, 0)
-            .unwrap();
+        log.append(&records(&[topic("orders", Uuid::from_u128(1 << 70))]), 9, 0).unwrap();
     });
     // A take-over that a crash cut short is begun again.
     std::fs::write(metadata(dir.path()).join("raft.journal.new"), "half").unwrap();
@@ -435,11 +423,7 @@ async fn an_old_metadata_version_is_kept_to() {
     node.create("orders", 2).await;
     let stopping = node.controller.begin_controlled_shutdown(NODE, epoch).await;
     stopping.unwrap().unwrap();
-    node.controller
-        .fence_broker(NODE, epoch)
-        .await
-        .unwrap()
-        .unwrap();
+    node.controller.fence_broker(NODE, epoch).await.unwrap().unwrap();
     let before = node.controller.image();
     node.stop(epoch).await;
     assert_eq!(
@@ -460,11 +444,7 @@ async fn an_old_metadata_version_is_kept_to() {
     );
     let checkpoint = checkpoints(dir.path()).into_iter().max().unwrap();
     for record in versions(&checkpoint) {
-        let expected = if record.starts_with("RegisterBroker") {
-            '1'
-        } else {
-            '0'
-        };
+        let expected = if record.starts_with("RegisterBroker") { '1' } else { '0' };
         assert!(record.ends_with(expected), "{record} in a checkpoint");
     }
     let node = Node::start_with(dir.path(), old).await;
@@ -529,10 +509,7 @@ fn versions(path: &Path) -> Vec<String> {
         .map(|record| record.unwrap().value.unwrap())
         .map(|value| {
             let version = value[2];
-            format!(
-                "{} {version}",
-                MetadataRecord::decode(value).unwrap().name()
-            )
+            format!("{} {version}", MetadataRecord::decode(value).unwrap().name())
         })
         .collect()
 }
@@ -560,9 +537,7 @@ fn new_topic(name: &str, partition_count: i32) -> NewTopic {
 fn checkpoints(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(metadata(dir)).unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
-    paths
-        .filter(|path| path.extension().is_some_and(|ext| ext == "checkpoint"))
-        .collect()
+    paths.filter(|path| path.extension().is_some_and(|ext| ext == "checkpoint")).collect()
 }
 
 fn found(dir: &Path) -> Opening {
@@ -573,9 +548,7 @@ fn found(dir: &Path) -> Opening {
 fn write_as_kafka(dir: &Path, write: impl FnOnce(&Log)) {
     let directory = Directory::open(disk::real(), dir, &identity(), 100, now()).unwrap();
     let config = storage::config::Config::default();
-    let log = directory
-        .open_log("__cluster_metadata-0", config, now())
-        .unwrap();
+    let log = directory.open_log("__cluster_metadata-0", config, now()).unwrap();
     write(&log);
     directory.close(-1).unwrap();
 }
@@ -596,17 +569,11 @@ pub(crate) fn records(records: &[MetadataRecord]) -> Batch {
 }
 
 pub(crate) fn feature(name: &str, feature_level: i16) -> MetadataRecord {
-    MetadataRecord::FeatureLevel(FeatureLevelRecord {
-        name: name.to_owned(),
-        feature_level,
-    })
+    MetadataRecord::FeatureLevel(FeatureLevelRecord { name: name.to_owned(), feature_level })
 }
 
 fn topic(name: &str, topic_id: Uuid) -> MetadataRecord {
-    MetadataRecord::Topic(TopicRecord {
-        name: name.to_owned(),
-        topic_id,
-    })
+    MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id })
 }
 
 struct Node {
@@ -643,10 +610,7 @@ impl Node {
             directory: directory.clone(),
             disk,
             log: storage::config::Config::default(),
-            history: History {
-                bytes: 100 << 20,
-                ms: -1,
-            },
+            history: History { bytes: 100 << 20, ms: -1 },
             snapshot_bytes: 20 << 20,
             snapshot_interval_ms: 3_600_000,
             endpoints: vec![endpoint("CONTROLLER", 9093)],
@@ -656,26 +620,18 @@ impl Node {
                 .collect(),
             features: features(),
             accounts: Vec::new(),
-            defaults: Defaults {
-                partition_count: 1,
-                replication_factor: 1,
-            },
+            defaults: Defaults { partition_count: 1, replication_factor: 1 },
             rules: Arc::new(AnyConfig { min_isr: "1" }),
         };
         change(&mut config);
         let controller = Controller::start(config).await?;
-        Ok(Node {
-            controller,
-            directory,
-        })
+        Ok(Node { controller, directory })
     }
 
     #[expect(deprecated, reason = "it needs no earlier broker epoch")]
     async fn register(&self) -> i64 {
         let features =
-            features()
-                .into_iter()
-                .map(|(name, max)| SupportedFeature { name, min: 0, max });
+            features().into_iter().map(|(name, max)| SupportedFeature { name, min: 0, max });
         self.controller
             .register_broker(Registration {
                 broker_id: NODE,
@@ -722,10 +678,7 @@ fn assert_same(found: &ClusterImage, want: &ClusterImage) {
 }
 
 fn identity() -> Identity {
-    Identity {
-        cluster_id: CLUSTER.to_owned(),
-        node_id: NODE,
-    }
+    Identity { cluster_id: CLUSTER.to_owned(), node_id: NODE }
 }
 
 fn features() -> BTreeMap<String, i16> {
@@ -734,18 +687,11 @@ fn features() -> BTreeMap<String, i16> {
         ("eligible.leader.replicas.version", 1),
         ("transaction.version", 2),
     ];
-    features
-        .map(|(name, level)| (name.to_owned(), level))
-        .into()
+    features.map(|(name, level)| (name.to_owned(), level)).into()
 }
 
 fn endpoint(name: &str, port: u16) -> Endpoint {
-    Endpoint {
-        name: name.to_owned(),
-        host: "localhost".to_owned(),
-        port,
-        security_protocol: 0,
-    }
+    Endpoint { name: name.to_owned(), host: "localhost".to_owned(), port, security_protocol: 0 }
 }
 
 fn now() -> i64 {

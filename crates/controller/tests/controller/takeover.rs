@@ -34,12 +34,7 @@ async fn the_newest_log_of_a_majority_is_taken_over_and_a_later_node_gives_up_it
     write_as_kafka(&cluster, 1, &[(3, "first")], 9);
     write_as_kafka(&cluster, 2, COMMITTED, 4);
     // Longer, and with records that no majority has had.
-    write_as_kafka(
-        &cluster,
-        3,
-        &[(3, "first"), (3, "committed"), (3, "lost"), (3, "lost too")],
-        3,
-    );
+    write_as_kafka(&cluster, 3, &[(3, "first"), (3, "committed"), (3, "lost"), (3, "lost too")], 3);
     start(&mut cluster, &[1, 2]).await;
     let leader = cluster.active().await;
     assert!(1009 < cluster.image(leader).epoch);
@@ -51,11 +46,7 @@ async fn the_newest_log_of_a_majority_is_taken_over_and_a_later_node_gives_up_it
     cluster.commit("more", "1").await;
     cluster.assert_same().await;
     assert_eq!(cluster.decided(3, "last").as_deref(), Some("committed"));
-    assert!(
-        files(cluster.dir(3))
-            .keys()
-            .any(|name| name.ends_with(".replaced"))
-    );
+    assert!(files(cluster.dir(3)).keys().any(|name| name.ends_with(".replaced")));
     cluster.kill(leader).await;
     cluster.decide(cluster.active().await, "more", "2").await;
     cluster.stop().await;
@@ -160,25 +151,14 @@ async fn the_way_back_keeps_what_only_the_journal_had() {
     let leader = cluster.active().await;
     let [follower, behind] = cluster.others(leader);
     let is_running = back(&cluster, follower, 33);
-    assert!(
-        matches!(is_running, Err(Error::Storage(_))),
-        "{is_running:?}"
-    );
+    assert!(matches!(is_running, Err(Error::Storage(_))), "{is_running:?}");
     cluster.kill(behind).await;
-    let segment = cluster
-        .dir(follower)
-        .join(LOG)
-        .join(format!("{:020}.log", 0));
+    let segment = cluster.dir(follower).join(LOG).join(format!("{:020}.log", 0));
     let size = fs::metadata(&segment).unwrap().len();
     cluster.decide(leader, "last", "committed").await;
     let end = cluster.image(leader).offset + 1;
     cluster.kill_all(&[leader, follower]).await;
-    fs::File::options()
-        .write(true)
-        .open(&segment)
-        .unwrap()
-        .set_len(size)
-        .unwrap();
+    fs::File::options().write(true).open(&segment).unwrap().set_len(size).unwrap();
 
     let too_old = back(&cluster, follower, 21).unwrap_err().to_string();
     assert!(too_old.contains("metadata.version 33"), "{too_old}");
@@ -187,10 +167,7 @@ async fn the_way_back_keeps_what_only_the_journal_had() {
         matches!(reverted, Reverted::Written { end_offset, .. } if end_offset == end),
         "{reverted:?}"
     );
-    assert_eq!(
-        opening(&*disk::real(), cluster.dir(follower)).unwrap(),
-        Opening::Kafkas
-    );
+    assert_eq!(opening(&*disk::real(), cluster.dir(follower)).unwrap(), Opening::Kafkas);
     assert_eq!(back(&cluster, follower, 33).unwrap(), Reverted::Unchanged);
     back(&cluster, behind, 33).unwrap();
 
@@ -216,10 +193,7 @@ async fn a_voter_that_lacks_what_it_has_promised_does_not_go_back() {
     cluster.kill(empty).await;
     let why = back(&cluster, empty, 33).unwrap_err().to_string();
     assert!(why.contains("has not got all metadata"), "{why}");
-    assert_eq!(
-        opening(&*disk::real(), cluster.dir(empty)).unwrap(),
-        Opening::Ours
-    );
+    assert_eq!(opening(&*disk::real(), cluster.dir(empty)).unwrap(), Opening::Ours);
     cluster.stop().await;
 }
 
@@ -252,10 +226,7 @@ async fn the_journals_of_a_take_over_are_newer_than_all_before() {
 }
 
 async fn start(cluster: &mut Cluster, ids: &[i32]) {
-    let starting: Vec<_> = ids
-        .iter()
-        .map(|id| (*id, cluster.begin_to_start(*id)))
-        .collect();
+    let starting: Vec<_> = ids.iter().map(|id| (*id, cluster.begin_to_start(*id))).collect();
     for (id, starting) in starting {
         cluster.started(id, starting).await;
     }
@@ -271,21 +242,13 @@ fn assert_serves_epoch_3(cluster: &Cluster, offsets: Range<i64>) {
         };
         let first = *Batch::split(records).unwrap()[0].header();
         assert_eq!((first.leader_epoch, first.base_offset), (3, offsets.start));
-        assert!(
-            controller.log_start_epoch().unwrap() <= Some(3),
-            "node {id}"
-        );
+        assert!(controller.log_start_epoch().unwrap() <= Some(3), "node {id}");
         assert_eq!(controller.log().end_offset_for_epoch(3), (3, offsets.end));
     }
 }
 
 fn back(cluster: &Cluster, id: i32, metadata_version: i16) -> Result<Reverted, Error> {
-    revert(
-        disk::real(),
-        cluster.dir(id),
-        &identity(id),
-        metadata_version,
-    )
+    revert(disk::real(), cluster.dir(id), &identity(id), metadata_version)
 }
 
 /// The files of a voter of a static quorum that has come to `epoch`.
@@ -295,10 +258,7 @@ fn write_as_kafka(cluster: &Cluster, id: i32, log: Log<'_>, epoch: i32) {
     for (epoch, value) in log {
         append(dir, id, *epoch, &[config(value)]);
     }
-    let voters: Vec<String> = cluster
-        .ids()
-        .map(|id| format!(r#"{{"voterId":{id}}}"#))
-        .collect();
+    let voters: Vec<String> = cluster.ids().map(|id| format!(r#"{{"voterId":{id}}}"#)).collect();
     let state = format!(
         r#"{{"leaderId":-1,"leaderEpoch":{epoch},"currentVoters":[{}],"data_version":0}}"#,
         voters.join(",")
@@ -328,9 +288,7 @@ fn config(value: &str) -> MetadataRecord {
 
 /// The records, checkpoints, votes and journal in a node's metadata folder.
 fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
-    let paths = fs::read_dir(dir.join(LOG))
-        .unwrap()
-        .map(|it| it.unwrap().path());
+    let paths = fs::read_dir(dir.join(LOG)).unwrap().map(|it| it.unwrap().path());
     let named = paths.map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), path));
     let counts = |name: &str| {
         [".log", ".checkpoint", ".replaced", "-state", ".journal"]
@@ -385,10 +343,7 @@ async fn apache_kafka_can_read_the_quorum_state_of_one_of_several_voters_only_af
     }
     back(&cluster, 1, 33).unwrap();
     let real = state(&cluster, 1).unwrap();
-    assert!(
-        real.contains(r#""data_version":0"#) && !real.contains("sordini"),
-        "{real}"
-    );
+    assert!(real.contains(r#""data_version":0"#) && !real.contains("sordini"), "{real}");
 
     fs::remove_file(cluster.dir(2).join(LOG).join("raft.journal")).unwrap();
     let why = back(&cluster, 2, 33).unwrap_err().to_string();

@@ -53,11 +53,7 @@ impl Process {
     }
 
     pub(crate) fn describe(&self) -> String {
-        let (id, part, voters) = (
-            self.id,
-            self.voters.part(),
-            Vec::from_iter(self.voters.ids()),
-        );
+        let (id, part, voters) = (self.id, self.voters.part(), Vec::from_iter(self.voters.ids()));
         let offset = self.controller.get().map(|it| it.image().offset);
         format!("node {id}: {part:?} of {voters:?}, offset {offset:?}")
     }
@@ -119,10 +115,7 @@ impl Process {
             supported_features: [(feature(), (7, 33))].into(),
             features: [(feature(), 33)].into(),
             accounts: Vec::new(),
-            defaults: Defaults {
-                partition_count: 1,
-                replication_factor: 1,
-            },
+            defaults: Defaults { partition_count: 1, replication_factor: 1 },
             rules: Arc::new(AnyConfig),
         })
     }
@@ -130,17 +123,8 @@ impl Process {
 
 /// Opens the log directory, and formats it if it is empty.
 pub(crate) fn open(disk: &FaultyDisk, node_id: i32) -> Result<Directory, Error> {
-    let identity = Identity {
-        cluster_id: CLUSTER.to_owned(),
-        node_id,
-    };
-    Ok(Directory::open(
-        disk.disk(),
-        Path::new(ROOT),
-        &identity,
-        100,
-        0,
-    )?)
+    let identity = Identity { cluster_id: CLUSTER.to_owned(), node_id };
+    Ok(Directory::open(disk.disk(), Path::new(ROOT), &identity, 100, 0)?)
 }
 
 pub(crate) fn address(id: i32) -> String {
@@ -157,9 +141,7 @@ pub(crate) fn endpoint(id: i32) -> Endpoint {
 }
 
 pub(crate) fn voter(id: i32, directory: Uuid) -> NewVoter {
-    let Endpoint {
-        name, host, port, ..
-    } = endpoint(id);
+    let Endpoint { name, host, port, .. } = endpoint(id);
     NewVoter {
         id,
         directory,

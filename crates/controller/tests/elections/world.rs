@@ -158,9 +158,7 @@ impl World {
     fn active(&self) -> Option<(i32, Controller)> {
         let controller = |id| Some((id, self.process(id)?.controller.get()?.clone()));
         let controllers = self.ids().filter_map(controller);
-        let active: Vec<_> = controllers
-            .filter(|(_, it)| it.active().borrow().is_some())
-            .collect();
+        let active: Vec<_> = controllers.filter(|(_, it)| it.active().borrow().is_some()).collect();
         active.get(self.index(active.len())).cloned()
     }
 
@@ -197,10 +195,7 @@ impl World {
             assert!(
                 Instant::now() < deadline,
                 "no recovery: new topics: {has_more}, behind: {behind:?}, {:?}",
-                Vec::from_iter(
-                    self.ids()
-                        .filter_map(|id| Some(self.process(id)?.describe()))
-                )
+                Vec::from_iter(self.ids().filter_map(|id| Some(self.process(id)?.describe())))
             );
         }
     }
@@ -318,10 +313,7 @@ impl World {
         }
         let (mounted, disk) = self.node(id, |it| (it.mounted, it.disks[it.mounted].0.copy()));
         self.say(&format!("node {id} starts on disk {mounted}"));
-        let mut settings = Settings {
-            node_id: id,
-            ..Settings::default()
-        };
+        let mut settings = Settings { node_id: id, ..Settings::default() };
         if self.is_dynamic {
             settings.bootstrap_servers = self.ids().map(process::address).collect();
             let first = |id| process::voter(id, self.node(id, |node| node.disks[0].1)).into();
@@ -333,9 +325,7 @@ impl World {
         }
         let process = Arc::new(Process::new(settings, disk));
         let task = tokio::spawn(process.clone().run(self.clone()));
-        self.node(id, |node| {
-            (node.process, node.task) = (Some(process), Some(task))
-        });
+        self.node(id, |node| (node.process, node.task) = (Some(process), Some(task)));
     }
 
     fn empty_disk(&self) -> FaultyDisk {
@@ -409,10 +399,7 @@ impl World {
                 }
                 None if !rests => {
                     let voter = process::voter(id, newest);
-                    (
-                        "add",
-                        controller.add_voter(voter, Duration::from_secs(2)).await,
-                    )
+                    ("add", controller.add_voter(voter, Duration::from_secs(2)).await)
                 }
                 _ => continue,
             };
@@ -432,16 +419,8 @@ async fn create(controller: &Controller, name: &str) -> bool {
             incarnation_id: Uuid::from_u128(1),
             endpoints: vec![process::endpoint(BROKER)],
             features: vec![
-                SupportedFeature {
-                    name: "metadata.version".to_owned(),
-                    min: 7,
-                    max: 33,
-                },
-                SupportedFeature {
-                    name: "kraft.version".to_owned(),
-                    min: 0,
-                    max: 1,
-                },
+                SupportedFeature { name: "metadata.version".to_owned(), min: 7, max: 33 },
+                SupportedFeature { name: "kraft.version".to_owned(), min: 0, max: 1 },
             ],
             rack: None,
             log_dirs: vec![Uuid::from_u128(u128::MAX)],

@@ -40,9 +40,7 @@ pub(super) struct Subscriber<'a> {
 
 impl Assignor {
     pub(super) fn named(name: &str) -> Option<Self> {
-        [Self::Uniform, Self::Range]
-            .into_iter()
-            .find(|assignor| assignor.name() == name)
+        [Self::Uniform, Self::Range].into_iter().find(|assignor| assignor.name() == name)
     }
 
     pub(super) fn name(self) -> &'static str {
@@ -61,15 +59,9 @@ impl Assignor {
     ) -> Vec<Cow<'a, Partitions>> {
         let topics: BTreeSet<Uuid> = match members {
             [first, ..] if read_the_same(members) => first.topics.clone(),
-            _ => members
-                .iter()
-                .flat_map(|member| member.topics.iter().copied())
-                .collect(),
+            _ => members.iter().flat_map(|member| member.topics.iter().copied()).collect(),
         };
-        let counts = topics
-            .into_iter()
-            .map(|topic| (topic, partition_count(topic)))
-            .collect();
+        let counts = topics.into_iter().map(|topic| (topic, partition_count(topic))).collect();
         match self {
             Self::Uniform => uniform::assign(members, &counts),
             Self::Range => {
@@ -117,16 +109,11 @@ pub(super) mod tests {
                 for word in before.split_whitespace() {
                     let (of, index) = word.split_once('-').expect("topic-partition");
                     let index = index.parse().expect("a partition");
-                    partitions
-                        .entry(topic(number(of)))
-                        .or_default()
-                        .insert(index);
+                    partitions.entry(topic(number(of))).or_default().insert(index);
                 }
                 (id.to_owned(), instance_id, topics, partitions)
             });
-            Self {
-                members: members.collect(),
-            }
+            Self { members: members.collect() }
         }
 
         pub(super) fn subscribers(&self) -> Vec<Subscriber<'_>> {
@@ -156,11 +143,7 @@ pub(super) mod tests {
             }
             line
         });
-        let want: Vec<&str> = want
-            .lines()
-            .map(str::trim)
-            .filter(|it| !it.is_empty())
-            .collect();
+        let want: Vec<&str> = want.lines().map(str::trim).filter(|it| !it.is_empty()).collect();
         assert_eq!(shown.collect::<Vec<_>>(), want);
     }
 

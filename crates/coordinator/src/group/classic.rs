@@ -103,10 +103,7 @@ impl ClassicGroup {
 
     /// A group that has offsets and nothing else. It is in no record.
     pub(super) fn simple() -> Self {
-        Self {
-            since: None,
-            ..Self::empty(0)
-        }
+        Self { since: None, ..Self::empty(0) }
     }
 
     pub(super) fn state(&self) -> &'static str {
@@ -149,10 +146,7 @@ impl ClassicGroup {
     }
 
     pub(super) fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
-        vec![GroupRecord::GroupMetadata {
-            key: key(group_id),
-            value: None,
-        }]
+        vec![GroupRecord::GroupMetadata { key: key(group_id), value: None }]
     }
 
     pub(super) fn subscribed_topics(&self) -> impl Iterator<Item = &str> {
@@ -162,9 +156,7 @@ impl ClassicGroup {
     /// Consumers whose subscription cannot be read may read any topic.
     pub(super) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed {
-            Some(topics) => topics
-                .binary_search_by(|known| (**known).cmp(topic))
-                .is_ok(),
+            Some(topics) => topics.binary_search_by(|known| (**known).cmp(topic)).is_ok(),
             None => self.is_of_consumers(),
         }
     }
@@ -172,10 +164,7 @@ impl ClassicGroup {
     pub(super) fn retention_base(&self) -> Option<RetentionBase> {
         match self.state {
             _ if self.protocol_type.is_none() => Some(RetentionBase::Commit),
-            State::Empty => Some(
-                self.since
-                    .map_or(RetentionBase::Commit, RetentionBase::Empty),
-            ),
+            State::Empty => Some(self.since.map_or(RetentionBase::Commit, RetentionBase::Empty)),
             State::Stable if self.subscribed.is_some() => Some(RetentionBase::Commit),
             _ => None,
         }
@@ -199,11 +188,7 @@ impl ClassicGroup {
                 Some(_) => (),
             }
         }
-        if self.members.contains_key(member_id) {
-            Ok(())
-        } else {
-            Err(ErrorCode::UnknownMemberId)
-        }
+        if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
     fn is_leader(&self, member_id: &str) -> bool {
@@ -228,10 +213,7 @@ impl ClassicGroup {
         group_id: &str,
         assignment: impl Fn(&str, &Member) -> bytes::Bytes,
     ) -> GroupRecord {
-        GroupRecord::GroupMetadata {
-            key: key(group_id),
-            value: Some(self.value(assignment)),
-        }
+        GroupRecord::GroupMetadata { key: key(group_id), value: Some(self.value(assignment)) }
     }
 
     fn value(&self, assignment: impl Fn(&str, &Member) -> bytes::Bytes) -> GroupMetadataValue {
@@ -294,11 +276,7 @@ impl ClassicGroup {
         let written = || Box::new(self.value(|_, member| member.assignment.clone()));
         self.written = (!self.members.is_empty()).then(written);
         let before = self.state;
-        self.state = if self.members.is_empty() {
-            State::Empty
-        } else {
-            State::Stable
-        };
+        self.state = if self.members.is_empty() { State::Empty } else { State::Stable };
         before == State::CompletingRebalance && self.state == State::Stable
     }
 
@@ -310,10 +288,7 @@ impl ClassicGroup {
         }
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
-            let metadata = self
-                .protocol
-                .as_deref()
-                .and_then(|name| member.metadata(name));
+            let metadata = self.protocol.as_deref().and_then(|name| member.metadata(name));
             let Some(()) = metadata.and_then(|it| super::embedded::add_topics(it, &mut topics))
             else {
                 return;
@@ -324,9 +299,7 @@ impl ClassicGroup {
 }
 
 fn key(group_id: &str) -> GroupMetadataKey {
-    GroupMetadataKey {
-        group: group_id.to_owned(),
-    }
+    GroupMetadataKey { group: group_id.to_owned() }
 }
 
 /// A member is shown with its id, and behind it `*` if it leads, `+` while its JoinGroup waits, `~` while its
@@ -377,8 +350,7 @@ impl<'a> Turn<'a> {
 
     fn wake(&mut self, timer: Timer, delay_ms: i32) {
         let timer = super::Timer::Classic(Arc::clone(&self.group_id), timer);
-        self.timers
-            .set(timer, self.steady_now + i64::from(delay_ms));
+        self.timers.set(timer, self.steady_now + i64::from(delay_ms));
     }
 
     fn cancel(&mut self, timer: Timer) {
@@ -513,11 +485,7 @@ impl GroupCoordinator {
     ) -> Vec<(Ticket, Outcome<GroupCoordinator>)> {
         let mut responses = Vec::new();
         for record in records {
-            let GroupRecord::GroupMetadata {
-                key,
-                value: Some(value),
-            } = record
-            else {
+            let GroupRecord::GroupMetadata { key, value: Some(value) } = record else {
                 continue;
             };
             if let Some((group, mut turn)) = self.classic(&key.group, env) {

@@ -149,11 +149,7 @@ impl ConsumerGroup {
             let epochs = owned.filter_map(|owned| owned.get(&topic)?.get(&index));
             epochs.min().copied()
         };
-        if commit.is_current(current.epoch, since) {
-            Ok(())
-        } else {
-            Err(stale(member))
-        }
+        if commit.is_current(current.epoch, since) { Ok(()) } else { Err(stale(member)) }
     }
 
     pub(super) fn check_fetch(
@@ -166,18 +162,11 @@ impl ConsumerGroup {
         }
         let member = member_id.and_then(|id| self.members.get(id));
         let member = member.ok_or(ErrorCode::UnknownMemberId)?;
-        if member_epoch == member.current.epoch {
-            Ok(())
-        } else {
-            Err(stale(member))
-        }
+        if member_epoch == member.current.epoch { Ok(()) } else { Err(stale(member)) }
     }
 
     pub(super) fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
-        let members = self
-            .members
-            .keys()
-            .map(|member_id| member::tombstones(group_id, member_id));
+        let members = self.members.keys().map(|member_id| member::tombstones(group_id, member_id));
         // Of all members the same at a time, the newest kind of record first.
         let mut kinds = [Vec::new(), Vec::new(), Vec::new()];
         for tombstones in members {
@@ -190,21 +179,13 @@ impl ConsumerGroup {
         let regexes = self.regexes.keys();
         let mut tombstones = current;
         tombstones.extend(targets);
-        tombstones.push(GroupRecord::ConsumerGroupTargetAssignmentMetadata {
-            key: key(),
-            value: None,
-        });
+        tombstones
+            .push(GroupRecord::ConsumerGroupTargetAssignmentMetadata { key: key(), value: None });
         tombstones.extend(about);
         tombstones.extend(regexes.map(|pattern| regex::tombstone(group_id, pattern)));
         // Kafka before 4.1 wrote such a record.
-        tombstones.push(GroupRecord::ConsumerGroupPartitionMetadata {
-            key: key(),
-            value: None,
-        });
-        tombstones.push(GroupRecord::ConsumerGroupMetadata {
-            key: key(),
-            value: None,
-        });
+        tombstones.push(GroupRecord::ConsumerGroupPartitionMetadata { key: key(), value: None });
+        tombstones.push(GroupRecord::ConsumerGroupMetadata { key: key(), value: None });
         tombstones
     }
 
@@ -321,16 +302,12 @@ impl ConsumerGroup {
 
     fn set_about(&mut self, member_id: &str, about: About) {
         let id = self.member_id(member_id);
-        let before = self
-            .members
-            .get(&id)
-            .map(|member| Arc::clone(&member.about));
+        let before = self.members.get(&id).map(|member| Arc::clone(&member.about));
         if let Some(before) = before.filter(|before| before.instance_id != about.instance_id) {
             self.release_instance(&before, &id);
         }
         if let Some(instance_id) = &about.instance_id {
-            self.static_members
-                .insert(Arc::clone(instance_id), Arc::clone(&id));
+            self.static_members.insert(Arc::clone(instance_id), Arc::clone(&id));
         }
         self.subscriptions.add(&about);
         let about = Arc::new(about);
@@ -364,10 +341,7 @@ impl ConsumerGroup {
     /// Its instance id is free, if it is not another's meanwhile.
     fn release_instance(&mut self, about: &About, member_id: &str) {
         if let Some(instance_id) = &about.instance_id
-            && self
-                .static_members
-                .get(instance_id)
-                .is_some_and(|id| **id == *member_id)
+            && self.static_members.get(instance_id).is_some_and(|id| **id == *member_id)
         {
             self.static_members.remove(instance_id);
         }
@@ -396,11 +370,7 @@ impl ConsumerGroup {
 
 /// The error for a member that sends an epoch other than its own.
 fn stale(member: &Member) -> ErrorCode {
-    if member.is_classic() {
-        ErrorCode::IllegalGeneration
-    } else {
-        ErrorCode::StaleMemberEpoch
-    }
+    if member.is_classic() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }
 
 fn target_record(group_id: &str, member_id: &str, target: &Partitions) -> GroupRecord {
@@ -423,10 +393,7 @@ fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecor
 fn epoch_record(group_id: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
     GroupRecord::ConsumerGroupMetadata {
         key: group_key(group_id),
-        value: Some(ConsumerGroupMetadataValue {
-            epoch,
-            metadata_hash,
-        }),
+        value: Some(ConsumerGroupMetadataValue { epoch, metadata_hash }),
     }
 }
 
@@ -438,7 +405,5 @@ fn config(group_id: &str, env: &Env<'_>) -> ConsumerGroupConfig {
 /// The topic's partition count in `image`; 0 if the topic does not exist.
 fn partition_count(image: &ClusterImage, topic: Uuid) -> i32 {
     let topic = image.topic_by_id(topic);
-    topic.map_or(0, |topic| {
-        i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)
-    })
+    topic.map_or(0, |topic| i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX))
 }

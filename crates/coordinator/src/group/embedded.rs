@@ -26,11 +26,7 @@ impl Subscription {
         let version = version(&mut rest)?;
         let topics = array(&mut rest, |rest| text(rest)?)?;
         user_data(&mut rest)?;
-        let mut subscription = Self {
-            version,
-            topics,
-            ..Self::default()
-        };
+        let mut subscription = Self { version, topics, ..Self::default() };
         if 1 <= version {
             subscription.owned = topic_partitions(&mut rest)?;
         }
@@ -196,10 +192,7 @@ mod tests {
             &b"\0\x01\0\0\0\x02\0\x01t\0\0\0\x02\0\0\0\0\0\0\0\x02\0\x01u\0\0\0\x01\0\0\0\x01\xff\xff\xff\xff"[..]
         );
         let read = Assignment::decode(&bytes).unwrap().partitions;
-        assert_eq!(
-            read,
-            [("t".to_owned(), vec![0, 2]), ("u".to_owned(), vec![1])]
-        );
+        assert_eq!(read, [("t".to_owned(), vec![0, 2]), ("u".to_owned(), vec![1])]);
         assert_eq!(Assignment::decode(b""), Some(Assignment::default()));
     }
 
@@ -212,10 +205,7 @@ mod tests {
     #[test]
     fn topics_stand_first_in_every_version() {
         let two = Some(vec!["a".into(), "bc".into()]);
-        assert_eq!(
-            topics(b"\0\0\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff"),
-            two
-        );
+        assert_eq!(topics(b"\0\0\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff"), two);
         assert_eq!(topics(b"\0\x03\0\0\0\x02\0\x02bc\0\x01a and more"), two);
         assert_eq!(topics(b"\0\x01\0\0\0\0"), Some(vec![]));
     }

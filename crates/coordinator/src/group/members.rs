@@ -50,26 +50,19 @@ pub(super) struct Awaited<'a> {
 }
 
 pub(super) fn group_key(group_id: &str) -> GroupKey {
-    GroupKey {
-        group_id: group_id.to_owned(),
-    }
+    GroupKey { group_id: group_id.to_owned() }
 }
 
 pub(super) fn member_key(group_id: &str, member_id: &str) -> MemberKey {
-    MemberKey {
-        group_id: group_id.to_owned(),
-        member_id: member_id.to_owned(),
-    }
+    MemberKey { group_id: group_id.to_owned(), member_id: member_id.to_owned() }
 }
 
 /// Partitions as records have them.
 pub(super) fn topics_of(partitions: &Partitions) -> Vec<TopicPartitions> {
-    let topics = partitions
-        .iter()
-        .map(|(topic_id, indexes)| TopicPartitions {
-            topic_id: *topic_id,
-            partitions: indexes.iter().copied().collect(),
-        });
+    let topics = partitions.iter().map(|(topic_id, indexes)| TopicPartitions {
+        topic_id: *topic_id,
+        partitions: indexes.iter().copied().collect(),
+    });
     topics.collect()
 }
 
@@ -83,9 +76,7 @@ pub(super) fn partitions_of(topics: Vec<TopicPartitions>) -> Partitions {
 }
 
 pub(super) fn target_of(target: &Partitions) -> TargetAssignmentMemberValue {
-    TargetAssignmentMemberValue {
-        topic_partitions: topics_of(target),
-    }
+    TargetAssignmentMemberValue { topic_partitions: topics_of(target) }
 }
 
 /// The epoch and the timestamp of a target assignment. A tombstone restores those of a new group.
@@ -158,11 +149,7 @@ impl GroupCoordinator {
             }
             _ => (),
         }
-        if self
-            .groups
-            .get(&id)
-            .is_none_or(|group| group.kind() != kind)
-        {
+        if self.groups.get(&id).is_none_or(|group| group.kind() != kind) {
             // The previous group has been converted, or existed only for its offsets.
             let new = match kind {
                 Kind::Consumer => Group::Consumer(ConsumerGroup::default()),
@@ -253,13 +240,11 @@ impl GroupCoordinator {
         env: &Env<'_>,
     ) {
         let timer = super::Timer::Member(Arc::clone(group_id), timer);
-        self.timers
-            .set(timer, env.steady_now + i64::from(timeout_ms));
+        self.timers.set(timer, env.steady_now + i64::from(timeout_ms));
     }
 
     pub(super) fn cancel_timer(&mut self, group_id: &Arc<str>, timer: Timer) {
-        self.timers
-            .cancel(&super::Timer::Member(Arc::clone(group_id), timer));
+        self.timers.cancel(&super::Timer::Member(Arc::clone(group_id), timer));
     }
 
     pub(super) fn has_timer(&self, group_id: &Arc<str>, timer: &Timer) -> bool {

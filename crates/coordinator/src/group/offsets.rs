@@ -62,9 +62,7 @@ impl Offsets {
             let table: Option<&Table> = self.pending.get(id);
             table.is_some_and(|table| table.get(group_id, topic, partition).is_some())
         };
-        self.open
-            .get(group_id)
-            .is_some_and(|ids| ids.iter().any(pending))
+        self.open.get(group_id).is_some_and(|ids| ids.iter().any(pending))
     }
 
     /// A group's committed offsets, and then its pending ones for each open transaction.
@@ -96,11 +94,7 @@ impl Offsets {
 
     /// Removes the offset and its pending commits, so that a deleted offset does not return when a transaction ends.
     fn remove(&mut self, key: &OffsetCommitKey) {
-        let OffsetCommitKey {
-            group: group_id,
-            topic,
-            partition,
-        } = key;
+        let OffsetCommitKey { group: group_id, topic, partition } = key;
         self.committed.remove(group_id, topic, *partition);
         let Some(open) = self.open.get_mut(&**group_id) else {
             return;

@@ -22,9 +22,7 @@ where
     let mut common: Option<HashSet<&str>> = None;
     let mut before: Option<L> = None;
     for list in lists {
-        let is_same = before
-            .replace(list.clone())
-            .is_some_and(|it| it.eq(list.clone()));
+        let is_same = before.replace(list.clone()).is_some_and(|it| it.eq(list.clone()));
         if is_same {
             continue;
         }

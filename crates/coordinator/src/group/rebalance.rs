@@ -47,16 +47,8 @@ impl Cause {
     /// Decodes a [`Rebalance::cause`]. `None` if no member has come or gone.
     pub fn of(cause: &str) -> Option<Self> {
         use Cause::*;
-        let all = [
-            PollTimeout,
-            Join,
-            Rejoin,
-            Replacement,
-            Leave,
-            SessionTimeout,
-            SyncTimeout,
-            Removal,
-        ];
+        let all =
+            [PollTimeout, Join, Rejoin, Replacement, Leave, SessionTimeout, SyncTimeout, Removal];
         all.into_iter().find(|it| {
             let reason = cause.strip_prefix(it.clause());
             reason.is_some_and(|reason| reason.is_empty() || reason.starts_with(": "))
@@ -79,10 +71,7 @@ impl Cause {
 
 impl Culprit {
     pub(super) fn new(client_id: &str, client_host: &str) -> Self {
-        Self {
-            client_id: client_id.to_owned(),
-            client_host: client_host.to_owned(),
-        }
+        Self { client_id: client_id.to_owned(), client_host: client_host.to_owned() }
     }
 }
 
@@ -111,11 +100,7 @@ impl GroupCoordinator {
         }
         let (member, cause) = joined.or(removed).or(changed).unzip();
         let cause = cause.unwrap_or("the group's topics, partitions or settings have changed");
-        Some(Rebalance {
-            group_id: group_id.into(),
-            member,
-            cause: cause.to_owned(),
-        })
+        Some(Rebalance { group_id: group_id.into(), member, cause: cause.to_owned() })
     }
 }
 
@@ -150,24 +135,18 @@ fn bumped(record: &GroupRecord) -> Option<&str> {
 fn member(record: &GroupRecord) -> Option<(&str, Option<Culprit>)> {
     use GroupRecord as R;
     let (key, client) = match record {
-        R::ConsumerGroupMemberMetadata { key, value } => (
-            key,
-            value.as_ref().map(|it| (&it.client_id, &it.client_host)),
-        ),
-        R::ShareGroupMemberMetadata { key, value } => (
-            key,
-            value.as_ref().map(|it| (&it.client_id, &it.client_host)),
-        ),
-        R::StreamsGroupMemberMetadata { key, value } => (
-            key,
-            value.as_ref().map(|it| (&it.client_id, &it.client_host)),
-        ),
+        R::ConsumerGroupMemberMetadata { key, value } => {
+            (key, value.as_ref().map(|it| (&it.client_id, &it.client_host)))
+        }
+        R::ShareGroupMemberMetadata { key, value } => {
+            (key, value.as_ref().map(|it| (&it.client_id, &it.client_host)))
+        }
+        R::StreamsGroupMemberMetadata { key, value } => {
+            (key, value.as_ref().map(|it| (&it.client_id, &it.client_host)))
+        }
         _ => return None,
     };
-    Some((
-        &key.member_id,
-        client.map(|(id, host)| Culprit::new(id, host)),
-    ))
+    Some((&key.member_id, client.map(|(id, host)| Culprit::new(id, host))))
 }
 
 #[cfg(test)]
@@ -179,14 +158,8 @@ mod tests {
         for (text, cause) in [
             ("a member joins again: in time", Some(Cause::Rejoin)),
             ("a member leaves: realtime-1 is closed", Some(Cause::Leave)),
-            (
-                "a member leaves: consumer poll timeout has expired.",
-                Some(Cause::PollTimeout),
-            ),
-            (
-                "a member is removed: its session has timed out",
-                Some(Cause::Removal),
-            ),
+            ("a member leaves: consumer poll timeout has expired.", Some(Cause::PollTimeout)),
+            ("a member is removed: its session has timed out", Some(Cause::Removal)),
             ("a member changes its subscription or settings", None),
         ] {
             assert_eq!(Cause::of(text), cause, "{text}");

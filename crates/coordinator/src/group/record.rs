@@ -16,9 +16,7 @@ pub(super) fn encode(record: &GroupRecord, out: &mut Encoded) -> Result<(), Enco
 fn version(record: &GroupRecord) -> i16 {
     match record {
         // Only version 1 says when the offset goes, and only clients of long ago say it.
-        GroupRecord::OffsetCommit {
-            value: Some(value), ..
-        } if value.expire_timestamp != -1 => 1,
+        GroupRecord::OffsetCommit { value: Some(value), .. } if value.expire_timestamp != -1 => 1,
         GroupRecord::GroupMetadata { .. } => 3,
         other => other.latest_version(),
     }

@@ -102,23 +102,13 @@ impl Default for ShareGroup {
 impl ShareGroup {
     pub(super) fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
         let members = self.members.keys();
-        let mut tombstones: Vec<GroupRecord> = members
-            .flat_map(|id| member_tombstones(group_id, id))
-            .collect();
+        let mut tombstones: Vec<GroupRecord> =
+            members.flat_map(|id| member_tombstones(group_id, id)).collect();
         let key = || group_key(group_id);
         tombstones.extend([
-            GroupRecord::ShareGroupTargetAssignmentMetadata {
-                key: key(),
-                value: None,
-            },
-            GroupRecord::ShareGroupStatePartitionMetadata {
-                key: key(),
-                value: None,
-            },
-            GroupRecord::ShareGroupMetadata {
-                key: key(),
-                value: None,
-            },
+            GroupRecord::ShareGroupTargetAssignmentMetadata { key: key(), value: None },
+            GroupRecord::ShareGroupStatePartitionMetadata { key: key(), value: None },
+            GroupRecord::ShareGroupMetadata { key: key(), value: None },
         ]);
         tombstones
     }
@@ -149,9 +139,7 @@ impl ShareGroup {
         let members = self.members.keys();
         let sessions = members.map(|id| (Timer::Session(Arc::clone(id)), session_timeout_ms));
         let begins = !self.states.initializing.is_empty();
-        sessions
-            .chain(begins.then_some((Timer::States, 0)))
-            .collect()
+        sessions.chain(begins.then_some((Timer::States, 0))).collect()
     }
 
     pub(super) fn awaited(&self, member_id: &str) -> Option<Awaited<'_>> {
@@ -307,28 +295,16 @@ impl States {
 fn member_tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [
-        GroupRecord::ShareGroupCurrentMemberAssignment {
-            key: key(),
-            value: None,
-        },
-        GroupRecord::ShareGroupTargetAssignmentMember {
-            key: key(),
-            value: None,
-        },
-        GroupRecord::ShareGroupMemberMetadata {
-            key: key(),
-            value: None,
-        },
+        GroupRecord::ShareGroupCurrentMemberAssignment { key: key(), value: None },
+        GroupRecord::ShareGroupTargetAssignmentMember { key: key(), value: None },
+        GroupRecord::ShareGroupMemberMetadata { key: key(), value: None },
     ]
 }
 
 fn epoch_record(group_id: &str, epoch: i32, metadata_hash: i64) -> GroupRecord {
     GroupRecord::ShareGroupMetadata {
         key: group_key(group_id),
-        value: Some(ShareGroupMetadataValue {
-            epoch,
-            metadata_hash,
-        }),
+        value: Some(ShareGroupMetadataValue { epoch, metadata_hash }),
     }
 }
 

@@ -169,10 +169,7 @@ impl GroupCoordinator {
             *to.counts.entry((kind, state)).or_default() += 1;
             let topics = self.offsets.of(id);
             let topics = topics.into_iter().flatten();
-            let size = 1 + topics
-                .clone()
-                .map(|(_, known)| 1 + known.len())
-                .sum::<usize>();
+            let size = 1 + topics.clone().map(|(_, known)| 1 + known.len()).sum::<usize>();
             let Some(left) = room.checked_sub(size) else {
                 to.left_out += 1;
                 continue;
@@ -180,10 +177,7 @@ impl GroupCoordinator {
             *room = left;
             let topics = topics.map(|(topic, partitions)| {
                 let offsets = partitions.iter().map(|it| (it.partition, it.offset));
-                TopicView {
-                    name: Arc::clone(topic),
-                    offsets: offsets.collect(),
-                }
+                TopicView { name: Arc::clone(topic), offsets: offsets.collect() }
             });
             to.groups.push(GroupView {
                 id: Arc::clone(id),

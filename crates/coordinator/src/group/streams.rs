@@ -158,23 +158,13 @@ impl StreamsGroup {
 
     pub(super) fn tombstones(&self, group_id: &str) -> Vec<GroupRecord> {
         let members = self.members.keys();
-        let mut tombstones: Vec<GroupRecord> = members
-            .flat_map(|id| member_tombstones(group_id, id))
-            .collect();
+        let mut tombstones: Vec<GroupRecord> =
+            members.flat_map(|id| member_tombstones(group_id, id)).collect();
         let key = || group_key(group_id);
         tombstones.extend([
-            GroupRecord::StreamsGroupTargetAssignmentMetadata {
-                key: key(),
-                value: None,
-            },
-            GroupRecord::StreamsGroupTopology {
-                key: key(),
-                value: None,
-            },
-            GroupRecord::StreamsGroupMetadata {
-                key: key(),
-                value: None,
-            },
+            GroupRecord::StreamsGroupTargetAssignmentMetadata { key: key(), value: None },
+            GroupRecord::StreamsGroupTopology { key: key(), value: None },
+            GroupRecord::StreamsGroupMetadata { key: key(), value: None },
         ]);
         tombstones
     }
@@ -326,9 +316,7 @@ impl StreamsGroup {
         let Some(member) = self.members.remove(member_id) else {
             return;
         };
-        let Current {
-            assigned, revoking, ..
-        } = &*member.current;
+        let Current { assigned, revoking, .. } = &*member.current;
         self.holders.remove(member_id, [assigned, revoking]);
         self.release_instance(&member.about, member_id);
         self.known.positions.remove(member_id);
@@ -343,10 +331,7 @@ impl StreamsGroup {
         let epoch = self.metadata.epoch + 1;
         records.push(metadata_record(
             group_id,
-            StreamsGroupMetadataValue {
-                epoch,
-                ..self.metadata.clone()
-            },
+            StreamsGroupMetadataValue { epoch, ..self.metadata.clone() },
         ));
         if self.members.len() == 1 {
             // The target assignment is empty, and no member is left whose heartbeat would compute it.
@@ -367,26 +352,14 @@ fn in_order(mut topology: StreamsGroupTopologyValue) -> StreamsGroupTopologyValu
 fn member_tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [
-        GroupRecord::StreamsGroupCurrentMemberAssignment {
-            key: key(),
-            value: None,
-        },
-        GroupRecord::StreamsGroupTargetAssignmentMember {
-            key: key(),
-            value: None,
-        },
-        GroupRecord::StreamsGroupMemberMetadata {
-            key: key(),
-            value: None,
-        },
+        GroupRecord::StreamsGroupCurrentMemberAssignment { key: key(), value: None },
+        GroupRecord::StreamsGroupTargetAssignmentMember { key: key(), value: None },
+        GroupRecord::StreamsGroupMemberMetadata { key: key(), value: None },
     ]
 }
 
 fn metadata_record(group_id: &str, value: StreamsGroupMetadataValue) -> GroupRecord {
-    GroupRecord::StreamsGroupMetadata {
-        key: group_key(group_id),
-        value: Some(value),
-    }
+    GroupRecord::StreamsGroupMetadata { key: group_key(group_id), value: Some(value) }
 }
 
 fn target_epoch_record(group_id: &str, epoch: i32, timestamp: i64) -> GroupRecord {

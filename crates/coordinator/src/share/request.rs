@@ -17,11 +17,7 @@ pub struct Key {
 impl Key {
     #[doc(hidden)]
     pub fn new(group_id: &Arc<str>, topic_id: Uuid, partition: i32) -> Self {
-        Self {
-            group_id: Arc::clone(group_id),
-            topic_id,
-            partition,
-        }
+        Self { group_id: Arc::clone(group_id), topic_id, partition }
     }
 
     /// The key as FindCoordinator has it. Its hash says which partition of `__share_group_state` keeps the state.
@@ -31,11 +27,7 @@ impl Key {
     }
 
     pub(super) fn of_record(key: ShareKey) -> Self {
-        Self {
-            group_id: Arc::from(key.group_id),
-            topic_id: key.topic_id,
-            partition: key.partition,
-        }
+        Self { group_id: Arc::from(key.group_id), topic_id: key.topic_id, partition: key.partition }
     }
 
     pub(super) fn to_record(&self) -> ShareKey {
@@ -116,11 +108,6 @@ pub struct Summary {
 impl Default for Summary {
     /// The summary of a state that was never initialized.
     fn default() -> Self {
-        Self {
-            state_epoch: 0,
-            leader_epoch: 0,
-            start_offset: -1,
-            delivery_complete_count: -1,
-        }
+        Self { state_epoch: 0, leader_epoch: 0, start_offset: -1, delivery_complete_count: -1 }
     }
 }

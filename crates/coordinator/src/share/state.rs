@@ -53,11 +53,7 @@ pub(super) fn initial(
 impl ShareState {
     pub(super) fn of_snapshot(mut snapshot: ShareSnapshotValue) -> Self {
         let stored = std::mem::take(&mut snapshot.state_batches);
-        let mut state = Self {
-            snapshot,
-            batches: BTreeMap::new(),
-            update_count: 0,
-        };
+        let mut state = Self { snapshot, batches: BTreeMap::new(), update_count: 0 };
         state.put(stored);
         state
     }
@@ -211,15 +207,12 @@ impl ShareState {
     }
 
     fn stored(&self) -> Vec<StateBatch> {
-        let batches = self
-            .batches
-            .iter()
-            .map(|(&first_offset, batch)| StateBatch {
-                first_offset,
-                last_offset: batch.last,
-                delivery_state: batch.outcome.delivery_state,
-                delivery_count: batch.outcome.delivery_count,
-            });
+        let batches = self.batches.iter().map(|(&first_offset, batch)| StateBatch {
+            first_offset,
+            last_offset: batch.last,
+            delivery_state: batch.outcome.delivery_state,
+            delivery_count: batch.outcome.delivery_count,
+        });
         batches.collect()
     }
 }

@@ -34,10 +34,7 @@ impl World {
     fn new() -> Self {
         let config = [
             ("log.dirs", "/tmp/nowhere"),
-            (
-                "share.coordinator.snapshot.update.records.per.snapshot",
-                "3",
-            ),
+            ("share.coordinator.snapshot.update.records.per.snapshot", "3"),
         ];
         let mut world = Self {
             machine: ShareCoordinator::default(),
@@ -47,10 +44,7 @@ impl World {
             config: Config::single_node(&config).expect("a configuration"),
             tasks: Vec::new(),
         };
-        world.change(MetadataRecord::Topic(TopicRecord {
-            name: "t".to_owned(),
-            topic_id: TOPIC,
-        }));
+        world.change(MetadataRecord::Topic(TopicRecord { name: "t".to_owned(), topic_id: TOPIC }));
         world.change(MetadataRecord::Partition(PartitionRecord {
             topic_id: TOPIC,
             partition_id: 0,
@@ -91,19 +85,12 @@ impl World {
             let (key, value) = ShareCoordinator::encoded(&record).expect("it can be written");
             let decoded = ShareCoordinator::decode(key, value).expect("a record");
             let offset = i64::try_from(self.log.len()).expect("few records");
-            let origin = Origin {
-                offset,
-                producer: None,
-            };
+            let origin = Origin { offset, producer: None };
             self.machine.replay(decoded.expect("a known one"), origin);
             self.log.push(record);
         }
         self.tasks.extend(effects.tasks);
-        effects
-            .responses
-            .into_iter()
-            .map(|(_, response)| response)
-            .next()
+        effects.responses.into_iter().map(|(_, response)| response).next()
     }
 
     fn pass(&mut self, ms: i64) {
@@ -124,12 +111,7 @@ impl World {
     fn batches(&mut self) -> String {
         let state = self.read(i32::MAX).expect("a state");
         let batches = state.batches.iter().map(|it| {
-            let StateBatch {
-                first_offset,
-                last_offset,
-                delivery_state,
-                delivery_count,
-            } = it;
+            let StateBatch { first_offset, last_offset, delivery_state, delivery_count } = it;
             format!("{first_offset}-{last_offset}/{delivery_state}/{delivery_count}")
         });
         batches.collect::<Vec<_>>().join(" ")
@@ -137,27 +119,18 @@ impl World {
 }
 
 fn key() -> Key {
-    Key {
-        group_id: Arc::from("g"),
-        topic_id: TOPIC,
-        partition: 0,
-    }
+    Key { group_id: Arc::from("g"), topic_id: TOPIC, partition: 0 }
 }
 
 fn initialize(state_epoch: i32, start_offset: i64) -> Request {
-    let initial = Initial {
-        state_epoch,
-        start_offset,
-    };
+    let initial = Initial { state_epoch, start_offset };
     Request::Initialize(key(), initial)
 }
 
 /// `first-last/state/count` in a row.
 fn write(leader_epoch: i32, start_offset: i64, batches: &str) -> Request {
     let batches = batches.split_whitespace().map(|batch| {
-        let mut numbers = batch
-            .split(['-', '/'])
-            .map(|it| it.parse::<i64>().expect("a number"));
+        let mut numbers = batch.split(['-', '/']).map(|it| it.parse::<i64>().expect("a number"));
         let mut next = || numbers.next().expect("another number");
         StateBatch {
             first_offset: next(),
@@ -183,27 +156,14 @@ fn a_state_begins_and_a_later_leader_fences_an_earlier_one() {
     assert_eq!(world.call(initialize(5, -1)), Ok(Response::Done));
     let state = world.read(3).expect("a state");
     assert_eq!((state.state_epoch, state.start_offset), (5, -1));
-    assert_eq!(
-        world.call(write(2, 0, "0-1/2/1")),
-        Err(ErrorCode::FencedLeaderEpoch)
-    );
+    assert_eq!(world.call(write(2, 0, "0-1/2/1")), Err(ErrorCode::FencedLeaderEpoch));
     assert_eq!(world.call(write(3, 0, "0-1/2/1")), Ok(Response::Done));
     assert_eq!(world.read(2), Err(ErrorCode::FencedLeaderEpoch));
-    assert_eq!(
-        world.call(initialize(4, 0)),
-        Err(ErrorCode::FencedStateEpoch)
-    );
+    assert_eq!(world.call(initialize(4, 0)), Err(ErrorCode::FencedStateEpoch));
     assert_eq!(world.call(initialize(6, 0)), Ok(Response::Done));
-    assert_eq!(
-        world.call(write(3, 0, "2-3/2/1")),
-        Err(ErrorCode::FencedStateEpoch)
-    );
-    let summary = Summary {
-        state_epoch: 6,
-        leader_epoch: 0,
-        start_offset: 0,
-        delivery_complete_count: 0,
-    };
+    assert_eq!(world.call(write(3, 0, "2-3/2/1")), Err(ErrorCode::FencedStateEpoch));
+    let summary =
+        Summary { state_epoch: 6, leader_epoch: 0, start_offset: 0, delivery_complete_count: 0 };
     let summarized = world.call(Request::Summarize(key()));
     assert_eq!(summarized, Ok(Response::Summary(summary)));
 }
@@ -220,9 +180,7 @@ fn a_late_proposal_of_a_start_offset_skips_no_records() {
             delivery_complete_count: 0,
             batches: Vec::new(),
         };
-        world
-            .call(Request::Write(key(), write))
-            .expect("it is stored");
+        world.call(Request::Write(key(), write)).expect("it is stored");
         assert_eq!(world.read(0).expect("a state").start_offset, 2);
     }
 }
@@ -243,20 +201,13 @@ fn the_newer_outcome_of_a_record_holds_and_snapshots_have_all_of_them() {
         assert_eq!(kept, known.split(' ').count(), "{written}");
     }
     let is_snapshot = |it: &&ShareRecord| matches!(it, ShareRecord::ShareSnapshot { .. });
-    assert_eq!(
-        world.log.iter().filter(is_snapshot).count(),
-        2,
-        "one for four writes"
-    );
+    assert_eq!(world.log.iter().filter(is_snapshot).count(), 2, "one for four writes");
     world.call(write(0, 4, "")).expect("it is stored");
     assert_eq!(world.batches(), "4-12/2/1 13-20/0/1");
     let before = world.machine.states[&key()].state.clone();
     let mut loaded = ShareCoordinator::default();
     for (offset, record) in (0..).zip(world.log) {
-        let origin = Origin {
-            offset,
-            producer: None,
-        };
+        let origin = Origin { offset, producer: None };
         loaded.replay(record, origin);
     }
     assert_eq!(loaded.states[&key()].state, before);
@@ -301,11 +252,7 @@ fn a_deleted_topic_takes_its_states_with_it() {
     let mut world = World::new();
     world.call(initialize(5, 0)).expect("a state");
     assert_eq!(world.call(Request::Delete(key())), Ok(Response::Done));
-    assert_eq!(
-        world.call(Request::Delete(key())),
-        Ok(Response::Done),
-        "it is gone"
-    );
+    assert_eq!(world.call(Request::Delete(key())), Ok(Response::Done), "it is gone");
     world.call(initialize(5, 0)).expect("a state");
     let topic_id = TOPIC;
     world.change(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id }));

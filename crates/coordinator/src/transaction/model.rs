@@ -43,9 +43,7 @@ const ZOMBIES_MAX: usize = 2;
 
 #[test]
 fn a_reader_sees_committed_transactions_whole_and_nothing_else() {
-    let seed = std::env::var("SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
+    let seed = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok());
     let config = Config::single_node(&[]).expect("a configuration");
     let seeds = seed.map_or(0..SEEDS, |seed| seed..seed + 1);
     let mut committed_count = 0;
@@ -142,20 +140,10 @@ struct Known {
 
 #[derive(Debug, Clone)]
 enum Call {
-    Init {
-        expected: Option<Producer>,
-    },
-    Add {
-        index: usize,
-    },
-    Produce {
-        index: usize,
-        sequence: i32,
-        label: Label,
-    },
-    End {
-        commit: bool,
-    },
+    Init { expected: Option<Producer> },
+    Add { index: usize },
+    Produce { index: usize, sequence: i32, label: Label },
+    End { commit: bool },
 }
 
 /// An instance of a producer; it has one request under way.
@@ -275,8 +263,7 @@ impl World<'_> {
         self.next_id += 1;
         state.producer.epoch = i16::MAX - 8;
         let row = record::row(&format!("id-{id}"), &state);
-        self.rows
-            .push(TransactionCoordinator::encoded(&row).expect("a record encodes"));
+        self.rows.push(TransactionCoordinator::encoded(&row).expect("a record encodes"));
         self.machine.replay(row, NOWHERE);
     }
 
@@ -350,12 +337,7 @@ impl World<'_> {
         }
         let client = client.clone();
         self.send_twice(&client, &request)?;
-        if let Call::Produce {
-            index,
-            sequence,
-            label,
-        } = request
-        {
+        if let Call::Produce { index, sequence, label } = request {
             self.clients[at].waits = true;
             self.writing.push(Writing {
                 client,
@@ -398,10 +380,7 @@ impl World<'_> {
             self.known[transaction].is_in_doubt = true;
         }
         let may_be_late = client.bumps || matches!(request, Call::Produce { .. });
-        let late = Late {
-            client: client.clone(),
-            request: request.clone(),
-        };
+        let late = Late { client: client.clone(), request: request.clone() };
         match may_be_late {
             true => self.late.push(late),
             false => drop(self.coordinate(&late.client, &late.request)),
@@ -415,11 +394,7 @@ impl World<'_> {
         }
         let Late { client, request } = self.late.swap_remove(self.random.below(self.late.len()));
         match request {
-            Call::Produce {
-                index,
-                sequence,
-                label,
-            } => self.writing.push(Writing {
+            Call::Produce { index, sequence, label } => self.writing.push(Writing {
                 client,
                 responses: false,
                 index,
@@ -449,9 +424,7 @@ impl World<'_> {
         match end {
             0 if !sent.is_empty() => Call::End { commit: false },
             1..4 if !sent.is_empty() => Call::End { commit: true },
-            4 if end == index + 3 => Call::Init {
-                expected: client.producer,
-            },
+            4 if end == index + 3 => Call::Init { expected: client.producer },
             _ if client.bumps || client.added.contains(&index) => {
                 sent.push(index);
                 Call::Produce {
@@ -476,13 +449,8 @@ impl World<'_> {
         };
         client.waits = false;
         let transaction = client.transaction;
-        if let Ok(Response::Producer(Producer {
-            epoch: i16::MAX, ..
-        })) = response
-        {
-            return Err(format!(
-                "{client:?} is given the epoch that is for fencing it"
-            ));
+        if let Ok(Response::Producer(Producer { epoch: i16::MAX, .. })) = response {
+            return Err(format!("{client:?} is given the epoch that is for fencing it"));
         }
         match (request, response) {
             (_, Err(ErrorCode::ConcurrentTransactions)) => return Ok(()),
@@ -511,9 +479,7 @@ impl World<'_> {
                 client.added.clear();
                 if client.is_out_of_count {
                     client.is_out_of_count = false;
-                    client.request = Some(Call::Init {
-                        expected: client.producer,
-                    });
+                    client.request = Some(Call::Init { expected: client.producer });
                     return Ok(());
                 }
             }
@@ -627,12 +593,7 @@ impl World<'_> {
     }
 
     fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
-        let Effects {
-            append,
-            mut responses,
-            tasks,
-            ..
-        } = effects;
+        let Effects { append, mut responses, tasks, .. } = effects;
         // Now and then it cannot be written.
         if !append.is_empty() && !self.is_resting && self.random.one_in(30) {
             let code = ErrorCode::ConcurrentTransactions;
@@ -640,8 +601,7 @@ impl World<'_> {
             return responses.pop().map(|_| Err(code));
         }
         for record in append {
-            self.rows
-                .push(TransactionCoordinator::encoded(&record).expect("a record encodes"));
+            self.rows.push(TransactionCoordinator::encoded(&record).expect("a record encodes"));
             self.machine.replay(record, NOWHERE);
         }
         self.tell(tasks);
@@ -651,17 +611,12 @@ impl World<'_> {
     fn tell(&mut self, tasks: Vec<WriteMarkers>) {
         for task in tasks {
             let indexes = task.partitions.values().flatten();
-            let mut left: Vec<usize> = indexes
-                .map(|index| usize::try_from(*index).expect("an index"))
-                .collect();
+            let mut left: Vec<usize> =
+                indexes.map(|index| usize::try_from(*index).expect("an index")).collect();
             if self.is(Broken::APartitionIsNotTold) && 2 < left.len() {
                 left.pop();
             }
-            self.telling.push(Telling {
-                task,
-                coordinator_epoch: self.coordinator_epoch,
-                left,
-            });
+            self.telling.push(Telling { task, coordinator_epoch: self.coordinator_epoch, left });
         }
     }
 
@@ -671,11 +626,7 @@ impl World<'_> {
             return;
         }
         let at = self.random.below(self.telling.len());
-        let Telling {
-            task,
-            coordinator_epoch,
-            left,
-        } = &mut self.telling[at];
+        let Telling { task, coordinator_epoch, left } = &mut self.telling[at];
         if left.is_empty() {
             let done = self.telling.swap_remove(at);
             // Markers of a previous coordinator epoch are not reported.
@@ -738,23 +689,14 @@ impl World<'_> {
                 if !writing.responses {
                     return Ok(());
                 }
-                let Writing {
-                    index,
-                    sequence,
-                    label,
-                    ..
-                } = writing;
+                let Writing { index, sequence, label, .. } = writing;
                 let number = writing.client.number;
                 if self.random.one_in(8) {
                     let client = self.clients.iter_mut().find(|it| it.number == number);
                     client.into_iter().for_each(|client| client.waits = false);
                     return Ok(());
                 }
-                let request = Call::Produce {
-                    index,
-                    sequence,
-                    label,
-                };
+                let request = Call::Produce { index, sequence, label };
                 self.hear(number, &request, done.map(|_| Response::Done))
             }
         }
@@ -768,18 +710,14 @@ impl World<'_> {
             Stage::Looks if self.is(Broken::NobodyIsVerified) => {
                 Ok(Some(Stage::Appends(VerificationGuard::Unverified)))
             }
-            Stage::Looks => Ok(Some(
-                match log.verification_guard(producer, client.bumps)? {
-                    VerificationGuard::Open => Stage::Appends(VerificationGuard::Open),
-                    standing => Stage::Verifies(standing),
-                },
-            )),
+            Stage::Looks => Ok(Some(match log.verification_guard(producer, client.bumps)? {
+                VerificationGuard::Open => Stage::Appends(VerificationGuard::Open),
+                standing => Stage::Verifies(standing),
+            })),
             Stage::Verifies(looked) => {
                 match client.bumps {
                     true => {
-                        let call = Call::Add {
-                            index: writing.index,
-                        };
+                        let call = Call::Add { index: writing.index };
                         self.coordinate(client, &call)?;
                     }
                     false => {
@@ -804,13 +742,7 @@ impl World<'_> {
                     standing => standing,
                 };
                 let log = &mut self.logs[writing.index];
-                log.append(
-                    producer,
-                    client.bumps,
-                    standing,
-                    writing.sequence,
-                    writing.label,
-                )?;
+                log.append(producer, client.bumps, standing, writing.sequence, writing.label)?;
                 Ok(None)
             }
         }
@@ -869,8 +801,7 @@ impl World<'_> {
         self.machine = TransactionCoordinator::default();
         for (key, value) in self.rows.clone() {
             let record = TransactionCoordinator::decode(key, value).expect("a record");
-            self.machine
-                .replay(record.expect("a known record"), NOWHERE);
+            self.machine.replay(record.expect("a known record"), NOWHERE);
         }
         let mut effects = self.with_env(Machine::loaded);
         if self.is(Broken::MarkersAreForgotten) {
@@ -935,10 +866,7 @@ impl World<'_> {
     }
 }
 
-const NOWHERE: Origin = Origin {
-    offset: 0,
-    producer: None,
-};
+const NOWHERE: Origin = Origin { offset: 0, producer: None };
 
 fn partitions_of(index: usize) -> Partitions {
     let index = i32::try_from(index).expect("few");
@@ -955,9 +883,7 @@ impl Log {
             Some(known) if bumps && producer.epoch < known.epoch => {
                 Err(ErrorCode::InvalidProducerEpoch)
             }
-            _ => Ok(self
-                .producers
-                .verification_guard(producer.id, producer.epoch)),
+            _ => Ok(self.producers.verification_guard(producer.id, producer.epoch)),
         }
     }
 
@@ -969,9 +895,8 @@ impl Log {
         sequence: i32,
         label: Label,
     ) -> Result<(), ErrorCode> {
-        let mut batch = Builder::new()
-            .producer(producer.id, producer.epoch, sequence)
-            .transactional();
+        let mut batch =
+            Builder::new().producer(producer.id, producer.epoch, sequence).transactional();
         batch.push(0, None, Some(b"record"), &[]);
         let batch = batch.build().expect("a batch");
         let origin = producers::Origin::Transaction { standing, bumps };
@@ -995,8 +920,7 @@ impl Log {
     fn mark(&mut self, marker: &Marker, now: i64) -> Result<(), StorageError> {
         let (batch, origin) = marker.batch(now);
         let parsed = producers::Marker::of(&batch)?;
-        self.producers
-            .check(batch.header(), parsed.as_ref(), origin)?;
+        self.producers.check(batch.header(), parsed.as_ref(), origin)?;
         self.apply(&batch, parsed.as_ref());
         let ended = self.open.remove(&marker.producer_id).unwrap_or_default();
         if marker.commit {
@@ -1007,8 +931,7 @@ impl Log {
 
     fn apply(&mut self, batch: &Batch, marker: Option<&producers::Marker>) {
         let now = batch.header().max_timestamp;
-        self.producers
-            .apply(batch.header(), self.end_offset, marker, now);
+        self.producers.apply(batch.header(), self.end_offset, marker, now);
         self.end_offset += 1;
     }
 }

@@ -57,25 +57,14 @@ impl Search {
     ) -> Self {
         let mut wanted: HashMap<i64, Vec<Wanted>> = HashMap::new();
         for (index, Producer { id, epoch }) in open {
-            wanted.entry(id).or_default().push(Wanted {
-                index,
-                epoch,
-                ..Wanted::default()
-            });
+            wanted.entry(id).or_default().push(Wanted { index, epoch, ..Wanted::default() });
         }
-        Self {
-            topic: topic.to_owned(),
-            deleted_at,
-            wanted,
-        }
+        Self { topic: topic.to_owned(), deleted_at, wanted }
     }
 
     /// The records of one partition of `__transaction_state` must come in their order.
     pub fn apply(&mut self, record: TransactionRecord) {
-        if let TransactionRecord::TransactionLog {
-            key,
-            value: Some(value),
-        } = record
+        if let TransactionRecord::TransactionLog { key, value: Some(value) } = record
             && let Some(all) = self.wanted.get_mut(&value.producer_id)
             && let Some(state) = record::state(value)
         {
@@ -89,11 +78,7 @@ impl Search {
 
     /// `None` if the records do not show it.
     pub fn outcome(&self, index: i32, producer_id: i64) -> Option<Outcome> {
-        let wanted = self
-            .wanted
-            .get(&producer_id)?
-            .iter()
-            .find(|it| it.index == index)?;
+        let wanted = self.wanted.get(&producer_id)?.iter().find(|it| it.index == index)?;
         let Some((start, last)) = &wanted.last else {
             return wanted.earlier.clone();
         };
@@ -101,9 +86,8 @@ impl Search {
             return Some(last.clone());
         }
         let mut candidates = wanted.earlier.iter().chain(&wanted.near);
-        let first = candidates
-            .next()
-            .filter(|_| wanted.earlier.is_some() || wanted.has_near_one_before)?;
+        let first =
+            candidates.next().filter(|_| wanted.earlier.is_some() || wanted.has_near_one_before)?;
         candidates.all(|it| it == first).then(|| first.clone())
     }
 }
@@ -116,10 +100,8 @@ impl Wanted {
             Status::PrepareCommit | Status::CompleteCommit => Outcome::Committed,
             Status::PrepareAbort | Status::CompleteAbort => Outcome::Aborted,
         };
-        let (is_ongoing, bumps) = (
-            state.status == Status::Ongoing,
-            state.client_version == BUMPING,
-        );
+        let (is_ongoing, bumps) =
+            (state.status == Status::Ongoing, state.client_version == BUMPING);
         if i32::from(state.producer.epoch) - i32::from(bumps && !is_ongoing)
             != i32::from(self.epoch)
         {
@@ -200,15 +182,9 @@ mod tests {
     fn in_version_1_it_is_the_last_one_before_a_new_topic_has_the_name() {
         let before = [(PrepareCommit, 5, 0, 9_900), (PrepareAbort, 5, 0, 9_990)];
         check(&before, Some(Aborted));
-        check(
-            &[(PrepareAbort, 5, 0, 5_000), (PrepareCommit, 5, 0, 15_000)],
-            Some(Aborted),
-        );
+        check(&[(PrepareAbort, 5, 0, 5_000), (PrepareCommit, 5, 0, 15_000)], Some(Aborted));
         // The coordinator has aborted it, and fenced the producer.
-        check(
-            &[(PrepareCommit, 5, 0, 100), (PrepareAbort, 6, 2, 5_000)],
-            Some(Aborted),
-        );
+        check(&[(PrepareCommit, 5, 0, 100), (PrepareAbort, 6, 2, 5_000)], Some(Aborted));
         check(&[before[1], (PrepareCommit, 5, 0, 10_010)], None);
         check(&[(PrepareCommit, 5, 0, 10_010)], None);
     }

@@ -11,13 +11,10 @@ use crate::Producer;
 
 /// The row of a transactional id.
 pub(super) fn row(transactional_id: &str, state: &State) -> TransactionRecord {
-    let topics = state
-        .partitions
-        .iter()
-        .map(|(topic, indexes)| PartitionsSchema {
-            topic: topic.to_string(),
-            partition_ids: indexes.iter().copied().collect(),
-        });
+    let topics = state.partitions.iter().map(|(topic, indexes)| PartitionsSchema {
+        topic: topic.to_string(),
+        partition_ids: indexes.iter().copied().collect(),
+    });
     let value = TransactionLogValue {
         producer_id: state.producer.id,
         producer_epoch: state.producer.epoch,
@@ -35,24 +32,16 @@ pub(super) fn row(transactional_id: &str, state: &State) -> TransactionRecord {
         client_transaction_version: state.client_version,
         ..TransactionLogValue::default()
     };
-    TransactionRecord::TransactionLog {
-        key: key(transactional_id),
-        value: Some(value),
-    }
+    TransactionRecord::TransactionLog { key: key(transactional_id), value: Some(value) }
 }
 
 /// The transactional id is forgotten.
 pub(super) fn tombstone(transactional_id: &str) -> TransactionRecord {
-    TransactionRecord::TransactionLog {
-        key: key(transactional_id),
-        value: None,
-    }
+    TransactionRecord::TransactionLog { key: key(transactional_id), value: None }
 }
 
 fn key(transactional_id: &str) -> TransactionLogKey {
-    TransactionLogKey {
-        transactional_id: transactional_id.to_owned(),
-    }
+    TransactionLogKey { transactional_id: transactional_id.to_owned() }
 }
 
 /// `None` for a state that is never written.

@@ -212,12 +212,7 @@ impl State {
 
 impl Transaction {
     pub fn new(state: State) -> Self {
-        Self {
-            state,
-            last_epoch: NO_EPOCH,
-            resumed: None,
-            aborts: Aborts::default(),
-        }
+        Self { state, last_epoch: NO_EPOCH, resumed: None, aborts: Aborts::default() }
     }
 
     pub fn state(&self) -> &State {
@@ -258,10 +253,7 @@ impl Transaction {
                 Some(id) => Producer { id, epoch: 0 },
                 None => return Ok(Next::NeedsId),
             },
-            _ => Producer {
-                epoch: current.epoch + 1,
-                ..current
-            },
+            _ => Producer { epoch: current.epoch + 1, ..current },
         };
         Ok(Next::Write(State {
             producer,
@@ -299,10 +291,7 @@ impl Transaction {
         };
         let mut partitions = state.partitions.clone();
         for (topic, indexes) in added {
-            partitions
-                .entry(Arc::clone(topic))
-                .or_default()
-                .extend(indexes);
+            partitions.entry(Arc::clone(topic)).or_default().extend(indexes);
         }
         Ok(Next::Write(State {
             previous_producer_id: state.producer.id,
@@ -333,10 +322,9 @@ impl Transaction {
     pub fn end(&self, from: Producer, commit: bool, now: i64) -> Result<Next, ErrorCode> {
         self.check_current(from)?;
         match (self.state.status, commit) {
-            (Status::Ongoing, _) => Ok(Next::Write(State {
-                client_version: 0,
-                ..self.prepared(commit, now)
-            })),
+            (Status::Ongoing, _) => {
+                Ok(Next::Write(State { client_version: 0, ..self.prepared(commit, now) }))
+            }
             (Status::PrepareCommit, true) | (Status::PrepareAbort, false) => {
                 Err(ErrorCode::ConcurrentTransactions)
             }
@@ -488,10 +476,7 @@ impl Transaction {
 
 /// The highest epoch is reserved for fencing the holder of the one before it. No producer receives it.
 fn next_epoch(producer: Producer) -> Producer {
-    Producer {
-        epoch: producer.epoch.saturating_add(1),
-        ..producer
-    }
+    Producer { epoch: producer.epoch.saturating_add(1), ..producer }
 }
 
 impl fmt::Display for Transaction {

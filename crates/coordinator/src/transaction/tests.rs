@@ -370,10 +370,9 @@ fn check(script: &str) {
         // `timeout=` has one too.
         let (command, want) = match line.split_once(" = ") {
             Some(parts) => parts,
-            None => (
-                line.strip_suffix('=').unwrap_or(command),
-                want.strip_suffix('=').unwrap_or(""),
-            ),
+            None => {
+                (line.strip_suffix('=').unwrap_or(command), want.strip_suffix('=').unwrap_or(""))
+            }
         };
         let before = world.shown();
         let mut got = world.command(command.trim());
@@ -410,10 +409,7 @@ fn told(task: &WriteMarkers) -> String {
 
 fn names(partitions: &Partitions) -> Vec<String> {
     let each = |(topic, indexes): (&Arc<str>, &BTreeSet<i32>)| -> Vec<String> {
-        indexes
-            .iter()
-            .map(|index| format!("{topic}-{index}"))
-            .collect()
+        indexes.iter().map(|index| format!("{topic}-{index}")).collect()
     };
     partitions.iter().flat_map(each).collect()
 }
@@ -441,10 +437,7 @@ impl World {
         self.machine = TransactionCoordinator::default();
         for (key, value) in self.log.clone() {
             let record = TransactionCoordinator::decode(key, value).expect("a record");
-            let origin = Origin {
-                offset: 0,
-                producer: None,
-            };
+            let origin = Origin { offset: 0, producer: None };
             self.machine.replay(record.expect("a known record"), origin);
         }
         let effects = self.with_env(Machine::loaded);
@@ -452,22 +445,13 @@ impl World {
     }
 
     fn carry_out(&mut self, effects: Effects) -> Option<Result<Response, ErrorCode>> {
-        let Effects {
-            append,
-            producer,
-            mut responses,
-            then,
-            tasks,
-        } = effects;
+        let Effects { append, producer, mut responses, then, tasks } = effects;
         assert!(producer.is_none());
         if !append.is_empty() && std::mem::take(&mut self.fails) {
             let code = ErrorCode::NotCoordinator;
             let others = self.with_env(|machine, env| {
                 let mut others = machine.append_failed(append, code, env);
-                others.extend(
-                    then.into_iter()
-                        .flat_map(|then| then.run(machine, Err(code), env)),
-                );
+                others.extend(then.into_iter().flat_map(|then| then.run(machine, Err(code), env)));
                 others
             });
             assert!(others.is_empty());
@@ -476,10 +460,7 @@ impl World {
         for record in append {
             let encoded = TransactionCoordinator::encoded(&record);
             self.log.push(encoded.expect("a record encodes"));
-            let origin = Origin {
-                offset: 0,
-                producer: None,
-            };
+            let origin = Origin { offset: 0, producer: None };
             self.machine.replay(record, origin);
         }
         if let Some(then) = then {
@@ -559,10 +540,8 @@ impl World {
                 let mut state = State::fresh(100, 60_000, self.now);
                 state.producer.epoch = rest[0].parse().expect("a number");
                 self.next_id = 101;
-                let effects = Effects {
-                    append: vec![record::row(ID, &state)],
-                    ..Effects::default()
-                };
+                let effects =
+                    Effects { append: vec![record::row(ID, &state)], ..Effects::default() };
                 self.carry_out(effects);
                 String::new()
             }
@@ -594,10 +573,7 @@ impl World {
 
 fn producer(text: &str) -> Producer {
     let (id, epoch) = text.split_once('/').expect("id/epoch");
-    Producer {
-        id: id.parse().expect("an id"),
-        epoch: epoch.parse().expect("an epoch"),
-    }
+    Producer { id: id.parse().expect("an id"), epoch: epoch.parse().expect("an epoch") }
 }
 
 fn partitions(names: &[&str]) -> Partitions {
@@ -605,10 +581,7 @@ fn partitions(names: &[&str]) -> Partitions {
     for name in names {
         let (topic, index) = name.rsplit_once('-').expect("topic-index");
         let index = index.parse().expect("an index");
-        partitions
-            .entry(Arc::from(topic))
-            .or_default()
-            .insert(index);
+        partitions.entry(Arc::from(topic)).or_default().insert(index);
     }
     partitions
 }
@@ -630,11 +603,7 @@ fn records_are_those_of_a_real_broker() {
         let value = Bytes::from(unhex(bytes));
         let key = Bytes::from_static(b"\0\0\0\x02id");
         let record = TransactionRecord::decode(key.clone(), Some(value.clone())).expect("a record");
-        let TransactionRecord::TransactionLog {
-            value: Some(fields),
-            ..
-        } = record
-        else {
+        let TransactionRecord::TransactionLog { value: Some(fields), .. } = record else {
             panic!("{record:?}");
         };
         let state = record::state(fields).expect("a known status");
@@ -656,8 +625,5 @@ fn unhex(text: &str) -> Vec<u8> {
             _ => digit - b'a' + 10,
         })
         .collect();
-    digits
-        .chunks(2)
-        .map(|pair| pair[0] << 4 | pair[1])
-        .collect()
+    digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }

@@ -91,11 +91,7 @@ impl Readers {
             let (has_read, is_read) = watch::channel(false);
             let own = Arc::clone(&issuer);
             let task = tokio::spawn(async move { own.stay_current(&has_read).await });
-            readers.push(Reader {
-                issuer,
-                task,
-                is_read,
-            });
+            readers.push(Reader { issuer, task, is_read });
         }
     }
 

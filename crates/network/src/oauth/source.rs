@@ -41,10 +41,8 @@ impl Source {
                 let path = PathBuf::from(path.unwrap_or(rest));
                 match path.is_absolute() {
                     true => Ok(Self::File(path)),
-                    false => Err(
-                        "a file is named by its whole path, as in file:///etc/kafka/NAME"
-                            .to_owned(),
-                    ),
+                    false => Err("a file is named by its whole path, as in file:///etc/kafka/NAME"
+                        .to_owned()),
                 }
             }
             "http" | "https" => {
@@ -67,10 +65,7 @@ impl Source {
             }
             Self::Web(address) => match tokio::time::timeout(TIME_MAX, address.call(grant)).await {
                 Ok(response) => response,
-                Err(_) => Err(format!(
-                    "there is no answer within {} s",
-                    TIME_MAX.as_secs()
-                )),
+                Err(_) => Err(format!("there is no answer within {} s", TIME_MAX.as_secs())),
             },
         }
     }
@@ -96,9 +91,7 @@ impl Address {
         };
         let opened = tokio::task::spawn_blocking(move || tls::Client::open(settings));
         let opened = opened.await.map_err(|err| err.to_string())?;
-        opened
-            .map(|client| Some(Arc::new(client)))
-            .map_err(|err| err.to_string())
+        opened.map(|client| Some(Arc::new(client))).map_err(|err| err.to_string())
     }
 
     fn request(&self, grant: Option<&Grant>) -> Result<Request<Bytes>, String> {
@@ -137,10 +130,7 @@ mod tests {
     #[test]
     fn an_address_is_a_page_or_a_file() {
         for (url, shown) in [
-            (
-                "https://issuer.example/keys?secret=x",
-                "https://issuer.example/keys",
-            ),
+            ("https://issuer.example/keys?secret=x", "https://issuer.example/keys"),
             ("HTTP://issuer.example:8080", "http://issuer.example:8080/"),
             ("http://[::1]:80/keys", "http://[::1]:80/keys"),
             ("file:///etc/keys.json", "/etc/keys.json"),

@@ -47,13 +47,7 @@ pub struct TokenProvider {
 
 impl TokenProvider {
     pub fn new(source: Source, grant: Option<Grant>, extensions: Extensions) -> Self {
-        Self {
-            source,
-            grant,
-            extensions,
-            cache: OnceLock::new(),
-            refusals: Arc::default(),
-        }
+        Self { source, grant, extensions, cache: OnceLock::new(), refusals: Arc::default() }
     }
 
     fn start(&self) -> watch::Receiver<Cache> {
@@ -86,9 +80,7 @@ impl Tokens for TokenProvider {
         if let Some(token) = cache.and_then(|it| it.token(now_ms)) {
             return Ok(token.message(&self.extensions));
         }
-        let why = cache
-            .and_then(Cache::failure)
-            .unwrap_or("there is no answer yet");
+        let why = cache.and_then(Cache::failure).unwrap_or("there is no answer yet");
         Err(format!("cannot get a token from {}: {why}", self.source))
     }
 

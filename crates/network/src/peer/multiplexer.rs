@@ -69,9 +69,7 @@ struct Connection {
 impl Multiplexer {
     /// Whether the peer has agreed to respond in any order on this connection.
     pub fn is_accepted_by(peer: &Peer) -> bool {
-        peer.versions
-            .unknown_tagged_fields
-            .contains_key(&tag::MULTIPLEXED)
+        peer.versions.unknown_tagged_fields.contains_key(&tag::MULTIPLEXED)
     }
 
     /// Starts the connection's task.
@@ -100,10 +98,7 @@ impl Multiplexer {
 
     /// Whether further calls need a new connection.
     pub fn has_ended(&self) -> bool {
-        self.calls.is_closed()
-            || self
-                .ends_at
-                .is_some_and(|end| end <= std::time::Instant::now())
+        self.calls.is_closed() || self.ends_at.is_some_and(|end| end <= std::time::Instant::now())
     }
 
     /// The newest version of `R`, up to `newest`, that both sides know.
@@ -121,10 +116,7 @@ impl Multiplexer {
     ) -> Result<R::Response, Error> {
         let mut body = BytesMut::new();
         let encoded = request.encode_body(&mut body, version);
-        encoded.map_err(|err| Error::Unsendable {
-            request: R::key(),
-            reason: err.to_string(),
-        })?;
+        encoded.map_err(|err| Error::Unsendable { request: R::key(), reason: err.to_string() })?;
         let body = self.exchange(R::key(), version, body, timeout).await?;
         R::decode_response(body, version).map_err(|err| self.not_kafka(R::key(), &err))
     }
@@ -139,18 +131,11 @@ impl Multiplexer {
     ) -> Result<Bytes, Error> {
         let (response, received) = oneshot::channel();
         // If the task has ended, the call is dropped, and `received` fails.
-        let _ = self.calls.send(Call {
-            key,
-            version,
-            body,
-            response,
-        });
+        let _ = self.calls.send(Call { key, version, body, response });
         let in_time = tokio::time::timeout(timeout, received).await;
         let received = in_time.map_err(|_| silent(&self.address, timeout))?;
-        let mut frame = received.map_err(|_| Error::Closed {
-            address: self.address.clone(),
-            request: key,
-        })?;
+        let mut frame =
+            received.map_err(|_| Error::Closed { address: self.address.clone(), request: key })?;
         ResponseHeader::decode(&mut frame, key.response_header_version(version))
             .map_err(|err| self.not_kafka(key, &err))?;
         Ok(frame)
@@ -199,11 +184,10 @@ impl Connection {
         if self.waiting.is_empty() {
             self.silent_since = Instant::now();
         }
-        self.peer
-            .put_frame(&mut self.outbox, call.key, call.version, &|frame| {
-                frame.put_slice(&call.body);
-                Ok(())
-            })?;
+        self.peer.put_frame(&mut self.outbox, call.key, call.version, &|frame| {
+            frame.put_slice(&call.body);
+            Ok(())
+        })?;
         self.waiting.insert(self.peer.correlation_id, call.response);
         Ok(())
     }
@@ -239,7 +223,6 @@ impl Connection {
         if self.pinged_at.replace(now).is_some() {
             return Err(silent(&self.peer.address, PING_TIMEOUT));
         }
-        self.peer
-            .put_request(&mut self.outbox, 0, &ApiVersionsRequest::default())
+        self.peer.put_request(&mut self.outbox, 0, &ApiVersionsRequest::default())
     }
 }

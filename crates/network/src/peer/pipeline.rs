@@ -86,11 +86,9 @@ impl<R: Request> Pipeline<R> {
     /// # Errors
     /// If the request does not fit the agreed version.
     pub fn push(&mut self, request: &R) -> Result<(), Error> {
-        self.peer
-            .put_request(&mut self.outbox, self.version, request)?;
+        self.peer.put_request(&mut self.outbox, self.version, request)?;
         let deadline = Instant::now() + self.options.timeout;
-        self.in_flight
-            .push_back((self.peer.correlation_id, deadline));
+        self.in_flight.push_back((self.peer.correlation_id, deadline));
         Ok(())
     }
 

@@ -129,9 +129,7 @@ impl Wire {
             Link::Stream(stream) => stream.has_ended(),
             Link::Simulated(pipe) => {
                 let mut context = Context::from_waker(Waker::noop());
-                Pin::new(pipe)
-                    .poll_read(&mut context, &mut ReadBuf::new(&mut [0]))
-                    .is_ready()
+                Pin::new(pipe).poll_read(&mut context, &mut ReadBuf::new(&mut [0])).is_ready()
             }
         }
     }

@@ -161,10 +161,7 @@ impl<T> State<T> {
     /// make short ones wait for their time slices. A turn that lasts very long may be waiting for a disk, and does not count.
     fn next_long(&self, now: Instant) -> Option<Instant> {
         let (_, ready_at) = self.long.front()?;
-        let computing = self
-            .long_turns
-            .iter()
-            .filter(|it| now - **it < CROWDED_DELAY_MAX);
+        let computing = self.long_turns.iter().filter(|it| now - **it < CROWDED_DELAY_MAX);
         (computing.count() < self.cores).then_some(*ready_at)
     }
 }
@@ -251,10 +248,7 @@ mod tests {
     #[test]
     fn a_load_that_needs_50_cores_gets_them() {
         let (_, longest_delay) = run(96, 4, 200);
-        assert!(
-            longest_delay < Duration::from_millis(10),
-            "{longest_delay:?}"
-        );
+        assert!(longest_delay < Duration::from_millis(10), "{longest_delay:?}");
     }
 
     const TURNS: usize = 20_000;

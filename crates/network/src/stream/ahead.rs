@@ -35,13 +35,7 @@ pub struct Ahead {
 
 impl Ahead {
     pub(super) fn new(socket: TcpStream) -> Self {
-        Self {
-            socket,
-            kept: Vec::new(),
-            at: 0,
-            read_size: READ_MIN,
-            gathers: false,
-        }
+        Self { socket, kept: Vec::new(), at: 0, read_size: READ_MIN, gathers: false }
     }
 
     pub(super) fn socket(&self) -> &TcpStream {

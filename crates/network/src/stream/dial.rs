@@ -102,11 +102,8 @@ mod tests {
     async fn a_host_that_moves_during_the_attempt_is_reached_at_its_new_address() {
         let ((old, _queued), new) = (dropping().await, bound().listen(1).unwrap());
         let [old, new] = [&old, &new].map(|it| it.local_addr().unwrap());
-        let connected = timeout(
-            Duration::from_secs(10),
-            any(vec![old], || async { vec![new] }),
-        )
-        .await;
+        let connected =
+            timeout(Duration::from_secs(10), any(vec![old], || async { vec![new] })).await;
         let connected = connected.expect("the new address is tried").unwrap();
         assert_eq!(connected.peer_addr().unwrap(), new);
     }

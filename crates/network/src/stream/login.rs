@@ -37,16 +37,10 @@ pub(super) async fn log_in(
 ) -> Result<Option<Instant>, Failure> {
     let mechanism = login.mechanism();
     let refused = |why: String| {
-        Failure::Login(format!(
-            "{why} (user {}, mechanism {mechanism})",
-            login.user()
-        ))
+        Failure::Login(format!("{why} (user {}, mechanism {mechanism})", login.user()))
     };
-    let mut conversation = Conversation {
-        stream,
-        client_id: client_id.to_owned().into(),
-        count: 0,
-    };
+    let mut conversation =
+        Conversation { stream, client_id: client_id.to_owned().into(), count: 0 };
     let request =
         SaslHandshakeRequest::default().with_mechanism(StrBytes::from_static_str(mechanism.name()));
     let response = conversation.call(HANDSHAKE, &request).await?;
@@ -54,10 +48,7 @@ pub(super) async fn log_in(
         None if response.error_code == 0 => (),
         Some(ErrorCode::UnsupportedSaslMechanism) => {
             let offered: Vec<&str> = response.mechanisms.iter().map(|it| &**it).collect();
-            return Err(refused(format!(
-                "the listener offers only {}",
-                offered.join(", ")
-            )));
+            return Err(refused(format!("the listener offers only {}", offered.join(", "))));
         }
         Some(ErrorCode::IllegalSaslState) => {
             return Err(refused("the listener asks for no login".to_owned()));
@@ -126,9 +117,7 @@ impl Conversation<'_> {
 
         let mut inbox = Inbox::default();
         let mut response = loop {
-            let next = inbox
-                .next(RESPONSE_SIZE_MAX)
-                .map_err(|err| malformed(&err))?;
+            let next = inbox.next(RESPONSE_SIZE_MAX).map_err(|err| malformed(&err))?;
             if let Some(response) = next {
                 break response;
             }

@@ -49,10 +49,7 @@ async fn shared(address: &str, lookup: impl Future<Output = Found> + Send + 'sta
         });
         receiver
     };
-    let mut result = current()
-        .entry(address.to_owned())
-        .or_insert_with(start)
-        .clone();
+    let mut result = current().entry(address.to_owned()).or_insert_with(start).clone();
     let found = result.wait_for(Option::is_some).await;
     let found = found.ok().and_then(|found| found.clone());
     found.unwrap_or_else(|| Err("the lookup was given up".to_owned()))

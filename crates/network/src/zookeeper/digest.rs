@@ -14,9 +14,7 @@ pub(super) fn response(challenge: &str, user: &str, password: &str) -> Option<St
     let secret = Md5::digest(format!("{user}:{REALM}:{password}"));
     let key = hex_digest([&secret[..], format!(":{nonce}:{own_nonce}").as_bytes()].concat());
     let service = hex_digest(format!("AUTHENTICATE:{URI}"));
-    let proof = hex_digest(format!(
-        "{key}:{nonce}:{NONCE_COUNT}:{own_nonce}:auth:{service}"
-    ));
+    let proof = hex_digest(format!("{key}:{nonce}:{NONCE_COUNT}:{own_nonce}:auth:{service}"));
     let user = user.replace('\\', "\\\\").replace('"', "\\\"");
     Some(format!(
         "charset=utf-8,username=\"{user}\",realm=\"{REALM}\",nonce=\"{nonce}\",nc={NONCE_COUNT},cnonce=\"{own_nonce}\",\

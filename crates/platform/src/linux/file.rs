@@ -19,10 +19,7 @@ use super::offset;
 
 /// Opens a file for reads that bypass the page cache, and that must be aligned. Fails on a file system without direct I/O.
 pub fn open_direct(path: &Path) -> io::Result<File> {
-    File::options()
-        .read(true)
-        .custom_flags(libc::O_DIRECT)
-        .open(path)
+    File::options().read(true).custom_flags(libc::O_DIRECT).open(path)
 }
 
 /// Gives the first `size` bytes their blocks without writing them. `Unsupported` if the file system cannot.

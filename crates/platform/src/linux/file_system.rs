@@ -69,13 +69,7 @@ mod tests {
         for release in ["5.8.0", "5.15.0-91-generic", "6.1.0-18-arm64\n", "10.0"] {
             assert!(syncfs_reports_failed_writes(release), "{release}");
         }
-        for release in [
-            "5.7.19",
-            "4.19.0-27-amd64",
-            "4.18.0-553.el8.x86_64",
-            "",
-            "?",
-        ] {
+        for release in ["5.7.19", "4.19.0-27-amd64", "4.18.0-553.el8.x86_64", "", "?"] {
             assert!(!syncfs_reports_failed_writes(release), "{release}");
         }
     }

@@ -18,8 +18,7 @@ mod tests;
 static PAGE_SIZE: LazyLock<u64> = LazyLock::new(|| {
     let size = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE);
     let size = size.ok().flatten();
-    size.and_then(|size| u64::try_from(size).ok())
-        .unwrap_or(4096)
+    size.and_then(|size| u64::try_from(size).ok()).unwrap_or(4096)
 });
 
 /// Whether reading the range now would not wait for the disk. True if the system cannot tell: the alternative is to send every read
@@ -42,20 +41,10 @@ pub fn has(file: &File, position: u64, size: usize) -> bool {
 #[inline]
 pub fn read(file: &File, buffer: &mut [u8], position: u64) -> io::Result<usize> {
     let position = offset(position)?;
-    let part = libc::iovec {
-        iov_base: buffer.as_mut_ptr().cast(),
-        iov_len: buffer.len(),
-    };
+    let part = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: buffer.len() };
     // SAFETY: the kernel writes at most `iov_len` bytes to the buffer during the call.
-    let count = unsafe {
-        libc::preadv2(
-            file.as_raw_fd(),
-            &raw const part,
-            1,
-            position,
-            libc::RWF_NOWAIT,
-        )
-    };
+    let count =
+        unsafe { libc::preadv2(file.as_raw_fd(), &raw const part, 1, position, libc::RWF_NOWAIT) };
     match Errno::result(count) {
         Err(Errno::EOPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
         count => Ok(count?.cast_unsigned()),
@@ -103,10 +92,7 @@ fn cached_pages(file: &File, position: u64, size: usize) -> Option<u64> {
     }
     const CACHESTAT: libc::c_long = 451;
 
-    let range = Range {
-        offset: position,
-        size: size as u64,
-    };
+    let range = Range { offset: position, size: size as u64 };
     let mut stat = Stat::default();
     // SAFETY: both structs are laid out as the kernel's cachestat_range and cachestat and live
     // through the call.
@@ -130,15 +116,8 @@ fn has_by_mapping(file: &File, position: u64, size: usize) -> Option<bool> {
     let mut pages = vec![0_u8; usize::try_from(count).ok()?];
     // SAFETY: the mapping is new, is never read, and ends here. `pages` has a byte for each of its pages.
     let result = unsafe {
-        let mapping = mmap(
-            None,
-            length,
-            ProtFlags::PROT_NONE,
-            MapFlags::MAP_SHARED,
-            file,
-            start,
-        )
-        .ok()?;
+        let mapping =
+            mmap(None, length, ProtFlags::PROT_NONE, MapFlags::MAP_SHARED, file, start).ok()?;
         let result = libc::mincore(mapping.as_ptr(), length.get(), pages.as_mut_ptr());
         munmap(mapping, length.get()).ok()?;
         result

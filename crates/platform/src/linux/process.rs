@@ -46,10 +46,7 @@ pub fn kill_with_parent(command: &mut Command) -> &mut Command {
 ///
 /// Linux 6.12 and later prefer the thread with the shorter time slice. Older kernels ignore the hint.
 pub fn ask_for_long_slices() -> io::Result<()> {
-    let wanted = libc::sched_attr {
-        sched_runtime: SLICE_MAX_NS,
-        ..attributes()?
-    };
+    let wanted = libc::sched_attr { sched_runtime: SLICE_MAX_NS, ..attributes()? };
     // SAFETY: the kernel reads `wanted` during the call, as far as its own `size` says.
     let done = unsafe { libc::syscall(libc::SYS_sched_setattr, 0, &raw const wanted, 0) };
     Errno::result(done)?;

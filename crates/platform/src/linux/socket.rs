@@ -22,7 +22,5 @@ pub fn send_to_abstract(name: &str, message: &[u8]) -> std::io::Result<()> {
         unix::net::{SocketAddr, UnixDatagram},
     };
     let address = SocketAddr::from_abstract_name(name)?;
-    UnixDatagram::unbound()?
-        .send_to_addr(message, &address)
-        .map(drop)
+    UnixDatagram::unbound()?.send_to_addr(message, &address).map(drop)
 }

@@ -76,10 +76,7 @@ pub(super) fn compare(
 impl Comparison<'_> {
     fn types(&mut self, reader: &Type, writer: &Type) -> Verdict {
         self.spend(1)?;
-        let keywords = (
-            reader.kind.keyword(self.reader),
-            writer.kind.keyword(self.writer),
-        );
+        let keywords = (reader.kind.keyword(self.reader), writer.kind.keyword(self.writer));
         match (&reader.kind, &writer.kind) {
             (_, Kind::Union(branches)) => {
                 let mut reads_all = true;
@@ -140,9 +137,8 @@ impl Comparison<'_> {
 
         // A verdict from a try has left no messages, so a report cannot use it.
         let key = |mode| (reader_index, writer_index, mode);
-        let known = [Mode::Report, self.mode]
-            .into_iter()
-            .find_map(|mode| self.verdicts.get(&key(mode)));
+        let known =
+            [Mode::Report, self.mode].into_iter().find_map(|mode| self.verdicts.get(&key(mode)));
         if let Some(verdict) = known {
             return Ok(*verdict);
         }
@@ -152,15 +148,9 @@ impl Comparison<'_> {
             (Body::Record { fields: reader, .. }, Body::Record { fields: writer, .. }) => {
                 self.fields(reader, writer)?
             }
-            (
-                Body::Enum {
-                    symbols: reader,
-                    default: None,
-                },
-                Body::Enum {
-                    symbols: writer, ..
-                },
-            ) => self.symbols(reader, writer)?,
+            (Body::Enum { symbols: reader, default: None }, Body::Enum { symbols: writer, .. }) => {
+                self.symbols(reader, writer)?
+            }
             (Body::Fixed { size: reader }, Body::Fixed { size: writer }) => {
                 reader == writer || self.differs("/size", Difference::Size(*reader, *writer))
             }
@@ -173,10 +163,7 @@ impl Comparison<'_> {
 
     fn fields(&mut self, reader: &[Field], writer: &[Field]) -> Verdict {
         self.spend(writer.iter().map(|field| cost(&field.name)).sum())?;
-        let written: HashMap<_, _> = writer
-            .iter()
-            .map(|field| (&field.name, &field.ty))
-            .collect();
+        let written: HashMap<_, _> = writer.iter().map(|field| (&field.name, &field.ty)).collect();
         let mut reads_all = true;
         for (index, field) in reader.iter().enumerate() {
             let names = std::iter::once(&field.name).chain(&field.aliases);
@@ -200,11 +187,8 @@ impl Comparison<'_> {
     fn symbols(&mut self, reader: &[String], writer: &[String]) -> Verdict {
         self.spend(reader.iter().chain(writer).map(|symbol| cost(symbol)).sum())?;
         let known: HashSet<_> = reader.iter().collect();
-        let missing: Vec<_> = writer
-            .iter()
-            .filter(|symbol| !known.contains(symbol))
-            .map(String::as_str)
-            .collect();
+        let missing: Vec<_> =
+            writer.iter().filter(|symbol| !known.contains(symbol)).map(String::as_str).collect();
         Ok(missing.is_empty() || self.differs("/symbols", Difference::Symbols(missing)))
     }
 
@@ -212,17 +196,14 @@ impl Comparison<'_> {
     fn differs(&mut self, segment: impl fmt::Display, difference: Difference<'_>) -> bool {
         if self.mode == Mode::Report && self.messages.len() < MESSAGES_MAX {
             let path = format!("{}{segment}", self.path);
-            self.messages
-                .push(difference.message(if path.is_empty() { "/" } else { &path }));
+            self.messages.push(difference.message(if path.is_empty() { "/" } else { &path }));
         }
         false
     }
 
     fn spend(&mut self, cost: usize) -> Result<(), Invalid> {
         let is_paid = spend(self.steps, cost);
-        is_paid
-            .then_some(())
-            .ok_or_else(|| Invalid::new("the comparison takes too many steps"))
+        is_paid.then_some(()).ok_or_else(|| Invalid::new("the comparison takes too many steps"))
     }
 }
 
@@ -242,10 +223,7 @@ impl Difference<'_> {
             Self::Branch(writer) => (
                 "MISSING_UNION_BRANCH",
                 "No branch of the reader's union reads the writer's type",
-                format!(
-                    "reader union lacking writer type: {}",
-                    writer.to_uppercase()
-                ),
+                format!("reader union lacking writer type: {}", writer.to_uppercase()),
             ),
             Self::Name(writer) => (
                 "NAME_MISMATCH",

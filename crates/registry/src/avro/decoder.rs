@@ -100,22 +100,16 @@ impl<'a, O: Output> Decoder<'a, O> {
             },
             Kind::Int => self.int().and_then(|value| self.output.write(value)),
             Kind::Long => self.long().and_then(|value| self.output.write(value)),
-            Kind::Float => self
-                .chunk()
-                .and_then(|bytes| self.output.write(Float(f32::from_le_bytes(bytes)))),
-            Kind::Double => self
-                .chunk()
-                .and_then(|bytes| self.output.write(Float(f64::from_le_bytes(bytes)))),
-            Kind::Bytes => self
-                .bytes()
-                .and_then(|bytes| self.output.write(Latin1(bytes))),
-            Kind::String => self
-                .string()
-                .and_then(|text| self.output.write(Quoted(text))),
+            Kind::Float => {
+                self.chunk().and_then(|bytes| self.output.write(Float(f32::from_le_bytes(bytes))))
+            }
+            Kind::Double => {
+                self.chunk().and_then(|bytes| self.output.write(Float(f64::from_le_bytes(bytes))))
+            }
+            Kind::Bytes => self.bytes().and_then(|bytes| self.output.write(Latin1(bytes))),
+            Kind::String => self.string().and_then(|text| self.output.write(Quoted(text))),
             Kind::Array(item) => self.blocks(['[', ']'], |decoder, index| {
-                decoder
-                    .value(item, depth + 1)
-                    .map_err(|fault| fault.in_item(index))
+                decoder.value(item, depth + 1).map_err(|fault| fault.in_item(index))
             }),
             Kind::Map(item) => self.blocks(['{', '}'], |decoder, _| {
                 let key = decoder.string()?;
@@ -128,9 +122,9 @@ impl<'a, O: Output> Decoder<'a, O> {
                     let symbol = self.one_of(symbols, "the enum has no symbol")?;
                     self.output.write(Quoted(symbol))
                 }
-                Body::Fixed { size } => self
-                    .take(*size)
-                    .and_then(|bytes| self.output.write(Latin1(bytes))),
+                Body::Fixed { size } => {
+                    self.take(*size).and_then(|bytes| self.output.write(Latin1(bytes)))
+                }
             },
         }
     }
@@ -140,9 +134,9 @@ impl<'a, O: Output> Decoder<'a, O> {
         let (logical, before) = (Logical::of(ty, self.definitions)?, self.rest);
         let json = match logical {
             Logical::Decimal { size: None, .. } => self.bytes().map(|it| logical.of_bytes(it)),
-            Logical::Decimal {
-                size: Some(size), ..
-            } => self.take(size).map(|it| logical.of_bytes(it)),
+            Logical::Decimal { size: Some(size), .. } => {
+                self.take(size).map(|it| logical.of_bytes(it))
+            }
             Logical::Uuid => self.chunk::<16>().map(|it| logical.of_bytes(&it)),
             _ if ty.kind == Kind::Int => self.int().map(|it| logical.of_number(it.into())),
             _ => self.long().map(|it| logical.of_number(it)),
@@ -172,10 +166,7 @@ impl<'a, O: Output> Decoder<'a, O> {
         if matches!(branch.kind, Kind::Null) {
             return self.output.write("null");
         }
-        self.output.write(format_args!(
-            "{{{}:",
-            Quoted(branch.kind.label(self.definitions))
-        ))?;
+        self.output.write(format_args!("{{{}:", Quoted(branch.kind.label(self.definitions))))?;
         self.value(branch, depth)?;
         self.output.write('}')
     }
@@ -213,9 +204,7 @@ impl<'a, O: Output> Decoder<'a, O> {
 
     fn one_of<'t, T>(&mut self, choices: &'t [T], reason: &str) -> Result<&'t T, Fault> {
         let index = self.int()?;
-        let choice = usize::try_from(index)
-            .ok()
-            .and_then(|index| choices.get(index));
+        let choice = usize::try_from(index).ok().and_then(|index| choices.get(index));
         choice.ok_or_else(|| Fault::new(format_args!("{reason} {index}")))
     }
 
@@ -236,9 +225,7 @@ impl<'a, O: Output> Decoder<'a, O> {
     fn int(&mut self) -> Result<i32, Fault> {
         // Java reads at most five bytes, even if the further ones add nothing.
         let size_before = self.rest.len();
-        let value = i32::try_from(self.long()?)
-            .ok()
-            .filter(|_| size_before - self.rest.len() <= 5);
+        let value = i32::try_from(self.long()?).ok().filter(|_| size_before - self.rest.len() <= 5);
         value.ok_or_else(|| Fault::new("an int has more than 32 bits"))
     }
 

@@ -56,32 +56,22 @@ pub(super) struct Defaults<'a> {
 
 impl<'a> Defaults<'a> {
     pub(super) fn new(definitions: &'a [Definition]) -> Self {
-        Self {
-            definitions,
-            steps: STEPS_MAX,
-        }
+        Self { definitions, steps: STEPS_MAX }
     }
 
     /// `value` with each number written as its type has it: `1.0` for the `double` 1. A value that does not fit stays as it is.
     pub(super) fn normalize(&mut self, value: &Json, ty: &Type) -> Json {
         let definitions = self.definitions;
         let normalized = match (&ty.kind, value) {
-            (Kind::Float, Json::Number(text)) => text
-                .parse()
-                .ok()
-                .filter(|value: &f32| value.is_finite())
-                .map(number::float),
-            (Kind::Double, Json::Number(text)) => text
-                .parse()
-                .ok()
-                .filter(|value: &f64| value.is_finite())
-                .map(number::float),
-            (Kind::Array(item), Json::Array(items)) => Some(Json::Array(
-                items
-                    .iter()
-                    .map(|value| self.normalize(value, item))
-                    .collect(),
-            )),
+            (Kind::Float, Json::Number(text)) => {
+                text.parse().ok().filter(|value: &f32| value.is_finite()).map(number::float)
+            }
+            (Kind::Double, Json::Number(text)) => {
+                text.parse().ok().filter(|value: &f64| value.is_finite()).map(number::float)
+            }
+            (Kind::Array(item), Json::Array(items)) => {
+                Some(Json::Array(items.iter().map(|value| self.normalize(value, item)).collect()))
+            }
             (Kind::Map(item), Json::Object(members)) => {
                 Some(self.normalize_members(members, |_| Some(item)))
             }
@@ -91,14 +81,10 @@ impl<'a> Defaults<'a> {
             }
             (Kind::Named(index), Json::Object(members)) => match &definitions[*index].body {
                 Body::Record { fields, .. }
-                    if fields
-                        .iter()
-                        .all(|field| spend(&mut self.steps, cost(&field.name))) =>
+                    if fields.iter().all(|field| spend(&mut self.steps, cost(&field.name))) =>
                 {
-                    let types: HashMap<_, _> = fields
-                        .iter()
-                        .map(|field| (&*field.name, &field.ty))
-                        .collect();
+                    let types: HashMap<_, _> =
+                        fields.iter().map(|field| (&*field.name, &field.ty)).collect();
                     Some(self.normalize_members(members, |key| types.get(key).copied()))
                 }
                 _ => None,

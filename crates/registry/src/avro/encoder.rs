@@ -46,16 +46,8 @@ pub(super) fn from_json(model: &Model, text: &str, style: Style) -> Result<Vec<u
     if model.is_bare() {
         let logical =
             Logical::of(&model.root, &model.definitions).filter(|_| style == Style::Readable);
-        let underlying = logical
-            .map(|it| it.underlying(&json))
-            .transpose()?
-            .flatten();
-        if let Some(bytes) = underlying
-            .as_ref()
-            .unwrap_or(&json)
-            .as_str()
-            .and_then(latin1)
-        {
+        let underlying = logical.map(|it| it.underlying(&json)).transpose()?.flatten();
+        if let Some(bytes) = underlying.as_ref().unwrap_or(&json).as_str().and_then(latin1) {
             return Ok(bytes);
         }
     }
@@ -99,22 +91,19 @@ impl Encoder<'_> {
             (Kind::Boolean, Json::Bool(value)) => self.payload.push(u8::from(*value)),
             (Kind::Int, _) => self.long(number::integer::<i32>(json).ok_or_else(mismatch)?.into()),
             (Kind::Long, _) => self.long(number::integer(json).ok_or_else(mismatch)?),
-            (Kind::Float, _) => self
-                .payload
-                .extend(float::<f32>(json).ok_or_else(mismatch)?.to_le_bytes()),
-            (Kind::Double, _) => self
-                .payload
-                .extend(float::<f64>(json).ok_or_else(mismatch)?.to_le_bytes()),
+            (Kind::Float, _) => {
+                self.payload.extend(float::<f32>(json).ok_or_else(mismatch)?.to_le_bytes())
+            }
+            (Kind::Double, _) => {
+                self.payload.extend(float::<f64>(json).ok_or_else(mismatch)?.to_le_bytes())
+            }
             (Kind::Bytes, Json::String(text)) => self.bytes(&latin1(text).ok_or_else(mismatch)?),
             (Kind::String, Json::String(text)) => self.bytes(text.as_bytes()),
             (Kind::Named(index), Json::String(text)) => match &definitions[*index].body {
                 Body::Enum { symbols, .. } => {
                     self.spend(symbols.len() / 32)?;
                     self.size(
-                        symbols
-                            .iter()
-                            .position(|symbol| symbol == text)
-                            .ok_or_else(mismatch)?,
+                        symbols.iter().position(|symbol| symbol == text).ok_or_else(mismatch)?,
                     );
                 }
                 Body::Fixed { size } => {
@@ -131,8 +120,7 @@ impl Encoder<'_> {
     fn array(&mut self, items: &[Json], ty: &Type, origin: Origin) -> Result<(), Fault> {
         self.begin_block(items.len());
         for (index, item) in items.iter().enumerate() {
-            self.value(item, ty, origin)
-                .map_err(|fault| fault.in_item(index))?;
+            self.value(item, ty, origin).map_err(|fault| fault.in_item(index))?;
         }
         self.size(0);
         Ok(())
@@ -143,8 +131,7 @@ impl Encoder<'_> {
         for (key, value) in members {
             self.spend(cost(key))?;
             self.bytes(key.as_bytes());
-            self.value(value, ty, origin)
-                .map_err(|fault| fault.in_member(key))?;
+            self.value(value, ty, origin).map_err(|fault| fault.in_member(key))?;
         }
         self.size(0);
         Ok(())
@@ -158,10 +145,7 @@ impl Encoder<'_> {
     ) -> Result<(), Fault> {
         self.spend(members.iter().map(|(key, _)| cost(key)).sum())?;
         let mut unused: HashMap<_, _> = members.iter().map(|(key, value)| (key, value)).collect();
-        for Field {
-            name, ty, default, ..
-        } in fields
-        {
+        for Field { name, ty, default, .. } in fields {
             self.spend(cost(name))?;
             let result = match (unused.remove(name), default) {
                 (Some(value), _) => self.value(value, ty, origin),
@@ -182,9 +166,8 @@ impl Encoder<'_> {
         let definitions = self.definitions;
         if let (Origin::Input, Some([(label, value)])) = (origin, json.as_object()) {
             self.spend(branches.len() / 32)?;
-            if let Some(index) = branches
-                .iter()
-                .position(|branch| branch.kind.label(definitions) == label)
+            if let Some(index) =
+                branches.iter().position(|branch| branch.kind.label(definitions) == label)
             {
                 self.size(index);
                 return self.value(value, &branches[index], origin);
@@ -246,9 +229,7 @@ impl Encoder<'_> {
 
     fn spend(&mut self, cost: usize) -> Result<(), Fault> {
         let is_paid = spend(&mut self.steps, cost);
-        is_paid
-            .then_some(())
-            .ok_or_else(|| Fault::new("the value takes too many steps to encode"))
+        is_paid.then_some(()).ok_or_else(|| Fault::new("the value takes too many steps to encode"))
     }
 }
 
@@ -262,10 +243,7 @@ fn scalar_text(json: &Json) -> Option<&str> {
 /// A number that is too large for the type is refused, and does not become infinite.
 fn float<F: FromStr + Into<f64> + Copy>(json: &Json) -> Option<F> {
     match json {
-        Json::Number(text) => text
-            .parse()
-            .ok()
-            .filter(|value: &F| (*value).into().is_finite()),
+        Json::Number(text) => text.parse().ok().filter(|value: &F| (*value).into().is_finite()),
         Json::String(text) if number::is_non_finite(text) => text.parse().ok(),
         _ => None,
     }

@@ -17,10 +17,7 @@ struct Inner {
 impl Fault {
     #[cold]
     pub(super) fn new(reason: impl fmt::Display) -> Self {
-        Self(Box::new(Inner {
-            reason: reason.to_string(),
-            segments: Vec::new(),
-        }))
+        Self(Box::new(Inner { reason: reason.to_string(), segments: Vec::new() }))
     }
 
     #[cold]

@@ -48,18 +48,13 @@ impl Logical {
             _ => (&ty.properties, None),
         };
         let get = |key: &str| {
-            properties
-                .iter()
-                .take(PROPERTIES_MAX)
-                .find(|it| it.0 == key)
-                .map(|it| &it.1)
+            properties.iter().take(PROPERTIES_MAX).find(|it| it.0 == key).map(|it| &it.1)
         };
         let name = get("logicalType")?.as_str()?;
         Some(match (&ty.kind, name) {
             (Kind::Bytes | Kind::Named(_), "decimal") => {
-                let scale = get("scale")
-                    .map_or(Some(0), number::integer)
-                    .filter(|it| *it <= SCALE_MAX)?;
+                let scale =
+                    get("scale").map_or(Some(0), number::integer).filter(|it| *it <= SCALE_MAX)?;
                 Self::Decimal { scale, size }
             }
             (_, "uuid") if size == Some(16) => Self::Uuid,
@@ -67,16 +62,11 @@ impl Logical {
             (Kind::Int, "time-millis") => Self::Time { digits: 3 },
             (Kind::Long, "time-micros") => Self::Time { digits: 6 },
             (Kind::Long, _) => {
-                let unit = name
-                    .trim_start_matches("local-")
-                    .strip_prefix("timestamp-")?;
+                let unit = name.trim_start_matches("local-").strip_prefix("timestamp-")?;
                 let (_, digits) = [("millis", 3), ("micros", 6), ("nanos", 9)]
                     .into_iter()
                     .find(|it| it.0 == unit)?;
-                Self::Timestamp {
-                    digits,
-                    is_local: name.starts_with("local-"),
-                }
+                Self::Timestamp { digits, is_local: name.starts_with("local-") }
             }
             _ => return None,
         })
@@ -100,16 +90,9 @@ impl Logical {
         let time = DateTime::from_timestamp(seconds, 0).filter(|_| range.contains(&seconds))?;
         let mut text = time.format(format).to_string();
         if 0 < digits {
-            text += &format!(
-                ".{:01$}",
-                number.rem_euclid(10_i64.pow(digits)),
-                digits as usize
-            );
+            text += &format!(".{:01$}", number.rem_euclid(10_i64.pow(digits)), digits as usize);
         }
-        if let Self::Timestamp {
-            is_local: false, ..
-        } = self
-        {
+        if let Self::Timestamp { is_local: false, .. } = self {
             text.push('Z');
         }
         Some(Json::String(text))
@@ -121,18 +104,13 @@ impl Logical {
             return Some(Json::String(Uuid::from_slice(bytes).ok()?.to_string()));
         };
         let sign = i128::from(bytes.first()?.cast_signed() >> 7);
-        let unscaled = (bytes.iter()).try_fold(sign, |it, byte| {
-            it.checked_mul(256)?.checked_add((*byte).into())
-        })?;
+        let unscaled = (bytes.iter())
+            .try_fold(sign, |it, byte| it.checked_mul(256)?.checked_add((*byte).into()))?;
         let mut text = format!("{:01$}", unscaled.unsigned_abs(), scale as usize + 1);
         if 0 < scale {
             text.insert(text.len() - scale as usize, '.');
         }
-        Some(Json::Number(if unscaled < 0 {
-            format!("-{text}")
-        } else {
-            text
-        }))
+        Some(Json::Number(if unscaled < 0 { format!("-{text}") } else { text }))
     }
 
     /// The value in the underlying type's JSON. `None` if it has that form already.
@@ -150,26 +128,20 @@ impl Logical {
             {
                 (None, "a decimal without quotes")
             }
-            (Self::Uuid, Json::String(text)) => (
-                Uuid::try_parse(text).ok().map(|it| bytes(it.as_bytes())),
-                "a UUID",
-            ),
+            (Self::Uuid, Json::String(text)) => {
+                (Uuid::try_parse(text).ok().map(|it| bytes(it.as_bytes())), "a UUID")
+            }
             (Self::Date, Json::String(text)) => (number(days(text)), "a date such as 2030-01-31"),
             (Self::Time { digits }, Json::String(text)) => {
                 (number(time(text, digits)), "a time such as 03:00:00.000")
             }
-            (Self::Timestamp { digits, .. }, Json::String(text)) => (
-                number(timestamp(text, digits)),
-                "a time such as 2030-01-31T03:00:00.000Z",
-            ),
+            (Self::Timestamp { digits, .. }, Json::String(text)) => {
+                (number(timestamp(text, digits)), "a time such as 2030-01-31T03:00:00.000Z")
+            }
             _ => return Ok(None),
         };
-        let mismatch = || {
-            Fault::new(format_args!(
-                "expected {expected}, found {:.100}",
-                json.to_string()
-            ))
-        };
+        let mismatch =
+            || Fault::new(format_args!("expected {expected}, found {:.100}", json.to_string()));
         value.map(Some).ok_or_else(mismatch)
     }
 }
@@ -194,27 +166,20 @@ fn days(text: &str) -> Option<i64> {
 
 fn time(text: &str, digits: u32) -> Option<i64> {
     let time: NaiveTime = text.parse().ok()?;
-    in_unit(
-        time.num_seconds_from_midnight().into(),
-        time.nanosecond(),
-        digits,
-    )
+    in_unit(time.num_seconds_from_midnight().into(), time.nanosecond(), digits)
 }
 
 /// A time without an offset is in UTC.
 fn timestamp(text: &str, digits: u32) -> Option<i64> {
     let time = DateTime::parse_from_rfc3339(text)
         .or_else(|_| DateTime::parse_from_rfc3339(&format!("{text}Z")));
-    time.ok()
-        .and_then(|it| in_unit(it.timestamp(), it.nanosecond(), digits))
+    time.ok().and_then(|it| in_unit(it.timestamp(), it.nanosecond(), digits))
 }
 
 /// `None` if the unit is too coarse for the time, or its range too small.
 fn in_unit(seconds: i64, nanos: u32, digits: u32) -> Option<i64> {
-    let (nanos, unit) = (
-        i128::from(seconds) * 1_000_000_000 + i128::from(nanos),
-        10_i128.pow(9 - digits),
-    );
+    let (nanos, unit) =
+        (i128::from(seconds) * 1_000_000_000 + i128::from(nanos), 10_i128.pow(9 - digits));
     (nanos / unit).try_into().ok().filter(|_| nanos % unit == 0)
 }
 
@@ -224,9 +189,7 @@ fn decimal(text: &str, scale: u32, size: Option<usize>) -> Option<Vec<u8>> {
     const SIZE_MAX: usize = 1024;
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
     let fraction = Some(fraction.trim_end_matches('0')).filter(|it| it.len() <= scale as usize)?;
-    let unscaled: i128 = format!("{whole}{fraction:0<0$}", scale as usize)
-        .parse()
-        .ok()?;
+    let unscaled: i128 = format!("{whole}{fraction:0<0$}", scale as usize).parse().ok()?;
     let sign = unscaled >> 127;
     let needed = (128 - (unscaled ^ sign).leading_zeros() as usize) / 8 + 1;
     let size = Some(size.unwrap_or(needed)).filter(|it| (needed..=SIZE_MAX).contains(it))?;
@@ -257,49 +220,20 @@ mod tests {
             ("\"bytes\"", "decimal", r#""\u0004\u00e2""#, "12.50"),
             ("\"bytes\"", "decimal", r#""\u00fb""#, "-0.05"),
             ("\"bytes\"", "decimal", r#""\u0000\u0080""#, "1.28"),
-            (
-                "\"bytes\"",
-                "decimal",
-                r#""seventeen letters""#,
-                r#""seventeen letters""#,
-            ),
-            (
-                FIXED,
-                "uuid",
-                r#""0123456789abcdef""#,
-                r#""30313233-3435-3637-3839-616263646566""#,
-            ),
+            ("\"bytes\"", "decimal", r#""seventeen letters""#, r#""seventeen letters""#),
+            (FIXED, "uuid", r#""0123456789abcdef""#, r#""30313233-3435-3637-3839-616263646566""#),
             ("\"int\"", "date", "-1", r#""1969-12-31""#),
             ("\"int\"", "time-millis", "3600001", r#""01:00:00.001""#),
             ("\"long\"", "time-micros", "-1", "-1"),
-            (
-                "\"long\"",
-                "timestamp-millis",
-                "-1",
-                r#""1969-12-31T23:59:59.999Z""#,
-            ),
-            (
-                "\"long\"",
-                "local-timestamp-micros",
-                "1000000",
-                r#""1970-01-01T00:00:01.000000""#,
-            ),
-            (
-                "\"long\"",
-                "timestamp-millis",
-                "9223372036854775807",
-                "9223372036854775807",
-            ),
+            ("\"long\"", "timestamp-millis", "-1", r#""1969-12-31T23:59:59.999Z""#),
+            ("\"long\"", "local-timestamp-micros", "1000000", r#""1970-01-01T00:00:01.000000""#),
+            ("\"long\"", "timestamp-millis", "9223372036854775807", "9223372036854775807"),
             ("\"string\"", "decimal", r#""1""#, r#""1""#),
         ] {
             let (schema, readable) = (schema(ty, logical), format!("[{readable}]"));
             let payload = schema.from_json(&format!("[{standard}]")).unwrap();
             assert_eq!(schema.to_readable_json(&payload).unwrap(), readable);
-            assert_eq!(
-                schema.from_readable_json(&readable).unwrap(),
-                payload,
-                "{readable}"
-            );
+            assert_eq!(schema.from_readable_json(&readable).unwrap(), payload, "{readable}");
         }
     }
 
@@ -318,17 +252,10 @@ mod tests {
             ("\"bytes\"", "decimal", "[1.5e1]"),
             ("\"bytes\"", "decimal", r#"["12.50"]"#),
             (r#""fixed", "name": "F", "size": 1"#, "decimal", "[1.28]"),
-            (
-                "\"long\"",
-                "timestamp-millis",
-                r#"["2030-01-31T03:00:00.0001Z"]"#,
-            ),
+            ("\"long\"", "timestamp-millis", r#"["2030-01-31T03:00:00.0001Z"]"#),
             ("\"int\"", "date", r#"["2030-02-30"]"#),
         ] {
-            assert!(
-                schema(ty, logical).from_readable_json(json).is_err(),
-                "{json}"
-            );
+            assert!(schema(ty, logical).from_readable_json(json).is_err(), "{json}");
         }
     }
 

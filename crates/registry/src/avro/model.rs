@@ -52,17 +52,9 @@ pub(super) struct Definition {
 
 #[derive(Debug, PartialEq, GetSize)]
 pub(super) enum Body {
-    Record {
-        fields: Vec<Field>,
-        is_error: bool,
-    },
-    Enum {
-        symbols: Vec<String>,
-        default: Option<String>,
-    },
-    Fixed {
-        size: usize,
-    },
+    Record { fields: Vec<Field>, is_error: bool },
+    Enum { symbols: Vec<String>, default: Option<String> },
+    Fixed { size: usize },
 }
 
 #[derive(Debug, PartialEq, GetSize)]
@@ -90,10 +82,7 @@ impl Model {
 
 impl From<Kind> for Type {
     fn from(kind: Kind) -> Self {
-        Self {
-            kind,
-            properties: Vec::new(),
-        }
+        Self { kind, properties: Vec::new() }
     }
 }
 
@@ -161,9 +150,7 @@ impl Name {
     }
 
     pub(super) fn namespace(&self) -> &str {
-        self.0
-            .rsplit_once('.')
-            .map_or("", |(namespace, _)| namespace)
+        self.0.rsplit_once('.').map_or("", |(namespace, _)| namespace)
     }
 
     /// The name as Java writes it inside `namespace`.
@@ -171,10 +158,6 @@ impl Name {
         let short = self.short();
         let is_keyword = Kind::primitive(short).is_some()
             || ["record", "enum", "fixed", "array", "map", "union"].contains(&short);
-        if self.namespace() == namespace && !is_keyword {
-            short
-        } else {
-            self.full()
-        }
+        if self.namespace() == namespace && !is_keyword { short } else { self.full() }
     }
 }

@@ -18,11 +18,7 @@ where
         Json::Number(format!("{value:?}"))
     } else {
         let text = format!("{value:E}");
-        Json::Number(if text.contains('.') {
-            text
-        } else {
-            text.replace('E', ".0E")
-        })
+        Json::Number(if text.contains('.') { text } else { text.replace('E', ".0E") })
     }
 }
 
@@ -48,9 +44,7 @@ pub(super) fn respelled(json: &Json) -> Json {
         }
         Json::Array(items) => Json::Array(items.iter().map(respelled).collect()),
         Json::Object(members) => {
-            let members = members
-                .iter()
-                .map(|(key, value)| (key.clone(), respelled(value)));
+            let members = members.iter().map(|(key, value)| (key.clone(), respelled(value)));
             Json::Object(members.collect())
         }
         _ => json.clone(),

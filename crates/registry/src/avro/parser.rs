@@ -23,18 +23,8 @@ use crate::{
 pub(super) const NAMES_SIZE_MAX: u64 = 16 << 20;
 
 /// The keys that are no properties, even on a type that has no use for them.
-const TYPE_KEYS: [&str; 10] = [
-    "type",
-    "name",
-    "namespace",
-    "doc",
-    "aliases",
-    "fields",
-    "symbols",
-    "size",
-    "items",
-    "values",
-];
+const TYPE_KEYS: [&str; 10] =
+    ["type", "name", "namespace", "doc", "aliases", "fields", "symbols", "size", "items", "values"];
 const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "aliases"];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,11 +73,7 @@ pub(super) fn parse(
     if checks == Checks::All {
         defaults::check(&parser.definitions, parser.first_own)?;
     }
-    Ok(Model {
-        root,
-        definitions: parser.definitions,
-        referenced,
-    })
+    Ok(Model { root, definitions: parser.definitions, referenced })
 }
 
 impl Parser {
@@ -95,10 +81,7 @@ impl Parser {
         self.first_own = self.definitions.len();
         let root = self.ty(&Json::parse(&without_comments(text))?, "")?;
         match self.undefined.first() {
-            Some(index) => Err(invalid(
-                "undefined type",
-                self.definitions[*index].name.full(),
-            )),
+            Some(index) => Err(invalid("undefined type", self.definitions[*index].name.full())),
             None => Ok(root),
         }
     }
@@ -111,10 +94,8 @@ impl Parser {
             Json::Object(_) => required(json, "type", "a string", Json::as_str)?,
             _ => return Err(Invalid::new(format_args!("not a type: {json}"))),
         };
-        let mut inner = |key| {
-            self.ty(required(json, key, "a type", Some)?, namespace)
-                .map(Box::new)
-        };
+        let mut inner =
+            |key| self.ty(required(json, key, "a type", Some)?, namespace).map(Box::new);
         let kind = match keyword {
             "array" => Kind::Array(inner("items")?),
             "map" => Kind::Map(inner("values")?),
@@ -123,10 +104,7 @@ impl Parser {
         };
         Ok(match kind {
             Kind::Named(_) => kind.into(),
-            _ => Type {
-                kind,
-                properties: properties(json, &TYPE_KEYS),
-            },
+            _ => Type { kind, properties: properties(json, &TYPE_KEYS) },
         })
     }
 
@@ -140,13 +118,8 @@ impl Parser {
         }
         let qualified = self.qualify(name, namespace)?;
         // A short name also finds a type without a namespace.
-        let known = self
-            .indexes
-            .get(&qualified)
-            .or_else(|| self.indexes.get(&Name::new(name, "")));
-        Ok(Kind::Named(
-            known.copied().unwrap_or_else(|| self.declare(&qualified)),
-        ))
+        let known = self.indexes.get(&qualified).or_else(|| self.indexes.get(&Name::new(name, "")));
+        Ok(Kind::Named(known.copied().unwrap_or_else(|| self.declare(&qualified))))
     }
 
     fn union(&mut self, branches: &[Json], namespace: &str) -> Result<Kind, Invalid> {
@@ -155,9 +128,7 @@ impl Parser {
         }
         let branches = branches.iter().map(|branch| self.ty(branch, namespace));
         let branches = branches.collect::<Result<Vec<_>, _>>()?;
-        let labels = branches
-            .iter()
-            .map(|branch| branch.kind.label(&self.definitions));
+        let labels = branches.iter().map(|branch| branch.kind.label(&self.definitions));
         check_distinct(labels, "duplicate in a union")?;
         Ok(Kind::Union(branches))
     }
@@ -167,16 +138,9 @@ impl Parser {
         let name =
             self.checked_name(required(json, "name", "a string", Json::as_str)?, namespace)?;
         if Kind::primitive(name.full()).is_some() {
-            return Err(invalid(
-                "a type cannot have the name of a primitive",
-                name.full(),
-            ));
+            return Err(invalid("a type cannot have the name of a primitive", name.full()));
         }
-        let index = self
-            .indexes
-            .get(&name)
-            .copied()
-            .unwrap_or_else(|| self.declare(&name));
+        let index = self.indexes.get(&name).copied().unwrap_or_else(|| self.declare(&name));
         let is_new = self.undefined.remove(&index);
 
         let mut properties = properties(json, &TYPE_KEYS);
@@ -187,9 +151,7 @@ impl Parser {
             }
             "fixed" => {
                 let size = |json| usize::try_from(number::integer::<i32>(json)?).ok();
-                Body::Fixed {
-                    size: required(json, "size", "a size", size)?,
-                }
+                Body::Fixed { size: required(json, "size", "a size", size)? }
             }
             _ => Body::Record {
                 fields: self.fields(json, name.namespace())?,
@@ -197,9 +159,7 @@ impl Parser {
             },
         };
         let namespace = name.namespace();
-        let aliases = aliases(json)?
-            .into_iter()
-            .map(|alias| self.checked_name(alias, namespace));
+        let aliases = aliases(json)?.into_iter().map(|alias| self.checked_name(alias, namespace));
         let definition = Definition {
             aliases: distinct(aliases.collect::<Result<_, _>>()?),
             doc: optional(json, "doc").map(str::to_owned),
@@ -220,16 +180,11 @@ impl Parser {
 
     fn enumeration(&self, json: &Json) -> Result<Body, Invalid> {
         let symbols = required(json, "symbols", "an array of strings", strings)?;
-        symbols
-            .iter()
-            .try_for_each(|symbol| self.check_identifier(symbol))?;
+        symbols.iter().try_for_each(|symbol| self.check_identifier(symbol))?;
         check_distinct(symbols.iter().copied(), "duplicate symbol")?;
         let default = optional(json, "default");
         if let Some(default) = default.filter(|default| !symbols.contains(default)) {
-            return Err(invalid(
-                "the enum's default is none of its symbols",
-                default,
-            ));
+            return Err(invalid("the enum's default is none of its symbols", default));
         }
         Ok(Body::Enum {
             symbols: symbols.into_iter().map(str::to_owned).collect(),
@@ -253,14 +208,9 @@ impl Parser {
         Ok(Field {
             name: name.to_owned(),
             doc: optional(json, "doc").map(str::to_owned),
-            default: json
-                .get("default")
-                .map(|default| defaults::parse(default, &ty)),
+            default: json.get("default").map(|default| defaults::parse(default, &ty)),
             order: order(json)?,
-            aliases: distinct(aliases(json)?)
-                .into_iter()
-                .map(str::to_owned)
-                .collect(),
+            aliases: distinct(aliases(json)?).into_iter().map(str::to_owned).collect(),
             properties: properties(json, &FIELD_KEYS),
             ty,
         })
@@ -274,10 +224,7 @@ impl Parser {
             doc: None,
             aliases: Vec::new(),
             properties: Vec::new(),
-            body: Body::Record {
-                fields: Vec::new(),
-                is_error: false,
-            },
+            body: Body::Record { fields: Vec::new(), is_error: false },
         });
         self.indexes.insert(name.clone(), index);
         self.undefined.insert(index);
@@ -296,9 +243,7 @@ impl Parser {
 
     fn checked_name(&mut self, name: &str, namespace: &str) -> Result<Name, Invalid> {
         let name = self.qualify(name, namespace)?;
-        name.full()
-            .split('.')
-            .try_for_each(|part| self.check_identifier(part))?;
+        name.full().split('.').try_for_each(|part| self.check_identifier(part))?;
         Ok(name)
     }
 
@@ -309,10 +254,7 @@ impl Parser {
         if is_legal || self.checks == Checks::Structure {
             return Ok(());
         }
-        Err(invalid(
-            "a name is a letter or _, then letters, digits and _",
-            name,
-        ))
+        Err(invalid("a name is a letter or _, then letters, digits and _", name))
     }
 }
 
@@ -337,11 +279,7 @@ fn without_comments(text: &str) -> String {
         let token;
         (token, rest) = rest.split_at(size);
         is_in_string ^= token == "\"";
-        blanked.extend(
-            token
-                .chars()
-                .map(|c| if is_comment && c != '\n' { ' ' } else { c }),
-        );
+        blanked.extend(token.chars().map(|c| if is_comment && c != '\n' { ' ' } else { c }));
     }
     blanked + rest
 }
@@ -404,9 +342,7 @@ fn check_distinct<'a>(
     reason: &str,
 ) -> Result<(), Invalid> {
     let mut seen = HashSet::new();
-    names
-        .find(|name| !seen.insert(*name))
-        .map_or(Ok(()), |name| Err(invalid(reason, name)))
+    names.find(|name| !seen.insert(*name)).map_or(Ok(()), |name| Err(invalid(reason, name)))
 }
 
 fn invalid(reason: &str, name: &str) -> Invalid {

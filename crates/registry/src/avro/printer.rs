@@ -41,12 +41,7 @@ pub(super) fn print(model: &Model, form: Form) -> Result<String, Invalid> {
     for index in &model.referenced {
         is_known[*index] = form != Form::Resolved;
     }
-    let mut printer = Printer {
-        definitions,
-        form,
-        is_known,
-        defaults: Defaults::new(definitions),
-    };
+    let mut printer = Printer { definitions, form, is_known, defaults: Defaults::new(definitions) };
     Ok(printer.ty(&model.root, "", 0)?.to_string())
 }
 
@@ -77,13 +72,7 @@ impl Printer<'_> {
     }
 
     fn named(&mut self, index: usize, enclosing: &str, depth: usize) -> Result<Json, Invalid> {
-        let Definition {
-            name,
-            doc,
-            aliases,
-            properties,
-            body,
-        } = &self.definitions[index];
+        let Definition { name, doc, aliases, properties, body } = &self.definitions[index];
         if std::mem::replace(&mut self.is_known[index], true) {
             return Ok(string(name.within(enclosing)));
         }
@@ -92,17 +81,12 @@ impl Printer<'_> {
             _ => Kind::Named(index).keyword(self.definitions),
         };
         let namespace = name.namespace();
-        let doc = doc
-            .as_deref()
-            .filter(|doc| !doc.is_empty() || self.form != Form::Normalized);
+        let doc = doc.as_deref().filter(|doc| !doc.is_empty() || self.form != Form::Normalized);
 
         let mut object = Object::default();
         object.add("type", string(keyword));
         object.add("name", string(name.short()));
-        object.add(
-            "namespace",
-            (namespace != enclosing).then(|| string(namespace)),
-        );
+        object.add("namespace", (namespace != enclosing).then(|| string(namespace)));
         object.add("doc", doc.map(string));
         match body {
             Body::Record { fields, .. } => {
@@ -123,10 +107,7 @@ impl Printer<'_> {
             Body::Fixed { size } => object.add("size", Json::Number(size.to_string())),
         }
         object.0.extend(self.properties(properties, keyword));
-        object.add(
-            "aliases",
-            self.aliases(aliases, |alias| type_alias(alias, namespace)),
-        );
+        object.add("aliases", self.aliases(aliases, |alias| type_alias(alias, namespace)));
         Ok(Json::Object(object.0))
     }
 
@@ -141,10 +122,7 @@ impl Printer<'_> {
         object.add("doc", field.doc.as_deref().map(string));
         object.add("default", default);
         object.add("order", field.order.map(string));
-        object.add(
-            "aliases",
-            self.aliases(&field.aliases, |alias| string(alias)),
-        );
+        object.add("aliases", self.aliases(&field.aliases, |alias| string(alias)));
         object.0.extend(self.properties(&field.properties, "field"));
         Json::Object(object.0)
     }
@@ -162,10 +140,8 @@ impl Printer<'_> {
             return properties.clone();
         }
         let leading = logical_keys(properties, keyword);
-        let mut sorted: Properties = properties
-            .iter()
-            .map(|(key, value)| (key.clone(), value.sorted()))
-            .collect();
+        let mut sorted: Properties =
+            properties.iter().map(|(key, value)| (key.clone(), value.sorted())).collect();
         sorted.sort_by_cached_key(|(key, _)| (!leading.contains(&key.as_str()), key.clone()));
         sorted
     }
@@ -173,23 +149,15 @@ impl Printer<'_> {
 
 impl Object {
     fn add(&mut self, key: &str, value: impl Into<Option<Json>>) {
-        self.0
-            .extend(value.into().map(|value| (key.to_owned(), value)));
+        self.0.extend(value.into().map(|value| (key.to_owned(), value)));
     }
 }
 
 /// The keys of a logical type that Java knows. Confluent's normal form has them before the other properties.
 fn logical_keys(properties: &Properties, keyword: &str) -> &'static [&'static str] {
-    let get = |wanted: &str| {
-        properties
-            .iter()
-            .find(|(key, _)| key == wanted)
-            .map(|(_, value)| value)
-    };
-    match (
-        keyword,
-        get("logicalType").and_then(Json::as_str).unwrap_or(""),
-    ) {
+    let get =
+        |wanted: &str| properties.iter().find(|(key, _)| key == wanted).map(|(_, value)| value);
+    match (keyword, get("logicalType").and_then(Json::as_str).unwrap_or("")) {
         ("bytes" | "fixed", "decimal") => match get("scale").and_then(number::integer::<i32>) {
             None | Some(0) => &["logicalType", "precision"],
             Some(_) => &["logicalType", "precision", "scale"],

@@ -73,9 +73,7 @@ fn named(body: &Body, definitions: &[Definition], bounds: &mut Bounds<usize>) ->
             Some(Json::Object(members))
         }
         Body::Enum { symbols, .. } => bounds.text(symbols.first()?).map(Json::String),
-        Body::Fixed { size } => bounds
-            .spend(*size)
-            .map(|()| Json::String("0".repeat(*size))),
+        Body::Fixed { size } => bounds.spend(*size).map(|()| Json::String("0".repeat(*size))),
     }
 }
 

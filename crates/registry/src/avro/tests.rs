@@ -17,13 +17,7 @@ fn json(text: &str) -> String {
 fn parse_all(texts: &[impl AsRef<str>]) -> Result<Schema, Invalid> {
     let texts: Vec<_> = texts.iter().map(|text| json(text.as_ref())).collect();
     let (text, references) = texts.split_last().unwrap();
-    let references: Vec<_> = references
-        .iter()
-        .map(|text| Source {
-            name: "other",
-            text,
-        })
-        .collect();
+    let references: Vec<_> = references.iter().map(|text| Source { name: "other", text }).collect();
     Schema::parse(text, &references)
 }
 
@@ -51,8 +45,6 @@ fn compare(reader: &Schema, writer: &Schema) -> Result<Vec<String>, Invalid> {
 
 #[track_caller]
 fn assert_refused<T>(result: Result<T, Invalid>, reason: &str) {
-    let actual = result
-        .err()
-        .map_or("accepted".to_owned(), |why| why.to_string());
+    let actual = result.err().map_or("accepted".to_owned(), |why| why.to_string());
     assert!(actual.contains(reason), "{actual}, and not: {reason}");
 }

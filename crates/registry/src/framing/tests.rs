@@ -9,12 +9,7 @@ const GUID: &[u8] = b"\x010123456789abcdef";
 fn read(format: Format, data: &[u8], headers: &[Header<'_>]) -> String {
     let read = Framed::parse(Part::Value, data, headers.iter().copied()).and_then(|framed| {
         let (indexes, payload) = framed.split(format)?;
-        Ok(format!(
-            "{} {:?} {}",
-            framed.id,
-            &*indexes,
-            payload.escape_ascii()
-        ))
+        Ok(format!("{} {:?} {}", framed.id, &*indexes, payload.escape_ascii()))
     });
     read.unwrap_or_else(|invalid| invalid.to_string())
 }
@@ -27,21 +22,9 @@ fn the_last_header_takes_precedence_over_the_prefix() {
         (prefixed, &[], "258 [] abc"),
         (b"\x010123456789abcdefabc", &[], by_guid),
         (b"abc", &[(HEADER, Some(GUID)), (b"other", None)], by_guid),
-        (
-            b"abc",
-            &[(HEADER, Some(GUID)), (HEADER, Some(b"\0\0\0\0\x07"))],
-            "7 [] abc",
-        ),
-        (
-            prefixed,
-            &[(HEADER, Some(b"\0\0\0\0\x07"))],
-            r"7 [] \x00\x00\x00\x01\x02abc",
-        ),
-        (
-            prefixed,
-            &[(HEADER, Some(GUID)), (HEADER, None)],
-            "258 [] abc",
-        ),
+        (b"abc", &[(HEADER, Some(GUID)), (HEADER, Some(b"\0\0\0\0\x07"))], "7 [] abc"),
+        (prefixed, &[(HEADER, Some(b"\0\0\0\0\x07"))], r"7 [] \x00\x00\x00\x01\x02abc"),
+        (prefixed, &[(HEADER, Some(GUID)), (HEADER, None)], "258 [] abc"),
         (prefixed, &[(b"__key_schema_id", Some(GUID))], "258 [] abc"),
     ];
     for (data, headers, expected) in cases {
@@ -53,16 +36,8 @@ fn the_last_header_takes_precedence_over_the_prefix() {
 fn a_missing_id_is_explained() {
     let cases: [(&[u8], &[Header<'_>], &str); 5] = [
         (b"", &[], "no schema id: too short, with a size of 0"),
-        (
-            b"\0\0\0\0",
-            &[],
-            "no schema id: too short, with a size of 4",
-        ),
-        (
-            &GUID[..16],
-            &[],
-            "no schema id: too short, with a size of 16",
-        ),
+        (b"\0\0\0\0", &[], "no schema id: too short, with a size of 4"),
+        (&GUID[..16], &[], "no schema id: too short, with a size of 16"),
         (br#"{"a":1}"#, &[], "no schema id: unknown magic byte 0x7b"),
         (
             b"\0\0\0\0\x01",
@@ -92,10 +67,7 @@ fn indexes_are_written_and_read_as_confluent_does() {
         let expected = format!("7 {indexes:?} abc");
         let data = [&prefix[..], b"abc"].concat();
         assert_eq!(read(Format::Protobuf, &data, &[]), expected);
-        assert_eq!(
-            read(Format::Protobuf, b"abc", &[(HEADER, Some(&prefix))]),
-            expected
-        );
+        assert_eq!(read(Format::Protobuf, b"abc", &[(HEADER, Some(&prefix))]), expected);
     }
 }
 
@@ -103,15 +75,7 @@ fn indexes_are_written_and_read_as_confluent_does() {
 fn malformed_indexes_are_refused() {
     let too_deep = [&[66][..], &[2; 33]].concat();
     let huge_count = [0xfe, 0xff, 0xff, 0xff, 0x0f];
-    let cases: [&[u8]; 7] = [
-        &[],
-        &[1],
-        &[2, 1],
-        &[4, 2],
-        &[0x80; 11],
-        &huge_count,
-        &too_deep,
-    ];
+    let cases: [&[u8]; 7] = [&[], &[1], &[2, 1], &[4, 2], &[0x80; 11], &huge_count, &too_deep];
     for indexes in cases {
         let data = [&[0, 0, 0, 0, 7], indexes].concat();
         let read = read(Format::Protobuf, &data, &[]);

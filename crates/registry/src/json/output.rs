@@ -26,10 +26,7 @@ pub(crate) struct Text {
 
 impl Text {
     pub(crate) fn of(payload: &[u8]) -> Self {
-        Self {
-            bytes: Vec::new(),
-            size_max: SIZE_MIN + SIZE_PER_BYTE * payload.len(),
-        }
+        Self { bytes: Vec::new(), size_max: SIZE_MIN + SIZE_PER_BYTE * payload.len() }
     }
 
     pub(crate) fn finish(self) -> Result<String, Invalid> {

@@ -107,19 +107,13 @@ impl<'a> Tape<'a> {
         };
         parser.value(0)?;
         match parser.next_token() {
-            None => Ok(Self {
-                text,
-                tokens: parser.tokens,
-            }),
+            None => Ok(Self { text, tokens: parser.tokens }),
             Some(_) => Err(parser.error("text follows the value")),
         }
     }
 
     pub(crate) fn root(&self) -> Value<'_> {
-        Value {
-            tape: self,
-            index: 0,
-        }
+        Value { tape: self, index: 0 }
     }
 }
 
@@ -127,18 +121,15 @@ impl<'a> Value<'a> {
     #[inline(always)]
     pub(crate) fn view(self) -> View<'a> {
         let text = |span| self.text(span);
-        let items = |list: List| Items {
-            next: self.at(self.index + 1),
-            count: list.count as usize,
-        };
+        let items =
+            |list: List| Items { next: self.at(self.index + 1), count: list.count as usize };
         match self.tape.tokens[self.index] {
             Token::Null => View::Null,
             Token::Bool(value) => View::Bool(value),
             Token::Number { span, .. } => View::Number(text(span)),
-            Token::String { span, has_escapes } => View::String(Text {
-                written: text(span),
-                has_escapes,
-            }),
+            Token::String { span, has_escapes } => {
+                View::String(Text { written: text(span), has_escapes })
+            }
             Token::Array(list) => View::Array(items(list)),
             Token::Object(list) => View::Object(Members(items(list))),
         }
@@ -149,9 +140,7 @@ impl<'a> Value<'a> {
         match self.tape.tokens[self.index] {
             Token::Null => Kind::Null,
             Token::Bool(_) => Kind::Bool,
-            Token::Number {
-                is_integer: true, ..
-            } => Kind::Integer,
+            Token::Number { is_integer: true, .. } => Kind::Integer,
             Token::Number { .. } => Kind::Number,
             Token::String { .. } => Kind::String,
             Token::Array(_) => Kind::Array,
@@ -271,14 +260,7 @@ impl<'a> Iterator for Members<'a> {
             return None;
         };
         let written = value.text(span);
-        Some((
-            Text {
-                written,
-                has_escapes,
-            }
-            .decoded(),
-            value,
-        ))
+        Some((Text { written, has_escapes }.decoded(), value))
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
@@ -290,12 +272,7 @@ impl ExactSizeIterator for Members<'_> {}
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Self {
-        Self {
-            text,
-            at: 0,
-            tokens: Vec::new(),
-            tokens_max: 0,
-        }
+        Self { text, at: 0, tokens: Vec::new(), tokens_max: 0 }
     }
 
     #[inline(always)]
@@ -378,10 +355,7 @@ impl<'a> Parser<'a> {
             let _signed = self.take(b'+') || self.take(b'-');
             self.digits()?;
         }
-        Ok(Token::Number {
-            span: self.span_from(start),
-            is_integer: self.at == end_of_integer,
-        })
+        Ok(Token::Number { span: self.span_from(start), is_integer: self.at == end_of_integer })
     }
 
     #[inline(always)]
@@ -515,10 +489,7 @@ impl<'a> Parser<'a> {
 
     #[inline(always)]
     fn span_from(&self, start: usize) -> Span {
-        Span {
-            start: narrow(start),
-            end: narrow(self.at),
-        }
+        Span { start: narrow(start), end: narrow(self.at) }
     }
 
     #[cold]
@@ -527,9 +498,7 @@ impl<'a> Parser<'a> {
         let line = 1 + before.matches('\n').count();
         let last_line = before.rsplit('\n').next().unwrap_or_default();
         let column = 1 + last_line.chars().count();
-        Invalid::new(format_args!(
-            "invalid JSON at line {line}, column {column}: {reason}"
-        ))
+        Invalid::new(format_args!("invalid JSON at line {line}, column {column}: {reason}"))
     }
 }
 

@@ -3,10 +3,7 @@ use super::{DEPTH_MAX, Json};
 #[test]
 fn printing_keeps_order_and_numbers_and_drops_spaces() {
     for (text, printed) in [
-        (
-            " {\"b\" : [ 1.50 , -0, 1E+3 ] ,\r\n\t\"a\": { } } ",
-            r#"{"b":[1.50,-0,1E+3],"a":{}}"#,
-        ),
+        (" {\"b\" : [ 1.50 , -0, 1E+3 ] ,\r\n\t\"a\": { } } ", r#"{"b":[1.50,-0,1E+3],"a":{}}"#),
         ("[null, true, false, []]", "[null,true,false,[]]"),
         (r#"{"a":1,"b":2,"a":3}"#, r#"{"a":3,"b":2}"#),
         (r#""\u00e9\/\ud83d\ude00é""#, r#""é/😀é""#),

@@ -149,8 +149,7 @@ impl<'a> Comparison<'a> {
         self.spend(1 + pattern.len() / 32)?;
         if !self.patterns.contains_key(pattern) {
             let mut steps = Steps(PATTERN_STEPS_MAX);
-            self.patterns
-                .insert(pattern, Pattern::compile(pattern, &mut steps)?);
+            self.patterns.insert(pattern, Pattern::compile(pattern, &mut steps)?);
             // The patterns of a comparison stay in memory, so these steps count in full.
             self.spend(PATTERN_STEPS_MAX - steps.0)?;
         }

@@ -39,11 +39,7 @@ fn respell(number: &str) -> Option<String> {
     let sign = if negative { "-" } else { "" };
     let magnitude = exponent + i64::try_from(digits.len()).ok()? - 1;
     let (whole, fraction, suffix) = if 0 < exponent || magnitude < -6 {
-        (
-            &digits[..1],
-            digits[1..].to_owned(),
-            format!("E{magnitude:+}"),
-        )
+        (&digits[..1], digits[1..].to_owned(), format!("E{magnitude:+}"))
     } else {
         let scale = usize::try_from(-exponent).ok()?;
         let (whole, fraction) = digits.split_at(digits.len().saturating_sub(scale));

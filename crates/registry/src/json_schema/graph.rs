@@ -175,11 +175,7 @@ impl Graph {
     pub(super) fn memory(&self) -> usize {
         /// A B-tree of names has room for eleven, and `get_size` counts only those that it has.
         const TREE_SIZE: usize = 300;
-        let operands = self
-            .0
-            .iter()
-            .flat_map(|node| &node.keywords)
-            .map(|it| &it.1);
+        let operands = self.0.iter().flat_map(|node| &node.keywords).map(|it| &it.1);
         let trees = operands.filter(|it| {
             matches!(
                 it,
@@ -342,9 +338,7 @@ impl<'a> Reader<'a> {
         }
         let members = at.json.as_object().ok_or_else(|| {
             let json = at.json;
-            Invalid::new(format_args!(
-                "a schema is an object or a boolean, not {json}"
-            ))
+            Invalid::new(format_args!("a schema is an object or a boolean, not {json}"))
         })?;
         let draft = self.resolver.draft(at);
         let ignores_siblings = draft < Draft::Modern && at.json.get("$ref").is_some();
@@ -426,9 +420,9 @@ impl<'a> Reader<'a> {
             Syntax::Names => names(value).map(Operand::Names),
             Syntax::NamesByName => names_by_name(members?).map(Operand::NamesByName),
             Syntax::Value => Some(Operand::Values([printed(value)].into())),
-            Syntax::Values => Some(Operand::Values(
-                value.as_array()?.iter().map(printed).collect(),
-            )),
+            Syntax::Values => {
+                Some(Operand::Values(value.as_array()?.iter().map(printed).collect()))
+            }
             Syntax::Reference | Syntax::DynamicReference => None,
             Syntax::Schema => Some(Operand::Schema(self.child(at, value))),
             Syntax::Schemas => {
@@ -451,10 +445,7 @@ impl<'a> Reader<'a> {
         let (lists, schemas): (Vec<_>, Vec<_>) = members.partition(|it| it.1.as_array().is_some());
         let required = Operand::NamesByName(names_by_name(lists.into_iter())?);
         node.put("dependentRequired", required);
-        node.put(
-            "dependentSchemas",
-            self.schemas_by_name(at, schemas.into_iter()),
-        );
+        node.put("dependentSchemas", self.schemas_by_name(at, schemas.into_iter()));
         Some(())
     }
 
@@ -487,7 +478,5 @@ fn names(json: &Json) -> Option<BTreeSet<String>> {
 fn names_by_name<'a>(
     members: impl Iterator<Item = &'a (String, Json)>,
 ) -> Option<BTreeMap<String, BTreeSet<String>>> {
-    members
-        .map(|(name, list)| Some((name.clone(), names(list)?)))
-        .collect()
+    members.map(|(name, list)| Some((name.clone(), names(list)?))).collect()
 }

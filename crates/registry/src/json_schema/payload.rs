@@ -42,10 +42,7 @@ pub(super) struct Validator {
 impl Validator {
     /// Fails for a schema that can check no payload.
     pub(super) fn new(graph: &Graph) -> Result<Validator, Invalid> {
-        Ok(Validator {
-            fanout: fanout::largest(graph)?,
-            rules: Rules::compile(graph)?,
-        })
+        Ok(Validator { fanout: fanout::largest(graph)?, rules: Rules::compile(graph)? })
     }
 
     pub(super) fn validate(&self, payload: &[u8]) -> Result<(), Invalid> {
@@ -56,10 +53,7 @@ impl Validator {
 
     /// `None` if the check takes much longer than parsing the payload.
     pub(super) fn validate_quickly(&self, payload: &[u8]) -> Option<Result<(), Invalid>> {
-        self.validate_within(
-            QUICK_STEPS_MIN + QUICK_STEPS_PER_BYTE * payload.len(),
-            payload,
-        )
+        self.validate_within(QUICK_STEPS_MIN + QUICK_STEPS_PER_BYTE * payload.len(), payload)
     }
 
     fn validate_within(&self, steps: usize, payload: &[u8]) -> Option<Result<(), Invalid>> {

@@ -151,11 +151,7 @@ impl<'a> Resolver<'a> {
     fn is_dynamic(&mut self, at: Location<'a>, anchor: &str) -> bool {
         match anchor {
             "" => self.member(at.json, "$recursiveAnchor") == Some(&Json::Bool(true)),
-            _ => {
-                self.member(at.json, "$dynamicAnchor")
-                    .and_then(Json::as_str)
-                    == Some(anchor)
-            }
+            _ => self.member(at.json, "$dynamicAnchor").and_then(Json::as_str) == Some(anchor),
         }
     }
 
@@ -175,12 +171,7 @@ impl<'a> Resolver<'a> {
     ) -> usize {
         let resource = self.resources.len();
         self.by_address.insert(json, resource);
-        self.resources.push(Resource {
-            json,
-            base: None,
-            draft,
-            document,
-        });
+        self.resources.push(Resource { json, base: None, draft, document });
         self.set_base(resource, base);
         resource
     }
@@ -195,9 +186,7 @@ impl<'a> Resolver<'a> {
     /// Records the ids and anchors in a schema. Unknown keywords are searched too, because a
     /// pointer may lead into them.
     fn index(&mut self, json: &'a Json, mut resource: usize) {
-        let Resource {
-            draft, document, ..
-        } = self.resources[resource];
+        let Resource { draft, document, .. } = self.resources[resource];
         let text = |keyword| json.get(keyword).and_then(Json::as_str);
         let id = text(if draft == Draft::Four { "id" } else { "$id" }).unwrap_or_default();
         let (name, anchor) = id.split_once('#').unwrap_or((id, ""));
@@ -274,10 +263,7 @@ impl<'a> Resolver<'a> {
             return items.get(segment.parse::<usize>().ok()?);
         }
         let members = json.as_object()?.iter().map(|(k, v)| (k.as_str(), v));
-        let members = self
-            .members
-            .entry(json)
-            .or_insert_with(|| members.collect());
+        let members = self.members.entry(json).or_insert_with(|| members.collect());
         let key = segment.replace("~1", "/").replace("~0", "~");
         members.get(key.as_str()).copied()
     }

@@ -100,18 +100,10 @@ fn of_type(ty: Type, schema: Subschema<'_>, bounds: &mut Bounds<Id>) -> Option<J
 /// Zero, or else a number at the bound that excludes zero.
 fn number(ty: Type, schema: Subschema<'_>) -> f64 {
     let bound = |keyword| schema.scalar(keyword)?.as_f64().filter(|it| it.is_finite());
-    let least = bound("exclusiveMinimum")
-        .map(|it| it + 1.)
-        .or(bound("minimum"));
-    let most = bound("exclusiveMaximum")
-        .map(|it| it - 1.)
-        .or(bound("maximum"));
+    let least = bound("exclusiveMinimum").map(|it| it + 1.).or(bound("minimum"));
+    let most = bound("exclusiveMaximum").map(|it| it - 1.).or(bound("maximum"));
     let number = least.unwrap_or(0.).max(0.).min(most.unwrap_or(f64::MAX));
-    if ty == Type::Integer {
-        number.ceil()
-    } else {
-        number
-    }
+    if ty == Type::Integer { number.ceil() } else { number }
 }
 
 /// The members of both objects, or else the first value that is not null.

@@ -19,9 +19,7 @@ fn json(text: &str) -> String {
 fn parse(text: &str, references: &[(&str, &str)]) -> Result<Schema, String> {
     let texts: Vec<_> = references.iter().map(|(_, text)| json(text)).collect();
     let sources = references.iter().zip(&texts);
-    let sources: Vec<_> = sources
-        .map(|((name, _), text)| Source { name, text })
-        .collect();
+    let sources: Vec<_> = sources.map(|((name, _), text)| Source { name, text }).collect();
     Schema::parse(&json(text), &sources).map_err(|error| error.to_string())
 }
 
@@ -63,10 +61,7 @@ fn malformed_schemas_are_refused() {
     for (text, reason) in [
         ("{", "invalid JSON"),
         ("'string'", "a schema is an object or a boolean"),
-        (
-            "{'properties':{'a':1}}",
-            "a schema is an object or a boolean",
-        ),
+        ("{'properties':{'a':1}}", "a schema is an object or a boolean"),
         ("{'type':'record'}", "'type' cannot be 'record'"),
         ("{'type':[]}", "'type' cannot be []"),
         ("{'title':1}", "'title' cannot be 1"),
@@ -75,23 +70,14 @@ fn malformed_schemas_are_refused() {
         ("{'multipleOf':0}", "'multipleOf' cannot be 0"),
         ("{'exclusiveMinimum':true}", "'exclusiveMinimum' cannot"),
         ("{'pattern':'(a'}", "'pattern' cannot be '(a'"),
-        (
-            "{'patternProperties':{')':{}}}",
-            "'patternProperties' cannot",
-        ),
+        ("{'patternProperties':{')':{}}}", "'patternProperties' cannot"),
         ("{'dependencies':{'a':[1]}}", "'dependencies' cannot"),
         ("{'$ref':1}", "'$ref' cannot be 1"),
         ("{'$ref':'#/definitions/a'}", "$ref '#/definitions/a' leads"),
         ("{'$ref':'#a'}", "$ref '#a' leads"),
         ("{'$ref':'a.json'}", "$ref 'a.json' leads"),
-        (
-            "{'$ref':'https://a.invalid/a'}",
-            "$ref 'https://a.invalid/a'",
-        ),
-        (
-            "{'$ref':'file:///missing.json'}",
-            "$ref 'file:///missing.json'",
-        ),
+        ("{'$ref':'https://a.invalid/a'}", "$ref 'https://a.invalid/a'"),
+        ("{'$ref':'file:///missing.json'}", "$ref 'file:///missing.json'"),
     ] {
         let error = parse(text, &[]).unwrap_err();
         assert!(error.starts_with(&json(reason)), "{text}: {error}");
@@ -115,14 +101,8 @@ fn what_confluent_does_not_check_is_accepted() {
 fn a_ref_finds_its_target() {
     let references = [
         ("int.json", "{'type':'integer'}"),
-        (
-            "a b",
-            "{'definitions':{'i':{'$ref':'int.json'},'j':{'$ref':'#/definitions/i'}}}",
-        ),
-        (
-            "named",
-            "{'$id':'https://a.invalid/by/id','type':'integer'}",
-        ),
+        ("a b", "{'definitions':{'i':{'$ref':'int.json'},'j':{'$ref':'#/definitions/i'}}}"),
+        ("named", "{'$id':'https://a.invalid/by/id','type':'integer'}"),
         ("https://a.invalid/dir/int", "{'type':'integer'}"),
     ];
     for text in [

@@ -75,10 +75,7 @@ const CONFLUENT: [(&str, &str); 4] = [
         "package confluent.type; message Variant { bytes metadata = 1; bytes value = 2; }",
     ),
     // The path in the generated code of Confluent's clients for Python and Go.
-    (
-        "confluent/types/decimal.proto",
-        "import public 'confluent/type/decimal.proto';",
-    ),
+    ("confluent/types/decimal.proto", "import public 'confluent/type/decimal.proto';"),
 ];
 
 const DESCRIPTOR: &str = "google/protobuf/descriptor.proto";
@@ -114,14 +111,10 @@ const EDITIONS: &str = "
 pub(super) fn file(path: &str) -> Option<Arc<File>> {
     static FILES: LazyLock<HashMap<String, Arc<File>>> = LazyLock::new(|| {
         let pool = DescriptorPool::global();
-        let of_library = pool
-            .files()
-            .map(|it| (it.name().to_owned(), compiled(&it, Some(&Types::default()))));
+        let of_library =
+            pool.files().map(|it| (it.name().to_owned(), compiled(&it, Some(&Types::default()))));
         let google = GOOGLE_TYPES.map(|(name, text)| {
-            (
-                format!("google/type/{name}.proto"),
-                format!("package google.type; {text}"),
-            )
+            (format!("google/type/{name}.proto"), format!("package google.type; {text}"))
         });
         let confluent = CONFLUENT.map(|(path, text)| (path.to_owned(), text.to_owned()));
         let written = google
@@ -143,9 +136,7 @@ pub(super) fn standard_options() -> &'static Types {
         let file = DescriptorPool::global().get_file_by_name(DESCRIPTOR)?;
         Types::link(&[&compiled(&file, None).ok()?]).ok()
     });
-    TYPES
-        .as_ref()
-        .expect("prost-reflect has a valid descriptor.proto")
+    TYPES.as_ref().expect("prost-reflect has a valid descriptor.proto")
 }
 
 /// `types` is as for [`descriptor::decode`].

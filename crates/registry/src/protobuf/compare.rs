@@ -43,10 +43,7 @@ pub(super) fn schemas(
     while let Some((new, old)) = comparison.pending.pop_front() {
         let path = writer.local_name(old).replace('.', "/");
         let (new, old) = (&reader[new], &writer[old]);
-        spend(
-            steps,
-            1 + new.fields.len() + old.fields.len() + new.oneofs.len(),
-        )?;
+        spend(steps, 1 + new.fields.len() + old.fields.len() + new.oneofs.len())?;
         comparison.fields(new, old, &path);
         comparison.oneofs(new, old, &path);
     }
@@ -56,8 +53,7 @@ pub(super) fn schemas(
 fn spend(steps: &mut u64, count: usize) -> Result<(), Invalid> {
     let left = steps.checked_sub(count as u64);
     *steps = left.unwrap_or(0);
-    left.map(drop)
-        .ok_or_else(|| Invalid::new("the schemas are too complex to compare"))
+    left.map(drop).ok_or_else(|| Invalid::new("the schemas are too complex to compare"))
 }
 
 /// "New" is the reader's side, "old" the writer's.
@@ -103,10 +99,7 @@ impl Comparison<'_> {
             }
         }
         for field in members(new).filter(|it| is_required(it) && member(old, it.number).is_none()) {
-            self.report(
-                Change::RequiredAdded,
-                format_args!("{path}/{}", field.number),
-            );
+            self.report(Change::RequiredAdded, format_args!("{path}/{}", field.number));
         }
     }
 
@@ -148,11 +141,7 @@ impl Comparison<'_> {
                 (field.presence, member(old, field.number))
             {
                 let (outside, inside) = &mut origins[index];
-                *if matches!(written.presence, Presence::Oneof(_)) {
-                    inside
-                } else {
-                    outside
-                } += 1;
+                *if matches!(written.presence, Presence::Oneof(_)) { inside } else { outside } += 1;
             }
         }
         for (name, origin) in new.oneofs.iter().zip(origins) {
@@ -185,11 +174,9 @@ impl Comparison<'_> {
                 "The package",
                 "differs between the reader's schema and the writer's",
             ),
-            Change::MessageRemoved => (
-                "MESSAGE_REMOVED",
-                "The message",
-                "is missing in the reader's schema",
-            ),
+            Change::MessageRemoved => {
+                ("MESSAGE_REMOVED", "The message", "is missing in the reader's schema")
+            }
             Change::Kind => (
                 "FIELD_KIND_CHANGED",
                 "The field",
@@ -210,21 +197,17 @@ impl Comparison<'_> {
                 "The numeric field",
                 "is repeated in only one of the schemas",
             ),
-            Change::RequiredAdded => (
-                "REQUIRED_FIELD_ADDED",
-                "The required field",
-                "is missing in the writer's schema",
-            ),
+            Change::RequiredAdded => {
+                ("REQUIRED_FIELD_ADDED", "The required field", "is missing in the writer's schema")
+            }
             Change::RequiredRemoved => (
                 "REQUIRED_FIELD_REMOVED",
                 "The required field",
                 "is missing in the reader's schema",
             ),
-            Change::OneofFieldRemoved => (
-                "ONEOF_FIELD_REMOVED",
-                "The field",
-                "is missing in the reader's oneof",
-            ),
+            Change::OneofFieldRemoved => {
+                ("ONEOF_FIELD_REMOVED", "The field", "is missing in the reader's oneof")
+            }
             Change::SeveralMovedToOneof => (
                 "MULTIPLE_FIELDS_MOVED_TO_ONEOF",
                 "The oneof",
@@ -246,10 +229,7 @@ impl Comparison<'_> {
 
 /// The fields that the comparison sees: no extensions, and one field for each number.
 fn members(message: &Scope) -> impl Iterator<Item = &Field> {
-    let firsts = message
-        .fields
-        .chunk_by(|a, b| a.number == b.number)
-        .map(|same| &same[0]);
+    let firsts = message.fields.chunk_by(|a, b| a.number == b.number).map(|same| &same[0]);
     firsts.filter(|it| !it.is_extension)
 }
 

@@ -14,10 +14,7 @@ pub(super) struct Lexer<'a> {
 
 impl<'a> Lexer<'a> {
     pub(super) fn new(text: &'a str) -> Self {
-        let mut lexer = Self {
-            text,
-            rest: text.trim_start_matches('\u{feff}'),
-        };
+        let mut lexer = Self { text, rest: text.trim_start_matches('\u{feff}') };
         lexer.advance(0);
         lexer
     }
@@ -46,11 +43,7 @@ impl<'a> Lexer<'a> {
     }
 
     pub(super) fn expect(&mut self, token: &str) -> Result<(), Invalid> {
-        if self.accept(token) {
-            Ok(())
-        } else {
-            Err(self.expected(format_args!("'{token}'")))
-        }
+        if self.accept(token) { Ok(()) } else { Err(self.expected(format_args!("'{token}'"))) }
     }
 
     pub(super) fn identifier(&mut self) -> Result<String, Invalid> {
@@ -75,10 +68,7 @@ impl<'a> Lexer<'a> {
 
     pub(super) fn integer(&mut self) -> Result<i32, Invalid> {
         let start = *self;
-        let number = self
-            .word()
-            .ok()
-            .and_then(|word| i32::try_from(integer(&word)?).ok());
+        let number = self.word().ok().and_then(|word| i32::try_from(integer(&word)?).ok());
         number.ok_or_else(|| start.expected("a 32-bit integer"))
     }
 
@@ -155,10 +145,8 @@ impl<'a> Lexer<'a> {
             self.rest = self.rest.trim_ascii_start();
             if self.rest.starts_with("//") {
                 self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest);
-            } else if let Some((_, rest)) = self
-                .rest
-                .strip_prefix("/*")
-                .and_then(|it| it.split_once("*/"))
+            } else if let Some((_, rest)) =
+                self.rest.strip_prefix("/*").and_then(|it| it.split_once("*/"))
             {
                 self.rest = rest;
             } else {
@@ -203,10 +191,7 @@ fn unescape(literal: &[u8], quote: u8, value: &mut Vec<u8>) -> Option<usize> {
 }
 
 fn digits(rest: &mut &[u8], radix: u32, count_max: usize) -> Option<u32> {
-    let count = rest
-        .iter()
-        .take(count_max)
-        .take_while(|it| char::from(**it).is_digit(radix))
-        .count();
+    let count =
+        rest.iter().take(count_max).take_while(|it| char::from(**it).is_digit(radix)).count();
     u32::from_str_radix(str::from_utf8(rest.split_off(..count)?).ok()?, radix).ok()
 }

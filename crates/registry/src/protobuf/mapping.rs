@@ -26,11 +26,7 @@ pub(super) fn pool(files: &[Arc<File>], types: &Types) -> Result<DescriptorPool,
     for (index, file) in files.iter().enumerate() {
         // The library wants each used file imported and each import present. Indexes as paths cannot collide.
         let (mut file, used) = descriptor::encode_without_edition(&index.to_string(), file, types)?;
-        file.dependency = used
-            .iter()
-            .filter(|it| **it != index)
-            .map(usize::to_string)
-            .collect();
+        file.dependency = used.iter().filter(|it| **it != index).map(usize::to_string).collect();
         file.public_dependency.clear();
         file.weak_dependency.clear();
         // It also makes an error of each pair of a field and a reserved range that holds its number.
@@ -48,10 +44,8 @@ pub(super) fn to_json(
 ) -> Result<String, Invalid> {
     let message = DynamicMessage::decode(descriptor, payload).map_err(Invalid::new)?;
     let has_defaults = declared_fields(&message, 1)? <= DECLARED_MAX && style == Style::Readable;
-    let (mut text, options) = (
-        Text::of(payload),
-        SerializeOptions::new().skip_default_fields(!has_defaults),
-    );
+    let (mut text, options) =
+        (Text::of(payload), SerializeOptions::new().skip_default_fields(!has_defaults));
     let written =
         message.serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options);
     written.map_err(Invalid::new)?;
@@ -100,11 +94,7 @@ fn unpack(message: &DynamicMessage) -> Result<Option<DynamicMessage>, Invalid> {
     let name = any.type_url.rsplit('/').next().unwrap_or_default();
     let content = descriptor.parent_pool().get_message_by_name(name);
     let content = content.ok_or_else(|| {
-        Invalid::new(format_args!(
-            "an Any holds '{name}', which the schema lacks"
-        ))
+        Invalid::new(format_args!("an Any holds '{name}', which the schema lacks"))
     })?;
-    DynamicMessage::decode(content, Bytes::from(any.value))
-        .map(Some)
-        .map_err(Invalid::new)
+    DynamicMessage::decode(content, Bytes::from(any.value)).map(Some).map_err(Invalid::new)
 }

@@ -14,10 +14,7 @@ use super::types::{Id, Types};
 
 pub(super) fn file(file: &File, types: &Types) -> File {
     let mut file = file.clone();
-    let scope = Normalizer {
-        types,
-        id: types.package(),
-    };
+    let scope = Normalizer { types, id: types.package() };
     // A descriptor does not tell whether the text named proto2.
     file.syntax.get_or_insert(Syntax::Proto2);
     file.imports.sort();
@@ -47,29 +44,19 @@ impl Normalizer<'_> {
         parent.messages.iter_mut().for_each(|it| self.message(it));
         parent.enums.iter_mut().for_each(|it| self.enumeration(it));
         let mut extends: BTreeMap<String, Vec<Field>> = BTreeMap::new();
-        for mut block in take(&mut parent.extends)
-            .into_iter()
-            .filter(|it| !it.fields.is_empty())
-        {
+        for mut block in take(&mut parent.extends).into_iter().filter(|it| !it.fields.is_empty()) {
             self.qualify(&mut block.name);
             extends.entry(block.name).or_default().extend(block.fields);
         }
         for (name, mut fields) in extends {
             self.fields(&mut fields);
-            parent.extends.push(Block {
-                name,
-                fields,
-                ..Block::default()
-            });
+            parent.extends.push(Block { name, fields, ..Block::default() });
         }
         parent.extends.sort_by_key(first_number);
     }
 
     fn message(self, message: &mut Message) {
-        let inside = Self {
-            id: self.types.child(self.id, &message.name),
-            ..self
-        };
+        let inside = Self { id: self.types.child(self.id, &message.name), ..self };
         one_a_statement(&mut message.reserved);
         one_a_statement(&mut message.extensions);
         inside.options(Target::Message, &mut message.options);
@@ -90,17 +77,10 @@ impl Normalizer<'_> {
             |it: &&Message| it.messages.is_empty() && it.enums.is_empty() && it.extends.is_empty();
         let entries = message.messages.iter().filter(is_bare).filter_map(|it| {
             let (key, value) = it.as_map_entry()?;
-            Some((
-                it.name.clone(),
-                Some(Type::Map(key.to_owned(), value.to_owned())),
-            ))
+            Some((it.name.clone(), Some(Type::Map(key.to_owned(), value.to_owned()))))
         });
         let mut entries: HashMap<_, _> = entries.collect();
-        for field in message
-            .fields
-            .iter_mut()
-            .filter(|it| it.label == Some(Label::Repeated))
-        {
+        for field in message.fields.iter_mut().filter(|it| it.label == Some(Label::Repeated)) {
             let name = field.entry_name();
             if field.type_name() == format!(".{}.{name}", self.types[self.id].name)
                 && let Some(map) = entries.get_mut(&name).and_then(Option::take)
@@ -108,18 +88,14 @@ impl Normalizer<'_> {
                 (field.label, field.ty) = (None, map);
             }
         }
-        message
-            .messages
-            .retain(|it| !matches!(entries.get(&it.name), Some(None)));
+        message.messages.retain(|it| !matches!(entries.get(&it.name), Some(None)));
     }
 
     fn fields(self, fields: &mut [Field]) {
         fields.sort_by_key(|it| it.number);
         for field in fields {
             let json_name = Value::Text(camel_case(&field.name).into_bytes());
-            field
-                .options
-                .retain(|it| !(it.is("json_name") && it.value == json_name));
+            field.options.retain(|it| !(it.is("json_name") && it.value == json_name));
             let ty = scalar(&field.type_name());
             for option in field.options.iter_mut().filter(|it| it.is("default")) {
                 if let Value::Word(word) = &mut option.value
@@ -129,9 +105,7 @@ impl Normalizer<'_> {
                 }
             }
             self.options(Target::Field, &mut field.options);
-            field
-                .options
-                .sort_by_key(|it| (it.is("json_name"), it.is("default")));
+            field.options.sort_by_key(|it| (it.is("json_name"), it.is("default")));
             match &mut field.ty {
                 Type::Named(name) | Type::Map(_, name) => self.qualify(name),
                 Type::Group(body) => self.message(body),
@@ -142,8 +116,7 @@ impl Normalizer<'_> {
     fn enumeration(self, item: &mut Enum) {
         one_a_statement(&mut item.reserved);
         self.options(Target::Enum, &mut item.options);
-        item.constants
-            .sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+        item.constants.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
         for constant in &mut item.constants {
             self.options(Target::EnumValue, &mut constant.options);
         }
@@ -161,23 +134,14 @@ impl Normalizer<'_> {
     }
 
     fn qualify(self, name: &mut String) {
-        if let Some(id) = self
-            .types
-            .resolve(self.id, name)
-            .ok()
-            .and_then(|kind| kind.id())
-        {
+        if let Some(id) = self.types.resolve(self.id, name).ok().and_then(|kind| kind.id()) {
             *name = format!(".{}", self.types[id].name);
         }
     }
 }
 
 fn one_a_statement(statements: &mut Vec<Vec<Reserved>>) {
-    *statements = take(statements)
-        .into_iter()
-        .flatten()
-        .map(|it| vec![it])
-        .collect();
+    *statements = take(statements).into_iter().flatten().map(|it| vec![it]).collect();
     statements.sort();
 }
 

@@ -83,17 +83,12 @@ pub(super) fn decode(
         let Some(message) = types.by_full_name(&target.message_name()) else {
             continue;
         };
-        let decoder = Decoder {
-            types,
-            budget: &budget,
-        };
+        let decoder = Decoder { types, budget: &budget };
         let is_wanted =
             |field: &Field| is_custom(field) == are_custom && field.number != UNINTERPRETED;
         for (key, values) in decoder.entries(message, bytes, 0, &is_wanted)? {
-            options.extend(values.into_iter().map(|value| Setting {
-                path: vec![key.clone()],
-                value,
-            }));
+            options
+                .extend(values.into_iter().map(|value| Setting { path: vec![key.clone()], value }));
         }
     }
     Ok(options)
@@ -120,10 +115,7 @@ impl Encoder<'_> {
         let encoder = match option.path.first() {
             Some(Key::Extension(_)) => Encoder { types, scope },
             Some(Key::Field(name)) if target.is_extensible(types, name) => Encoder { types, scope },
-            _ => Encoder {
-                types: builtin::standard_options(),
-                scope: 0,
-            },
+            _ => Encoder { types: builtin::standard_options(), scope: 0 },
         };
         let message = encoder.types.by_full_name(&target.message_name());
         encoder.path(message.ok_or(Misfit::Unknown)?, &option.path, &option.value)
@@ -142,9 +134,7 @@ impl Encoder<'_> {
         let mut out = Vec::new();
         match (inner, value, field.kind) {
             ([], Value::List(values), _) if field.presence == Presence::Repeated => {
-                values
-                    .iter()
-                    .try_for_each(|value| self.value(&mut out, field, value))?;
+                values.iter().try_for_each(|value| self.value(&mut out, field, value))?;
             }
             ([], ..) => self.value(&mut out, field, value)?,
             (_, _, Kind::Message(id) | Kind::Group(id)) => {
@@ -168,9 +158,8 @@ impl Encoder<'_> {
         let Value::Message(entries) = value else {
             return Err(Misfit::WrongType);
         };
-        let fields = entries
-            .iter()
-            .map(|(key, value)| self.path(id, std::slice::from_ref(key), value));
+        let fields =
+            entries.iter().map(|(key, value)| self.path(id, std::slice::from_ref(key), value));
         Ok(fields.collect::<Result<Vec<_>, _>>()?.concat())
     }
 
@@ -208,15 +197,12 @@ impl Encoder<'_> {
                 &[],
             ),
             (Kind::Enum(id), Value::Word(word)) => {
-                let constant = self.types[id]
-                    .field_named(word)
-                    .map(|it| i64::from(it.number).cast_unsigned());
+                let constant =
+                    self.types[id].field_named(word).map(|it| i64::from(it.number).cast_unsigned());
                 write(
                     out,
                     field,
-                    constant
-                        .or_else(|| bits_of(Scalar::Int32, word))
-                        .ok_or(Misfit::WrongType)?,
+                    constant.or_else(|| bits_of(Scalar::Int32, word)).ok_or(Misfit::WrongType)?,
                     &[],
                 );
             }
@@ -238,11 +224,7 @@ fn misfit_of(scalar: Scalar, word: &str) -> Misfit {
         Scalar::Uint64 | Scalar::Fixed64 => bits_of(Scalar::Int64, word).is_some(),
         _ => false,
     };
-    if is_right {
-        Misfit::Unknown
-    } else {
-        Misfit::WrongType
-    }
+    if is_right { Misfit::Unknown } else { Misfit::WrongType }
 }
 
 /// Whether a word is a value of the type.
@@ -251,15 +233,7 @@ pub(super) fn is_value(scalar: Scalar, word: &str) -> bool {
 }
 
 fn write(out: &mut Vec<u8>, field: &Field, bits: u64, bytes: &[u8]) {
-    wire::write(
-        out,
-        field.number,
-        Datum {
-            wire_type: WireType::of(field.kind),
-            bits,
-            bytes,
-        },
-    );
+    wire::write(out, field.number, Datum { wire_type: WireType::of(field.kind), bits, bytes });
 }
 
 struct Decoder<'a> {
@@ -298,11 +272,7 @@ impl Decoder<'_> {
         }
         let mut entries = Vec::new();
         for (field, data) in found.into_values() {
-            let key = if field.is_extension {
-                Key::Extension
-            } else {
-                Key::Field
-            };
+            let key = if field.is_extension { Key::Extension } else { Key::Field };
             let values = self.values(field, &data, depth)?;
             entries.push((key(field.name.clone()), values));
         }
@@ -322,10 +292,7 @@ impl Decoder<'_> {
         Ok(match (field.presence, field.kind) {
             (Presence::Repeated, kind) => {
                 let mut values = data.iter().map(value).collect::<Result<Vec<_>, _>>()?;
-                if kind
-                    .id()
-                    .is_some_and(|id| self.types[id].role == Role::MapEntry)
-                {
+                if kind.id().is_some_and(|id| self.types[id].role == Role::MapEntry) {
                     values.sort();
                 }
                 values
@@ -333,10 +300,7 @@ impl Decoder<'_> {
             // The parts of a message are merged: `(a).b = 1` and `(a).c = 2` are two parts.
             (_, Kind::Message(_) | Kind::Group(_)) => {
                 let parts: Vec<_> = data.iter().map(|it| it.bytes).collect();
-                vec![value(&Datum {
-                    bytes: &parts.concat(),
-                    ..*last
-                })?]
+                vec![value(&Datum { bytes: &parts.concat(), ..*last })?]
             }
             (Presence::Implicit, _) if last.bits == 0 && last.bytes.is_empty() => Vec::new(),
             _ => vec![value(last)?],
@@ -368,8 +332,7 @@ impl Decoder<'_> {
 
     fn spend(&self, name: &str) -> Result<(), Malformed> {
         let left = self.budget.get().checked_sub(name.len());
-        self.budget
-            .set(left.ok_or("an option is too large as text")?);
+        self.budget.set(left.ok_or("an option is too large as text")?);
         Ok(())
     }
 }
@@ -377,11 +340,7 @@ impl Decoder<'_> {
 /// The number on the wire. None if `word` is no value of this type.
 fn bits_of(scalar: Scalar, word: &str) -> Option<u64> {
     // The text format allows `1.5f`.
-    let float = if word.ends_with("inf") {
-        word
-    } else {
-        word.trim_end_matches(['f', 'F'])
-    };
+    let float = if word.ends_with("inf") { word } else { word.trim_end_matches(['f', 'F']) };
     let signed = || i64::try_from(integer(word)?).ok();
     let narrow = || signed().filter(|it| i32::try_from(*it).is_ok());
     let zigzag = |it: i64| ((it << 1) ^ (it >> 63)).cast_unsigned();

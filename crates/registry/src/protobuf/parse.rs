@@ -9,11 +9,7 @@ use super::syntax::{
 use crate::source::Invalid;
 
 pub(super) fn file(text: &str) -> Result<File, Invalid> {
-    Parser {
-        tokens: Lexer::new(text),
-        syntax: None,
-    }
-    .file()
+    Parser { tokens: Lexer::new(text), syntax: None }.file()
 }
 
 struct Parser<'a> {
@@ -46,10 +42,7 @@ impl Parser<'_> {
             self.syntax = Some(known.ok_or_else(unknown)?.0);
             self.tokens.expect(";")?;
         }
-        let mut file = File {
-            syntax: self.syntax,
-            ..File::default()
-        };
+        let mut file = File { syntax: self.syntax, ..File::default() };
         while !self.tokens.peek().is_empty() {
             if file.package.is_empty() && self.tokens.accept("package") {
                 if self.tokens.peek() == "." {
@@ -89,15 +82,9 @@ impl Parser<'_> {
             parent.options.push(self.option_statement()?);
         } else if self.tokens.accept("message") {
             let name = self.tokens.identifier()?;
-            parent.messages.push(Message {
-                visibility,
-                ..self.message(name, depth + 1)?
-            });
+            parent.messages.push(Message { visibility, ..self.message(name, depth + 1)? });
         } else if self.tokens.accept("enum") {
-            parent.enums.push(Enum {
-                visibility,
-                ..self.enumeration()?
-            });
+            parent.enums.push(Enum { visibility, ..self.enumeration()? });
         } else if self.tokens.accept("extend") {
             let name = self.tokens.name()?;
             parent.extends.push(self.block(name, Place::Extend, depth)?);
@@ -109,18 +96,13 @@ impl Parser<'_> {
 
     fn message(&mut self, name: String, depth: usize) -> Result<Message, Invalid> {
         self.check_depth(depth)?;
-        let mut message = Message {
-            name,
-            ..Message::default()
-        };
+        let mut message = Message { name, ..Message::default() };
         self.tokens.expect("{")?;
         while self.has_statement() {
             if self.tokens.accept("reserved") {
                 message.reserved.push(self.reserved(FIELD_NUMBER_MAX)?);
             } else if self.tokens.accept("extensions") {
-                message
-                    .extensions
-                    .push(self.separated(|it| it.range(FIELD_NUMBER_MAX))?);
+                message.extensions.push(self.separated(|it| it.range(FIELD_NUMBER_MAX))?);
                 // These options instruct protoc alone, and the descriptors of generated code lack them.
                 self.option_list()?;
             } else if self.tokens.accept("oneof") {
@@ -134,10 +116,7 @@ impl Parser<'_> {
     }
 
     fn block(&mut self, name: String, place: Place, depth: usize) -> Result<Block, Invalid> {
-        let mut block = Block {
-            name,
-            ..Block::default()
-        };
+        let mut block = Block { name, ..Block::default() };
         self.tokens.expect("{")?;
         while self.has_statement() {
             if place == Place::Oneof && self.tokens.accept("option") {
@@ -189,9 +168,9 @@ impl Parser<'_> {
         self.tokens.expect("=")?;
         let number = self.tokens.integer()?;
         if !(1..=FIELD_NUMBER_MAX).contains(&number) {
-            return Err(self.tokens.error(format_args!(
-                "a field number must be from 1 to {FIELD_NUMBER_MAX}"
-            )));
+            return Err(self
+                .tokens
+                .error(format_args!("a field number must be from 1 to {FIELD_NUMBER_MAX}")));
         }
         let (name, ty, mut options) = match ty {
             Some(ty) => (name, ty, self.option_list()?),
@@ -210,13 +189,7 @@ impl Parser<'_> {
             }
         };
         options.sort_by_key(|it| (it.is("json_name"), it.is("default")));
-        Ok(Field {
-            label,
-            ty,
-            name,
-            number,
-            options,
-        })
+        Ok(Field { label, ty, name, number, options })
     }
 
     fn map(&mut self) -> Result<Type, Invalid> {
@@ -257,10 +230,7 @@ impl Parser<'_> {
     }
 
     fn enumeration(&mut self) -> Result<Enum, Invalid> {
-        let mut result = Enum {
-            name: self.tokens.identifier()?,
-            ..Enum::default()
-        };
+        let mut result = Enum { name: self.tokens.identifier()?, ..Enum::default() };
         self.tokens.expect("{")?;
         while self.has_statement() {
             let is_constant = self.tokens.peek_second() == "=";
@@ -282,10 +252,7 @@ impl Parser<'_> {
     }
 
     fn service(&mut self) -> Result<Service, Invalid> {
-        let mut service = Service {
-            name: self.tokens.identifier()?,
-            ..Service::default()
-        };
+        let mut service = Service { name: self.tokens.identifier()?, ..Service::default() };
         self.tokens.expect("{")?;
         while self.has_statement() {
             if self.tokens.accept("option") {
@@ -311,20 +278,13 @@ impl Parser<'_> {
                 options.push(self.option_statement()?);
             }
         }
-        Ok(Method {
-            name,
-            request,
-            response,
-            options,
-        })
+        Ok(Method { name, request, response, options })
     }
 
     fn argument(&mut self) -> Result<Argument, Invalid> {
         self.tokens.expect("(")?;
-        let argument = Argument {
-            is_stream: self.tokens.accept("stream"),
-            message: self.tokens.name()?,
-        };
+        let argument =
+            Argument { is_stream: self.tokens.accept("stream"), message: self.tokens.name()? };
         self.tokens.expect(")")?;
         Ok(argument)
     }
@@ -343,11 +303,7 @@ impl Parser<'_> {
     }
 
     fn bracketed_options(&mut self) -> Result<Vec<Setting>, Invalid> {
-        if self.tokens.accept("[") {
-            self.list(Self::option)
-        } else {
-            Ok(Vec::new())
-        }
+        if self.tokens.accept("[") { self.list(Self::option) } else { Ok(Vec::new()) }
     }
 
     fn option(&mut self) -> Result<Setting, Invalid> {
@@ -357,10 +313,7 @@ impl Parser<'_> {
             path.push(self.key("(", ")")?);
         }
         self.tokens.expect("=")?;
-        Ok(Setting {
-            value: self.value(path.len() - 1)?,
-            path,
-        })
+        Ok(Setting { value: self.value(path.len() - 1)?, path })
     }
 
     fn key(&mut self, open: &str, close: &str) -> Result<Key, Invalid> {
@@ -429,10 +382,7 @@ impl Parser<'_> {
     }
 
     fn one_of<T, const N: usize>(&mut self, choices: [(&str, T); N]) -> Option<T> {
-        choices
-            .into_iter()
-            .find(|(token, _)| self.tokens.accept(token))
-            .map(|(_, choice)| choice)
+        choices.into_iter().find(|(token, _)| self.tokens.accept(token)).map(|(_, choice)| choice)
     }
 
     /// Skips empty statements, and the `}` if no statement is left.
@@ -447,9 +397,7 @@ impl Parser<'_> {
 
     fn check_depth(&self, depth: usize) -> Result<(), Invalid> {
         if NESTING_MAX < depth {
-            return Err(self
-                .tokens
-                .error(format_args!("nested deeper than {NESTING_MAX} levels")));
+            return Err(self.tokens.error(format_args!("nested deeper than {NESTING_MAX} levels")));
         }
         Ok(())
     }

@@ -87,15 +87,9 @@ impl Printer {
                 it.ranges("reserved ", items, FIELD_NUMBER_MAX)
             });
             it.section(&message.options, Self::option_statement);
-            it.section(
-                message.fields.iter().filter(|field| !is_group(field)),
-                Self::field,
-            );
+            it.section(message.fields.iter().filter(|field| !is_group(field)), Self::field);
             it.section(&message.oneofs, |it, block| it.block("oneof ", block));
-            it.section(
-                message.fields.iter().filter(|field| is_group(field)),
-                Self::field,
-            );
+            it.section(message.fields.iter().filter(|field| is_group(field)), Self::field);
             it.section(&message.extensions, |it, items| {
                 it.ranges("extensions ", items, FIELD_NUMBER_MAX)
             });
@@ -108,14 +102,8 @@ impl Printer {
         self.put(&[keyword, &block.name]);
         self.braces(|it| {
             it.section(&block.options, Self::option_statement);
-            it.section(
-                block.fields.iter().filter(|field| !is_group(field)),
-                Self::field,
-            );
-            it.section(
-                block.fields.iter().filter(|field| is_group(field)),
-                Self::field,
-            );
+            it.section(block.fields.iter().filter(|field| !is_group(field)), Self::field);
+            it.section(block.fields.iter().filter(|field| is_group(field)), Self::field);
         });
     }
 
@@ -159,11 +147,7 @@ impl Printer {
             Reserved::Name(ref name) if self.is_edition && is_identifier(name) => name.clone(),
             Reserved::Name(ref name) => format!("\"{}\"", escaped(name.as_bytes())),
         };
-        self.put(&[
-            keyword,
-            &items.iter().map(item).collect::<Vec<_>>().join(", "),
-            ";\n",
-        ]);
+        self.put(&[keyword, &items.iter().map(item).collect::<Vec<_>>().join(", "), ";\n"]);
     }
 
     fn enumeration(&mut self, item: &Enum) {
@@ -172,12 +156,8 @@ impl Printer {
             if !(item.reserved.is_empty() && item.options.is_empty() && item.constants.is_empty()) {
                 it.put(&["\n"]);
             }
-            item.reserved
-                .iter()
-                .for_each(|items| it.ranges("reserved ", items, i32::MAX));
-            item.options
-                .iter()
-                .for_each(|option| it.option_statement(option));
+            item.reserved.iter().for_each(|items| it.ranges("reserved ", items, i32::MAX));
+            item.options.iter().for_each(|option| it.option_statement(option));
             for constant in &item.constants {
                 it.put(&[&constant.name]);
                 it.number(constant.number, &constant.options);
@@ -196,11 +176,7 @@ impl Printer {
 
     fn method(&mut self, method: &Method) {
         let argument = |it: &Argument| {
-            format!(
-                "({}{})",
-                if it.is_stream { "stream " } else { "" },
-                it.message
-            )
+            format!("({}{})", if it.is_stream { "stream " } else { "" }, it.message)
         };
         self.put(&[
             "rpc ",
@@ -211,11 +187,7 @@ impl Printer {
             &argument(&method.response),
         ]);
         if !method.options.is_empty() {
-            self.indented(
-                " {",
-                |it| it.section(&method.options, Self::option_statement),
-                "}",
-            );
+            self.indented(" {", |it| it.section(&method.options, Self::option_statement), "}");
         }
         self.put(&[";\n"]);
     }
@@ -291,11 +263,7 @@ impl Printer {
     fn put(&mut self, pieces: &[&str]) {
         // Wire indents the text of a nested message as a whole, with its empty lines. Those of a top-level message stay empty.
         if self.text.ends_with('\n') {
-            let depth = if pieces == ["\n"] {
-                self.depth.saturating_sub(1)
-            } else {
-                self.depth
-            };
+            let depth = if pieces == ["\n"] { self.depth.saturating_sub(1) } else { self.depth };
             self.text.extend(std::iter::repeat_n("  ", depth));
         }
         self.text.extend(pieces.iter().copied());

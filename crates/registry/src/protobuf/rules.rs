@@ -68,15 +68,9 @@ impl Checker<'_> {
         self.unique(names.into_iter())?;
         for block in &parent.extends {
             let extended = self.types.resolve_message(self.id, &block.name)?;
-            block
-                .fields
-                .iter()
-                .try_for_each(|it| self.extension(extended, it))?;
+            block.fields.iter().try_for_each(|it| self.extension(extended, it))?;
         }
-        parent
-            .enums
-            .iter()
-            .try_for_each(|it| self.enumeration(it))?;
+        parent.enums.iter().try_for_each(|it| self.enumeration(it))?;
         nested.iter().try_for_each(|message| {
             let inside = Self {
                 id: self.types.child(self.id, &message.name),
@@ -108,10 +102,7 @@ impl Checker<'_> {
             self.options(Target::Oneof, &oneof.options)?;
         }
         let fields = message.members().map(|(field, _)| &*field.name);
-        self.declarations(
-            message,
-            fields.chain(message.oneofs.iter().map(|it| &*it.name)),
-        )
+        self.declarations(message, fields.chain(message.oneofs.iter().map(|it| &*it.name)))
     }
 
     fn extension(self, extended: Id, field: &Field) -> Result<(), Invalid> {
@@ -166,23 +157,16 @@ impl Checker<'_> {
     }
 
     fn enumeration(self, item: &Enum) -> Result<(), Invalid> {
-        let inside = Self {
-            id: self.types.child(self.id, &item.name),
-            ..self
-        };
+        let inside = Self { id: self.types.child(self.id, &item.name), ..self };
         self.options(Target::Enum, &item.options)?;
         let is_true = |it: &Setting| matches!(&it.value, Value::Word(word) if word == "true");
-        let has_aliases = item
-            .options
-            .iter()
-            .any(|it| it.is("allow_alias") && is_true(it));
+        let has_aliases = item.options.iter().any(|it| it.is("allow_alias") && is_true(it));
         let (excluded, mut numbers) = (inside.excluded(item.reserved.iter())?, HashSet::new());
         for constant in &item.constants {
             if !numbers.insert(constant.number) && !has_aliases {
                 let number = constant.number;
-                return inside.refuse(format_args!(
-                    "has the number {number} twice, without allow_alias"
-                ));
+                return inside
+                    .refuse(format_args!("has the number {number} twice, without allow_alias"));
             }
             inside.exclude(&excluded, &constant.name, constant.number)?;
             self.options(Target::EnumValue, &constant.options)?;
@@ -200,9 +184,8 @@ impl Checker<'_> {
         for option in options {
             let (Key::Field(name) | Key::Extension(name)) = &option.path[0];
             if options::misfit(self.types, self.id, target, option) == Some(Misfit::WrongType) {
-                return self.refuse(format_args!(
-                    "gives the option {name} a value of the wrong type"
-                ));
+                return self
+                    .refuse(format_args!("gives the option {name} a value of the wrong type"));
             }
             // Custom options may be repeated, and so may these.
             let is_single = option.is(name) && !["targets", "edition_defaults"].contains(&&**name);
@@ -221,9 +204,8 @@ impl Checker<'_> {
         for item in statements.flatten() {
             match *item {
                 Reserved::Range(first, last) if last < first => {
-                    return self.refuse(format_args!(
-                        "has a range that ends before its start {first}"
-                    ));
+                    return self
+                        .refuse(format_args!("has a range that ends before its start {first}"));
                 }
                 Reserved::Range(first, last) => ranges.push((first, last)),
                 Reserved::Name(ref name) => drop(names.insert(name.as_str())),
@@ -240,9 +222,8 @@ impl Checker<'_> {
         let ranges = &excluded.ranges;
         let range = ranges.get(ranges.partition_point(|it| it.1 < number));
         if excluded.names.contains(name) || range.is_some_and(|it| it.0 <= number) {
-            return self.refuse(format_args!(
-                "has '{name} = {number}', whose name or number is reserved"
-            ));
+            return self
+                .refuse(format_args!("has '{name} = {number}', whose name or number is reserved"));
         }
         Ok(())
     }

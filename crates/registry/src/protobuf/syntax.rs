@@ -182,10 +182,8 @@ impl File {
 
 impl Syntax {
     /// Each edition with its name, and its number in a descriptor.
-    pub(super) const EDITIONS: [(Self, &str, i32); 2] = [
-        (Self::Edition2023, "2023", 1000),
-        (Self::Edition2024, "2024", 1001),
-    ];
+    pub(super) const EDITIONS: [(Self, &str, i32); 2] =
+        [(Self::Edition2023, "2023", 1000), (Self::Edition2024, "2024", 1001)];
 
     /// The name and the number. `None` for proto2 and proto3.
     pub(super) fn edition(syntax: Option<Self>) -> Option<(&'static str, i32)> {
@@ -207,10 +205,7 @@ impl Message {
     pub(super) fn nested(&self) -> impl Iterator<Item = Cow<'_, Self>> {
         let extensions = self.extends.iter().flat_map(|it| &it.fields);
         let fields = self.members().map(|(field, _)| field).chain(extensions);
-        self.messages
-            .iter()
-            .map(Cow::Borrowed)
-            .chain(fields.filter_map(Field::implied))
+        self.messages.iter().map(Cow::Borrowed).chain(fields.filter_map(Field::implied))
     }
 
     /// The types of key and value, if this is the entry message of a map.
@@ -232,9 +227,7 @@ impl Message {
 
     pub(super) fn claims_map_entry(&self) -> bool {
         let is_false = |it: &Setting| matches!(&it.value, Value::Word(word) if word == "false");
-        self.options
-            .iter()
-            .any(|it| it.is("map_entry") && !is_false(it))
+        self.options.iter().any(|it| it.is("map_entry") && !is_false(it))
     }
 }
 
@@ -257,10 +250,7 @@ impl Field {
     }
 
     pub(super) fn option(&self, name: &str) -> Option<&Value> {
-        self.options
-            .iter()
-            .find(|it| it.is(name))
-            .map(|it| &it.value)
+        self.options.iter().find(|it| it.is(name)).map(|it| &it.value)
     }
 
     fn implied(&self) -> Option<Cow<'_, Message>> {
@@ -286,10 +276,7 @@ impl Field {
 
 impl Setting {
     pub(super) fn new(name: &str, value: Value) -> Self {
-        Self {
-            path: vec![Key::Field(name.to_owned())],
-            value,
-        }
+        Self { path: vec![Key::Field(name.to_owned())], value }
     }
 
     pub(super) fn is(&self, name: &str) -> bool {
@@ -318,16 +305,12 @@ pub(super) fn camel_case(name: &str) -> String {
 
 pub(super) fn is_identifier(word: &str) -> bool {
     word.starts_with(|first: char| !first.is_ascii_digit())
-        && word
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
 }
 
 /// Reads a decimal, octal or hexadecimal literal.
 pub(super) fn integer(word: &str) -> Option<i128> {
-    let (sign, digits) = word
-        .strip_prefix('-')
-        .map_or((1, word), |digits| (-1, digits));
+    let (sign, digits) = word.strip_prefix('-').map_or((1, word), |digits| (-1, digits));
     let magnitude = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => u64::from_str_radix(&digits[2..], 16),
         [b'0', ..] => u64::from_str_radix(digits, 8),

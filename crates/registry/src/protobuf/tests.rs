@@ -23,10 +23,7 @@ fn proto3(text: &str) -> Schema {
 }
 
 fn refusal(text: &str) -> String {
-    Schema::parse(text, &[])
-        .map(drop)
-        .expect_err(text)
-        .to_string()
+    Schema::parse(text, &[]).map(drop).expect_err(text).to_string()
 }
 
 fn serialized(schema: &Schema) -> String {
@@ -34,10 +31,7 @@ fn serialized(schema: &Schema) -> String {
 }
 
 fn reads(reader: &Schema, writer: &Schema) -> bool {
-    reader
-        .incompatibilities(writer, &mut 2_000_000)
-        .unwrap()
-        .is_empty()
+    reader.incompatibilities(writer, &mut 2_000_000).unwrap().is_empty()
 }
 
 /// The descriptor in base64, as Python sends it.
@@ -51,25 +45,12 @@ fn compiled(text: &str, references: &[Source<'_>]) -> String {
             }
         }
     }
-    let own = Source {
-        name: "own.proto",
-        text,
-    };
-    let texts = references
-        .iter()
-        .chain([&own])
-        .map(|it| (it.name.to_owned(), it.text.to_owned()));
+    let own = Source { name: "own.proto", text };
+    let texts = references.iter().chain([&own]).map(|it| (it.name.to_owned(), it.text.to_owned()));
     let mut compiler = protox::Compiler::with_file_resolver(Texts(texts.collect()));
-    compiler
-        .open_file(own.name)
-        .unwrap_or_else(|error| panic!("{error}\n{text}"));
-    BASE64_STANDARD.encode(
-        compiler
-            .descriptor_pool()
-            .get_file_by_name(own.name)
-            .unwrap()
-            .encode_to_vec(),
-    )
+    compiler.open_file(own.name).unwrap_or_else(|error| panic!("{error}\n{text}"));
+    BASE64_STANDARD
+        .encode(compiler.descriptor_pool().get_file_by_name(own.name).unwrap().encode_to_vec())
 }
 
 /// Field `number`, up to 15, with `content` as its delimited value.

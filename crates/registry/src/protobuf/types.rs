@@ -125,10 +125,7 @@ impl Types {
 
     /// Each message of the first file that a record can have, with its index among its siblings. Sorted by name.
     pub(super) fn indexed_messages(&self) -> Vec<(&str, usize)> {
-        let all = self
-            .scopes
-            .iter()
-            .flat_map(|it| it.messages.iter().enumerate());
+        let all = self.scopes.iter().flat_map(|it| it.messages.iter().enumerate());
         let all = all.filter(|(_, id)| self[**id].role == Role::Message);
         let mut all = Vec::from_iter(all.map(|(index, id)| (&*self[*id].name, index)));
         all.sort_unstable();
@@ -137,10 +134,7 @@ impl Types {
 
     pub(super) fn at(&self, indexes: &[u32]) -> Option<Id> {
         let nested = |id: Id, index: &u32| self[id].messages.get(*index as usize).copied();
-        indexes
-            .iter()
-            .try_fold(self.package, nested)
-            .filter(|_| !indexes.is_empty())
+        indexes.iter().try_fold(self.package, nested).filter(|_| !indexes.is_empty())
     }
 
     pub(super) fn indexes_of(&self, name: &str) -> Option<Vec<u32>> {
@@ -180,9 +174,8 @@ impl Types {
                 Role::Message | Role::MapEntry => Some(Kind::Message(id)),
             }
         };
-        let kind = syntax::scalar(name)
-            .map(Kind::Scalar)
-            .or_else(|| self.search(scope, name, named));
+        let kind =
+            syntax::scalar(name).map(Kind::Scalar).or_else(|| self.search(scope, name, named));
         kind.ok_or_else(|| {
             Invalid::new(format_args!(
                 "unknown type '{name}' in '{}': an imported one needs a reference whose name is the import's path",
@@ -215,19 +208,15 @@ impl Types {
 
     /// As a descriptor has it: there a message is no group just because its features encode it as one.
     pub(super) fn kind_of(&self, scope: Id, field: &syntax::Field) -> Result<Kind, Invalid> {
-        Ok(
-            match (self.resolve(scope, &field.type_name())?, &field.ty) {
-                (Kind::Message(id), Type::Group(_)) => Kind::Group(id),
-                (kind, _) => kind,
-            },
-        )
+        Ok(match (self.resolve(scope, &field.type_name())?, &field.ty) {
+            (Kind::Message(id), Type::Group(_)) => Kind::Group(id),
+            (kind, _) => kind,
+        })
     }
 
     /// Tries `scope`, then each scope around it. A leading dot skips to the root.
     fn search<T>(&self, scope: Id, name: &str, find: impl Fn(Id, &str) -> Option<T>) -> Option<T> {
-        let (start, name) = name
-            .strip_prefix('.')
-            .map_or((scope, name), |name| (ROOT, name));
+        let (start, name) = name.strip_prefix('.').map_or((scope, name), |name| (ROOT, name));
         self.outwards(start).find_map(|id| find(id, name))
     }
 
@@ -236,17 +225,12 @@ impl Types {
     }
 
     pub(super) fn descend(&self, scope: Id, path: &str) -> Option<Id> {
-        path.split_terminator('.')
-            .try_fold(scope, |id, name| self[id].children.get(name).copied())
+        path.split_terminator('.').try_fold(scope, |id, name| self[id].children.get(name).copied())
     }
 
     fn declare(&mut self, scope: Id, body: &Message, file: usize) -> Result<(), Invalid> {
         for message in body.nested() {
-            let role = if message.claims_map_entry() {
-                Role::MapEntry
-            } else {
-                Role::Message
-            };
+            let role = if message.claims_map_entry() { Role::MapEntry } else { Role::Message };
             let id = self.add(scope, &message.name, role, file)?;
             if role == Role::MapEntry && message.as_map_entry().is_none() {
                 let name = &self[id].name;
@@ -261,29 +245,21 @@ impl Types {
         }
         for item in &body.enums {
             let id = self.add(scope, &item.name, Role::Enum, file)?;
-            self.scopes[id]
-                .fields
-                .extend(item.constants.iter().map(|constant| Field {
-                    name: constant.name.clone(),
-                    number: constant.number,
-                    kind: Kind::Enum(id),
-                    presence: Presence::Optional,
-                    is_extension: false,
-                }));
+            self.scopes[id].fields.extend(item.constants.iter().map(|constant| Field {
+                name: constant.name.clone(),
+                number: constant.number,
+                kind: Kind::Enum(id),
+                presence: Presence::Optional,
+                is_extension: false,
+            }));
         }
         Ok(())
     }
 
     fn add(&mut self, parent: Id, name: &str, role: Role, file: usize) -> Result<Id, Invalid> {
         let (id, full_name) = (self.scopes.len(), self.full_name(parent, name)?);
-        if self.scopes[parent]
-            .children
-            .insert(name.to_owned(), id)
-            .is_some()
-        {
-            return Err(Invalid::new(format_args!(
-                "'{full_name}' is declared twice"
-            )));
+        if self.scopes[parent].children.insert(name.to_owned(), id).is_some() {
+            return Err(Invalid::new(format_args!("'{full_name}' is declared twice")));
         }
         self.scopes.push(Scope {
             name: full_name,
@@ -296,11 +272,8 @@ impl Types {
     }
 
     fn full_name(&self, parent: Id, name: &str) -> Result<String, Invalid> {
-        let name = if parent == ROOT {
-            name.to_owned()
-        } else {
-            format!("{}.{name}", self[parent].name)
-        };
+        let name =
+            if parent == ROOT { name.to_owned() } else { format!("{}.{name}", self[parent].name) };
         if NAME_SIZE_MAX < name.len() {
             return Err(Invalid::new(format_args!(
                 "a name is longer than {NAME_SIZE_MAX} bytes: {name}"
@@ -316,11 +289,7 @@ impl Types {
         field: &syntax::Field,
         outer: Features,
     ) -> Result<Kind, Invalid> {
-        let is_in_map = |id: Id| {
-            [scope, id]
-                .iter()
-                .any(|it| self[*it].role == Role::MapEntry)
-        };
+        let is_in_map = |id: Id| [scope, id].iter().any(|it| self[*it].role == Role::MapEntry);
         let is_delimited = outer.with(&field.options).is_delimited;
         Ok(match self.kind_of(scope, field)? {
             Kind::Message(id) if is_delimited && !is_in_map(id) => Kind::Group(id),
@@ -349,9 +318,7 @@ impl Types {
                 is_extension: false,
             });
         }
-        self.scopes[id]
-            .oneofs
-            .extend(body.oneofs.iter().map(|it| it.name.clone()));
+        self.scopes[id].oneofs.extend(body.oneofs.iter().map(|it| it.name.clone()));
         for item in body.extensions.iter().flatten() {
             if let Reserved::Range(first, last) = *item {
                 self.scopes[id].extension_ranges.push((first, last));
@@ -372,9 +339,7 @@ impl Types {
                     is_extension: true,
                 };
                 self.scopes[extended].fields.push(extension.clone());
-                self.scopes[id]
-                    .extensions
-                    .insert(field.name.clone(), (extended, extension));
+                self.scopes[id].extensions.insert(field.name.clone(), (extended, extension));
             }
         }
         body.nested().try_for_each(|message| {
@@ -386,10 +351,7 @@ impl Types {
 
 impl Default for Types {
     fn default() -> Self {
-        Self {
-            scopes: vec![Scope::default()],
-            package: ROOT,
-        }
+        Self { scopes: vec![Scope::default()], package: ROOT }
     }
 }
 
@@ -410,16 +372,13 @@ impl Scope {
     }
 
     pub(super) fn field_named(&self, name: &str) -> Option<&Field> {
-        let rank = self
-            .by_name
-            .binary_search_by_key(&name, |&index| &self.fields[index].name);
+        let rank = self.by_name.binary_search_by_key(&name, |&index| &self.fields[index].name);
         Some(&self.fields[self.by_name[rank.ok()?]])
     }
 
     fn sort(&mut self) {
         // The names decide among aliases, so that the order of declarations does not.
-        self.fields
-            .sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
+        self.fields.sort_by(|a, b| (a.number, &a.name).cmp(&(b.number, &b.name)));
         self.extension_ranges.sort_unstable();
         self.by_name = (0..self.fields.len()).collect();
         self.by_name.sort_by_key(|&index| &self.fields[index].name);

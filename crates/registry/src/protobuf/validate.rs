@@ -59,9 +59,7 @@ fn message<'a>(
     let is_missing =
         |it: &&Field| matches!(it.presence, Presence::Required(rank) if !present.contains(rank));
     let missing = scope.fields.iter().find(is_missing);
-    missing.map_or(Ok(()), |field| {
-        Err(Fault::from("a required field is missing").within(field))
-    })
+    missing.map_or(Ok(()), |field| Err(Fault::from("a required field is missing").within(field)))
 }
 
 fn value<'a>(
@@ -104,10 +102,7 @@ impl<'a> Fault<'a> {
 
 impl From<Malformed> for Fault<'_> {
     fn from(reason: Malformed) -> Self {
-        Self {
-            reason,
-            path: Vec::new(),
-        }
+        Self { reason, path: Vec::new() }
     }
 }
 
@@ -128,11 +123,7 @@ impl Ranks {
     }
 
     fn contains(&self, rank: usize) -> bool {
-        if rank < 128 {
-            self.low & (1 << rank) != 0
-        } else {
-            self.high.contains(&rank)
-        }
+        if rank < 128 { self.low & (1 << rank) != 0 } else { self.high.contains(&rank) }
     }
 
     fn count(&self) -> usize {

@@ -60,9 +60,7 @@ impl WireType {
 #[inline(always)]
 pub fn field<'a>(input: &mut &'a [u8]) -> Result<(i32, Datum<'a>), Malformed> {
     let tag = varint(input)?;
-    let number = i32::try_from(tag >> 3)
-        .ok()
-        .filter(|it| (1..=FIELD_NUMBER_MAX).contains(it));
+    let number = i32::try_from(tag >> 3).ok().filter(|it| (1..=FIELD_NUMBER_MAX).contains(it));
     let number = number.ok_or("a tag has an invalid field number")?;
     let mut datum = value(input, WireType::of_tag(tag)?)?;
     if datum.wire_type == WireType::Group {
@@ -84,11 +82,7 @@ pub(super) fn value<'a>(input: &mut &'a [u8], wire_type: WireType) -> Result<Dat
             (0, input.split_off(..size).ok_or(TRUNCATED)?)
         }
     };
-    Ok(Datum {
-        wire_type,
-        bits,
-        bytes,
-    })
+    Ok(Datum { wire_type, bits, bytes })
 }
 
 pub(super) fn write(out: &mut Vec<u8>, number: i32, datum: Datum<'_>) {

@@ -52,10 +52,7 @@ impl RuleSet {
             let items = fields.array(phase)?.into_iter();
             *rules = items.map(Rule::parse).collect::<Result<_, _>>()?;
         }
-        Ok(Self {
-            phases,
-            unknown: Opaque::of(fields),
-        })
+        Ok(Self { phases, unknown: Opaque::of(fields) })
     }
 
     /// Refuses rules that Java clients and Confluent's registry could not read back.

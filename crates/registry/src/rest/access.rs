@@ -85,12 +85,10 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn is_contract(&self, name: &str) -> bool {
-        [(Part::Key, "-key"), (Part::Value, "-value")]
-            .into_iter()
-            .any(|(part, suffix)| {
-                let topic = name.strip_suffix(suffix);
-                topic.is_some_and(|topic| self.authorizer.is_contract(topic, part))
-            })
+        [(Part::Key, "-key"), (Part::Value, "-value")].into_iter().any(|(part, suffix)| {
+            let topic = name.strip_suffix(suffix);
+            topic.is_some_and(|topic| self.authorizer.is_contract(topic, part))
+        })
     }
 
     /// Authorizes reading one version, which need not exist.
@@ -114,9 +112,7 @@ impl<'a> Call<'a> {
     pub(super) fn grant(&self, ids: &[&'a Stored]) -> Option<Grant<'a>> {
         let state = self.state;
         let named = state.follow_alias(&self.query.subject);
-        let preferred = ids
-            .iter()
-            .filter_map(|it| Some((named, state.use_in(&it.id, named)?)));
+        let preferred = ids.iter().filter_map(|it| Some((named, state.use_in(&it.id, named)?)));
         self.search(preferred.chain(ids.iter().flat_map(|it| state.uses(&it.id))))
     }
 
@@ -130,11 +126,7 @@ impl<'a> Call<'a> {
     {
         let mut queue = VecDeque::new();
         for (subject, version) in versions {
-            let grant = Grant {
-                subject,
-                version,
-                through: subject,
-            };
+            let grant = Grant { subject, version, through: subject };
             if self.shows(subject) {
                 return Some(grant);
             }
@@ -143,9 +135,8 @@ impl<'a> Call<'a> {
         let (mut seen, mut visited_count) = (HashSet::new(), 0);
         while let Some((grant, number)) = queue.pop_front() {
             let ids = self.state.referrers(grant.through, number);
-            for (through, referrer) in ids
-                .filter(|id| seen.insert(*id))
-                .flat_map(|id| self.state.uses(id))
+            for (through, referrer) in
+                ids.filter(|id| seen.insert(*id)).flat_map(|id| self.state.uses(id))
             {
                 let grant = Grant { through, ..grant };
                 if self.shows(through) {

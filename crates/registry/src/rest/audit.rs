@@ -38,12 +38,7 @@ pub fn findings(state: &State) -> Vec<Finding> {
         compatibility: Level::Backward,
         records_size_max: 0,
     };
-    let call = Call {
-        state,
-        server: &server,
-        authorizer: &Anybody,
-        query: &Query::default(),
-    };
+    let call = Call { state, server: &server, authorizer: &Anybody, query: &Query::default() };
     let mut findings = Vec::new();
     for (name, subject) in state.subjects() {
         for version in subject.versions() {
@@ -77,34 +72,21 @@ impl Call<'_> {
             }
         };
         let mut note = |what: &str, result: Result<(), String>| {
-            faults.extend(
-                result
-                    .err()
-                    .map(|reason| format!("would not {what}: {reason}")),
-            );
+            faults.extend(result.err().map(|reason| format!("would not {what}: {reason}")));
         };
         if !version.is_deleted {
             note("be found", self.is_found(name, version));
             note("evolve", self.evolves(name, version, &schema));
         }
-        note(
-            "check payloads",
-            schema.compile().map_err(|it| it.to_string()),
-        );
+        note("check payloads", schema.compile().map_err(|it| it.to_string()));
         faults
     }
 
     fn is_found(&self, name: &str, version: &Version) -> Result<(), String> {
-        let body = Body {
-            content: version.schema.content.clone(),
-            id: None,
-            version: None,
-        };
+        let body = Body { content: version.schema.content.clone(), id: None, version: None };
         let proposal = self.proposal(name, &body);
         match proposal.and_then(|it| it.look_up(|it| it.number == version.number)) {
-            Ok(found) => found
-                .map(drop)
-                .ok_or_else(|| "a look-up of its text misses it".into()),
+            Ok(found) => found.map(drop).ok_or_else(|| "a look-up of its text misses it".into()),
             Err(error) => Err(error.to_string()),
         }
     }
@@ -112,10 +94,7 @@ impl Call<'_> {
     /// A next version is compared with this one, and keeps most of the latest one's text.
     fn evolves(&self, name: &str, version: &Version, schema: &Schema) -> Result<(), String> {
         let config = self.state.config(name);
-        let is_latest = self
-            .state
-            .latest(name)
-            .is_some_and(|it| it.number == version.number);
+        let is_latest = self.state.latest(name).is_some_and(|it| it.number == version.number);
         if is_latest && config.validates_new_schemas() {
             let stored = &version.schema;
             let closure = self.state.closure(&stored.id.context, &stored.content);
@@ -127,9 +106,9 @@ impl Call<'_> {
             return Ok(());
         }
         match schema.incompatibilities(schema, Policy::Strict, &mut { STEPS_MAX }) {
-            Ok(messages) => messages.first().map_or(Ok(()), |it| {
-                Err(format!("it is not compatible with itself: {it}"))
-            }),
+            Ok(messages) => messages
+                .first()
+                .map_or(Ok(()), |it| Err(format!("it is not compatible with itself: {it}"))),
             Err(reason) => Err(reason.to_string()),
         }
     }
@@ -147,11 +126,7 @@ impl Authorizer for Anybody {
 
 impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let deleted = if self.is_deleted {
-            ", soft-deleted"
-        } else {
-            ""
-        };
+        let deleted = if self.is_deleted { ", soft-deleted" } else { "" };
         write!(
             f,
             "Version {} of subject {} (id {}{deleted}) {}",

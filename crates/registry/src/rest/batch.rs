@@ -70,8 +70,7 @@ impl Batch<'_> {
         }
         let spellings = subject.into_iter().flat_map(Subject::spellings);
         let removed = spellings.filter(|(_, item)| is_removed(*item));
-        self.records
-            .extend(removed.map(|(key, _)| Record::tombstone(key)));
+        self.records.extend(removed.map(|(key, _)| Record::tombstone(key)));
     }
 
     /// Removes the mode of the batch's context, and those of the subjects in it.
@@ -80,8 +79,7 @@ impl Batch<'_> {
         let within = subjects.filter(|(name, _)| subject::context(name) == self.subject);
         let spellings = within.flat_map(|(_, subject)| subject.spellings());
         let modes = spellings.filter(|(_, item)| *item == Item::Mode);
-        self.records
-            .extend(modes.map(|(key, _)| Record::tombstone(key)));
+        self.records.extend(modes.map(|(key, _)| Record::tombstone(key)));
     }
 
     pub(super) fn soft_delete(&mut self, version: &Version) {
@@ -91,19 +89,14 @@ impl Batch<'_> {
 
     pub(super) fn reply(mut self, body: impl ToJson) -> Result<Reply, Error> {
         self.record_retired_ids();
-        let (size, size_max) = (
-            self.records.iter().map(Record::size).sum::<usize>(),
-            self.size_max,
-        );
+        let (size, size_max) =
+            (self.records.iter().map(Record::size).sum::<usize>(), self.size_max);
         if size_max < size {
             return Err(Code::TooLarge.because(format_args!(
                 "The change is too large: its records have {size} bytes, and the topic takes {size_max} at once"
             )));
         }
-        Ok(Reply {
-            records: self.records,
-            ..Reply::of(body)
-        })
+        Ok(Reply { records: self.records, ..Reply::of(body) })
     }
 
     /// A skipped record with the version's id would take the id over, once compaction has removed the version's first record.
@@ -116,13 +109,8 @@ impl Batch<'_> {
     }
 
     fn bury_leftovers(&mut self, name: &str) {
-        let leftovers = self
-            .state
-            .subject(name)
-            .into_iter()
-            .flat_map(Subject::leftovers);
-        self.records
-            .extend(leftovers.take(BACKLOG_MAX).map(Record::tombstone));
+        let leftovers = self.state.subject(name).into_iter().flat_map(Subject::leftovers);
+        self.records.extend(leftovers.take(BACKLOG_MAX).map(Record::tombstone));
     }
 
     fn record_retired_ids(&mut self) {

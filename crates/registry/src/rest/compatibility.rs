@@ -45,9 +45,7 @@ impl<'a> Call<'a> {
             }
         };
         let verdict = Fields::default().with("is_compatible", messages.is_empty());
-        Ok(Reply::of(
-            verdict.with("messages", self.query.verbose.then_some(messages)),
-        ))
+        Ok(Reply::of(verdict.with("messages", self.query.verbose.then_some(messages))))
     }
 
     /// The differences from the newest version that the proposal does not fit: empty if it fits all that its level requires.
@@ -79,10 +77,7 @@ impl<'a> Call<'a> {
             let old = parser.parse(&version.schema);
             let old = old.ok_or_else(|| failed(&"the versions are too large together"))?;
             let old = old.map_err(|reason| failed(&reason))?;
-            let directions = [
-                (is_backward(level), new, &old),
-                (is_forward(level), &old, new),
-            ];
+            let directions = [(is_backward(level), new, &old), (is_forward(level), &old, new)];
             for (_, reader, writer) in directions.into_iter().filter(|it| it.0) {
                 let found = reader.incompatibilities(writer, policy, &mut steps);
                 messages.extend(found.map_err(|reason| failed(&reason))?);
@@ -116,32 +111,22 @@ impl<'a> Call<'a> {
         };
         let group = proposal.config.group.as_deref();
         let own_group = group.and_then(|name| proposal.content.property(name));
-        let versions = self
-            .state
-            .versions(proposal.subject)
-            .rev()
-            .filter(|version| {
-                !version.is_deleted
-                    && only.is_none_or(|only| only.number == version.number)
-                    && (own_group.is_none()
-                        || own_group == group.and_then(|it| version.schema.content.property(it)))
-            });
+        let versions = self.state.versions(proposal.subject).rev().filter(|version| {
+            !version.is_deleted
+                && only.is_none_or(|only| only.number == version.number)
+                && (own_group.is_none()
+                    || own_group == group.and_then(|it| version.schema.content.property(it)))
+        });
         versions.take(count).collect()
     }
 }
 
 fn is_backward(level: Level) -> bool {
-    !matches!(
-        level,
-        Level::None | Level::Forward | Level::ForwardTransitive
-    )
+    !matches!(level, Level::None | Level::Forward | Level::ForwardTransitive)
 }
 
 fn is_forward(level: Level) -> bool {
-    !matches!(
-        level,
-        Level::None | Level::Backward | Level::BackwardTransitive
-    )
+    !matches!(level, Level::None | Level::Backward | Level::BackwardTransitive)
 }
 
 /// A reserved name must stay reserved, and no field may have it.
@@ -151,9 +136,7 @@ fn reserved_field_faults(
 ) -> Result<Vec<String>, Error> {
     const MESSAGES_MAX: usize = 100;
     let own = reserved(&proposal.content);
-    let earlier = previous
-        .map(|it| reserved(&it.schema.content))
-        .unwrap_or_default();
+    let earlier = previous.map(|it| reserved(&it.schema.content)).unwrap_or_default();
     let removed = earlier.difference(&own).map(|name| {
         format!("The new schema has reserved field {name} removed from its metadata which is present in the old schema's metadata.")
     });
@@ -167,8 +150,5 @@ fn reserved_field_faults(
 
 fn reserved(content: &Content) -> BTreeSet<&str> {
     let names = content.property(RESERVED).unwrap_or_default().split(',');
-    names
-        .map(str::trim)
-        .filter(|name| !name.is_empty())
-        .collect()
+    names.map(str::trim).filter(|name| !name.is_empty()).collect()
 }

@@ -60,9 +60,8 @@ impl<'a> Call<'a> {
         let number = version.number;
         match (self.query.permanent, version.is_deleted) {
             (false, true) => {
-                return Err(Code::VersionSoftDeleted.because(format_args!(
-                    "Subject '{name}' Version {number} was soft deleted."
-                )));
+                return Err(Code::VersionSoftDeleted
+                    .because(format_args!("Subject '{name}' Version {number} was soft deleted.")));
             }
             (true, false) => {
                 return Err(Code::VersionNotSoftDeleted.because(format_args!(
@@ -107,10 +106,7 @@ impl<'a> Call<'a> {
         number: i32,
         stays: impl Fn(&str) -> bool,
     ) -> Result<(), Error> {
-        let mut uses = self
-            .state
-            .referrers(name, number)
-            .flat_map(|id| self.state.uses(id));
+        let mut uses = self.state.referrers(name, number).flat_map(|id| self.state.uses(id));
         match uses.find(|(referrer, version)| stays(referrer) && self.is_affected(version)) {
             None => Ok(()),
             Some((_, referrer)) => Err(Code::Referenced.because(format_args!(

@@ -30,9 +30,8 @@ impl Call<'_> {
         let (context, references) = (subject::context(name), &version.schema.content.references);
         if self.query.qualifies_references && !context.is_empty() && !references.is_empty() {
             let mut references = references.clone();
-            for reference in references
-                .iter_mut()
-                .filter(|it| subject::context(&it.subject).is_empty())
+            for reference in
+                references.iter_mut().filter(|it| subject::context(&it.subject).is_empty())
             {
                 reference.subject.insert_str(0, context);
             }
@@ -52,9 +51,7 @@ impl Call<'_> {
     }
 
     pub(super) fn formatted(&self, schema: &Schema) -> Result<Option<String>, Error> {
-        schema
-            .formatted(&self.query.format)
-            .map_err(Error::invalid_schema)
+        schema.formatted(&self.query.format).map_err(Error::invalid_schema)
     }
 
     pub(super) fn is_formatted(&self, schema: &Stored) -> bool {

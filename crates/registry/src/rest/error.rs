@@ -48,10 +48,7 @@ pub(super) enum Code {
 impl Error {
     /// `code` is an HTTP status, or one with two more digits.
     pub fn new(code: u32, message: impl Display) -> Self {
-        Self {
-            code,
-            message: message.to_string(),
-        }
+        Self { code, message: message.to_string() }
     }
 
     pub fn response(&self) -> Response<Bytes> {
@@ -59,11 +56,7 @@ impl Error {
     }
 
     pub(super) fn response_as(&self, media_type: MediaType) -> Response<Bytes> {
-        let status = if self.code < 1000 {
-            self.code
-        } else {
-            self.code / 100
-        };
+        let status = if self.code < 1000 { self.code } else { self.code / 100 };
         let status = u16::try_from(status).ok().and_then(|it| it.try_into().ok());
         let body = Fields::default().with("error_code", i64::from(self.code));
         let body = body.with("message", &self.message).to_json().to_string();

@@ -136,11 +136,8 @@ impl<'a> Proposal<'a> {
             return Ok(Some(version));
         }
         let named = self.content.property(metadata::VERSION).map(str::to_owned);
-        let is_named = |version: &Version| {
-            named
-                .as_ref()
-                .is_none_or(|it| *it == version.number.to_string())
-        };
+        let is_named =
+            |version: &Version| named.as_ref().is_none_or(|it| *it == version.number.to_string());
         let is_numbered = self.inherit(latest) || matches!(body.version, Some(Selector::Latest));
         let version = self.find(|it| is_wanted(it) && is_named(it))?;
         if is_numbered && version.is_none() {
@@ -227,30 +224,18 @@ impl<'a> Proposal<'a> {
     /// whether the result had the number of a version, which is removed.
     fn inherit(&mut self, latest: Option<&Version>) -> bool {
         fn merge<T: Clone>(layers: [Option<&T>; 3], merge: fn(T, T) -> T) -> Option<Box<T>> {
-            layers
-                .into_iter()
-                .flatten()
-                .cloned()
-                .reduce(merge)
-                .map(Box::new)
+            layers.into_iter().flatten().cloned().reduce(merge).map(Box::new)
         }
         let (config, own) = (&self.config, &mut self.content);
         let latest = latest.map(|it| &it.schema.content);
         let inherited = latest.and_then(|it| it.metadata.as_deref());
         let specific = own.metadata.as_deref().or(inherited);
-        let layers = [
-            config.default_metadata.as_ref(),
-            specific,
-            config.override_metadata.as_ref(),
-        ];
+        let layers =
+            [config.default_metadata.as_ref(), specific, config.override_metadata.as_ref()];
         own.metadata = merge(layers, Metadata::merge);
         let inherited = latest.and_then(|it| it.rules.as_deref());
         let specific = own.rules.as_deref().or(inherited);
-        let layers = [
-            config.default_rules.as_ref(),
-            specific,
-            config.override_rules.as_ref(),
-        ];
+        let layers = [config.default_rules.as_ref(), specific, config.override_rules.as_ref()];
         own.rules = merge(layers, RuleSet::merge);
         let properties = own.metadata.as_mut().map(|it| &mut it.properties);
         properties.is_some_and(|it| it.remove(metadata::VERSION).is_some())
@@ -260,10 +245,8 @@ impl<'a> Proposal<'a> {
     fn agrees_beside_text(&self, version: &Version) -> bool {
         let (own, other, none) = (&self.content, &version.schema.content, Metadata::default());
         let [mine, theirs] = [own, other].map(|it| it.metadata.as_deref().unwrap_or(&none));
-        let is_named = || {
-            own.property(metadata::VERSION)
-                .is_some_and(|it| it.parse() == Ok(version.number))
-        };
+        let is_named =
+            || own.property(metadata::VERSION).is_some_and(|it| it.parse() == Ok(version.number));
         (own.format, &own.rules) == (other.format, &other.rules)
             && (own.metadata == other.metadata
                 || mine.is_unversioned(theirs)
@@ -277,21 +260,16 @@ impl<'a> Proposal<'a> {
         }
         // Clients retry this code, and the digests so far are kept.
         let busy = || Code::Timeout.because("The versions of the subject are still being indexed");
-        let digests = self
-            .parser
-            .parse(stored)
-            .ok_or_else(busy)?
-            .ok()
-            .map(|schema| {
-                let has_references = !stored.content.references.is_empty();
-                let resolved = has_references.then(|| schema.formatted("resolved").ok()?);
-                Box::new(Digests {
-                    printed: digest(&schema.print()),
-                    normalized: digest(&schema.normalized()),
-                    layout: digest(&schema.layout()),
-                    resolved: resolved.flatten().as_deref().map(digest),
-                })
-            });
+        let digests = self.parser.parse(stored).ok_or_else(busy)?.ok().map(|schema| {
+            let has_references = !stored.content.references.is_empty();
+            let resolved = has_references.then(|| schema.formatted("resolved").ok()?);
+            Box::new(Digests {
+                printed: digest(&schema.print()),
+                normalized: digest(&schema.normalized()),
+                layout: digest(&schema.layout()),
+                resolved: resolved.flatten().as_deref().map(digest),
+            })
+        });
         Ok(stored.digests.get_or_init(|| digests).as_deref())
     }
 }

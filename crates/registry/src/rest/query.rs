@@ -41,18 +41,13 @@ pub(super) struct Query {
 
 impl Query {
     pub(super) fn parse(text: &str, context: Option<String>) -> Result<Self, Error> {
-        let mut query = Self {
-            context,
-            ..Self::default()
-        };
+        let mut query = Self { context, ..Self::default() };
         let (mut keys, mut values) = (Vec::new(), Vec::new());
         for (name, value) in form_urlencoded::parse(text.as_bytes()) {
             let is_true = value.eq_ignore_ascii_case("true");
             let count = || match value.parse::<i64>() {
                 Ok(count) => Ok(usize::try_from(count).ok()),
-                Err(_) => Err(Error::bad_request(format_args!(
-                    "{name} must be an integer"
-                ))),
+                Err(_) => Err(Error::bad_request(format_args!("{name} must be an integer"))),
             };
             match &*name {
                 "subject" => query.subject = value.into(),
@@ -125,9 +120,7 @@ impl Query {
     }
 
     pub(super) fn page<T>(&self, items: impl Iterator<Item = T>) -> impl Iterator<Item = T> {
-        items
-            .skip(self.offset)
-            .take(self.limit.unwrap_or(usize::MAX))
+        items.skip(self.offset).take(self.limit.unwrap_or(usize::MAX))
     }
 }
 

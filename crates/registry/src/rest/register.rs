@@ -25,9 +25,7 @@ impl<'a> Call<'a> {
         self.authorize(Operation::Describe, name)?;
         let entry = self.in_any_context(name, |name| {
             self.subject(name)?;
-            let version = self
-                .proposal(name, body)?
-                .look_up(|it| self.query.sees(it))?;
+            let version = self.proposal(name, body)?.look_up(|it| self.query.sees(it))?;
             self.entry(name, version.ok_or_else(Error::schema_not_found)?)
         });
         entry.map(Reply::of)
@@ -39,11 +37,7 @@ impl<'a> Call<'a> {
         }
         // Under a contract, a producer's registration only finds the version.
         let is_contract = self.is_contract(name);
-        let operation = if is_contract {
-            Operation::Describe
-        } else {
-            Operation::Write
-        };
+        let operation = if is_contract { Operation::Describe } else { Operation::Write };
         self.authorize(operation, name)?;
         let mut proposal = self.proposal(name, body)?;
         if let Some(version) = proposal.settle(body)? {
@@ -52,10 +46,9 @@ impl<'a> Call<'a> {
             return Ok(Reply::of(entry));
         }
         if is_contract {
-            self.authorize(Operation::AlterConfigs, name)
-                .map_err(|denied| {
-                    denied.and("A new version needs it, because the topic's schema is a contract")
-                })?;
+            self.authorize(Operation::AlterConfigs, name).map_err(|denied| {
+                denied.and("A new version needs it, because the topic's schema is a contract")
+            })?;
         }
         self.check_new(&proposal)?;
         check_name(name)?;
@@ -74,12 +67,8 @@ impl<'a> Call<'a> {
         let (name, schema) = (proposal.subject, proposal.schema()?);
         // An import brings what another registry has accepted.
         if self.state.mode(name) != Mode::Import && proposal.config.validates_new_schemas() {
-            let closure = self
-                .state
-                .closure(subject::context(name), &proposal.content);
-            closure
-                .and_then(|it| it.parse())
-                .map_err(Error::invalid_schema)?;
+            let closure = self.state.closure(subject::context(name), &proposal.content);
+            closure.and_then(|it| it.parse()).map_err(Error::invalid_schema)?;
         }
         match subjects::checking_topic(self.state, name, |it| self.authorizer.validation(it)) {
             Some(topic) => schema.compile().map_err(|reason| {
@@ -107,10 +96,7 @@ impl<'a> Call<'a> {
                 .version(&target, reference.version)
                 .is_none_or(|it| it.is_deleted && proposal.config.validates_new_schemas())
             {
-                return Err(Error::invalid_schema(references::missing(
-                    &target,
-                    reference.version,
-                )));
+                return Err(Error::invalid_schema(references::missing(&target, reference.version)));
             }
         }
         let messages = self.incompatibilities(proposal, None)?;
@@ -141,29 +127,22 @@ impl<'a> Call<'a> {
     ) -> Result<(i32, SchemaValue), Error> {
         let (name, context) = (proposal.subject, subject::context(proposal.subject));
         if IMPORTED_ID_MAX.max(self.state.highest_id(context)) < id {
-            return Err(Code::NotPermitted.because(format_args!(
-                "An imported id must be at most {IMPORTED_ID_MAX}"
-            )));
+            return Err(Code::NotPermitted
+                .because(format_args!("An imported id must be at most {IMPORTED_ID_MAX}")));
         }
         // All later ids of the context are above this one. That is for an administrator to decide, and not for the owner of one subject.
         if self.state.highest_id(context) < id - 1 && self.state.mode(context) != Mode::Import {
             self.authorize(Operation::AlterConfigs, context).map_err(|denied| {
-                denied.and("An import that skips ids needs it, unless the whole context is in import mode")
+                denied.and(
+                    "An import that skips ids needs it, unless the whole context is in import mode",
+                )
             })?;
         }
         // The other registry's printer may differ from ours, so the text also counts as it was sent.
-        let sent = Content {
-            text: body.content.text.clone(),
-            ..proposal.content.clone()
-        };
+        let sent = Content { text: body.content.text.clone(), ..proposal.content.clone() };
         let mut spellings = [&proposal.content, &sent].into_iter();
-        let value = match (
-            self.state.schema(context, id),
-            self.state.retired(context, id),
-        ) {
-            (Some(known), _) => spellings
-                .any(|it| *it == known.content)
-                .then(|| known.value()),
+        let value = match (self.state.schema(context, id), self.state.retired(context, id)) {
+            (Some(known), _) => spellings.any(|it| *it == known.content).then(|| known.value()),
             (None, retired) => spellings
                 .find(|it| retired.is_none_or(|guid| guid == it.guid()))
                 .map(|content| SchemaValue::new(id, content.clone())),
@@ -182,9 +161,8 @@ impl<'a> Call<'a> {
             && old.schema.id.number != id
             && (!old.is_deleted || self.is_referenced(name, old))
         {
-            return Err(Code::NotPermitted.because(format_args!(
-                "Version {number} of subject '{name}' is another schema"
-            )));
+            return Err(Code::NotPermitted
+                .because(format_args!("Version {number} of subject '{name}' is another schema")));
         }
         Ok((number, value))
     }

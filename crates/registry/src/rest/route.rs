@@ -101,12 +101,9 @@ pub(super) struct Body {
 
 pub(super) fn parse(request: &http::Request<Bytes>) -> Result<(Route, Query), Error> {
     let path = request.uri().path().trim_matches('/');
-    let segments = path
-        .split('/')
-        .map(|it| percent_decode_str(it).decode_utf8());
-    let segments: Vec<Cow<'_, str>> = segments
-        .collect::<Result<_, _>>()
-        .map_err(Error::bad_request)?;
+    let segments = path.split('/').map(|it| percent_decode_str(it).decode_utf8());
+    let segments: Vec<Cow<'_, str>> =
+        segments.collect::<Result<_, _>>().map_err(Error::bad_request)?;
     let segments: Vec<&str> = segments.iter().map(|it| &**it).collect();
     let (context, path) = match segments.as_slice() {
         ["contexts", name, path @ ..] if !path.is_empty() => {
@@ -189,9 +186,7 @@ fn route(
         }
         _ => return Err(no_route()),
     };
-    (method == "GET")
-        .then_some(read_only)
-        .ok_or_else(wrong_method)
+    (method == "GET").then_some(read_only).ok_or_else(wrong_method)
 }
 
 /// `path` is the part after the subject.
@@ -239,19 +234,14 @@ fn config(mut fields: Fields) -> Result<Box<ConfigChange>, Error> {
     let removed = fields.nulls().filter(|name| *name != Config::LEVEL);
     let removed = removed.map(str::to_owned).collect();
     let level = fields.string("compatibility").map_err(Error::bad_request)?;
-    let level = level
-        .map(|name| name.parse::<Level>())
-        .transpose()
-        .map_err(|reason| {
-            Code::InvalidLevel.because(format_args!("Invalid compatibility level: {reason}"))
-        })?;
+    let level = level.map(|name| name.parse::<Level>()).transpose().map_err(|reason| {
+        Code::InvalidLevel.because(format_args!("Invalid compatibility level: {reason}"))
+    })?;
     // As at Confluent, a PUT ignores the name that GET gives the level.
     fields.set(Config::LEVEL, Json::Null);
     let config = Config::take(&mut fields).map_err(Error::bad_request)?;
     let mut rules = config.default_rules.iter().chain(&config.override_rules);
-    rules
-        .try_for_each(RuleSet::validate)
-        .map_err(Error::invalid_rules)?;
+    rules.try_for_each(RuleSet::validate).map_err(Error::invalid_rules)?;
     let set = Config { level, ..config };
     Ok(Box::new(ConfigChange { set, removed }))
 }
@@ -264,16 +254,11 @@ fn refuse_unserved(fields: &Fields, names: &[&str]) -> Result<(), Error> {
         Some(Json::Array(items)) => !items.is_empty(),
         Some(_) => true,
     };
-    names
-        .iter()
-        .find(asks)
-        .map_or(Ok(()), |name| Err(Error::not_served(name)))
+    names.iter().find(asks).map_or(Ok(()), |name| Err(Error::not_served(name)))
 }
 
 fn mode(mut fields: Fields) -> Result<Mode, Error> {
-    let mode = fields
-        .required("mode", Fields::string)
-        .and_then(|name| name.parse());
+    let mode = fields.required("mode", Fields::string).and_then(|name| name.parse());
     mode.map_err(|reason| Code::InvalidMode.because(format_args!("Invalid mode: {reason}")))
 }
 
@@ -289,11 +274,7 @@ impl Body {
     fn parse(mut fields: Fields) -> Result<Self, Error> {
         refuse_unserved(
             &fields,
-            &[
-                "schemaTagsToAdd",
-                "schemaTagsToRemove",
-                "propagateSchemaTags",
-            ],
+            &["schemaTagsToAdd", "schemaTagsToRemove", "propagateSchemaTags"],
         )?;
         let text = fields.string("schema").map_err(Error::bad_request)?;
         let id: Option<i32> = fields.integer("id").map_err(Error::bad_request)?;
@@ -301,9 +282,7 @@ impl Body {
         let content = Content::take(text.unwrap_or_default(), &mut fields);
         let content = content.map_err(Error::invalid_schema)?;
         let rules = content.rules.as_deref();
-        rules
-            .map_or(Ok(()), RuleSet::validate)
-            .map_err(Error::invalid_rules)?;
+        rules.map_or(Ok(()), RuleSet::validate).map_err(Error::invalid_rules)?;
         // Java clients send 0 for no version.
         let version = version.filter(|it| it != "0");
         Ok(Self {

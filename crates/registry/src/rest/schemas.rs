@@ -32,9 +32,7 @@ impl<'a> Call<'a> {
             let seen = || subject.versions().filter(|it| self.query.sees(it));
             let latest = seen().next_back().filter(|_| self.query.latest_only);
             let lowest = latest.map_or(0, |it| it.number);
-            seen()
-                .filter(move |it| lowest <= it.number)
-                .map(move |it| (name, it))
+            seen().filter(move |it| lowest <= it.number).map(move |it| (name, it))
         });
         let rule_type = &self.query.rule_type;
         let versions = versions.filter(|(_, version)| {
@@ -81,9 +79,7 @@ impl<'a> Call<'a> {
                 let readable = ids.iter().filter(|it| self.grant(&[**it]).is_some());
                 self.page(readable.map(|it| {
                     let context = subject::context_name(&it.id.context);
-                    Fields::default()
-                        .with("context", context)
-                        .with("id", it.id.number)
+                    Fields::default().with("context", context).with("id", it.id.number)
                 }))
             }
         })

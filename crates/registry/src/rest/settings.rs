@@ -25,10 +25,7 @@ impl<'a> Call<'a> {
         action: &Action<Box<ConfigChange>>,
     ) -> Result<Reply, Error> {
         self.authorize_setting(scope, action)?;
-        let own = self
-            .state
-            .subject(scope)
-            .and_then(|it| it.config.as_deref());
+        let own = self.state.subject(scope).and_then(|it| it.config.as_deref());
         // Clients expect a level in every config.
         let shown = |mut config: Config| {
             let level = self.state.config(scope).level;
@@ -52,11 +49,7 @@ impl<'a> Call<'a> {
                 let (mut merged, mut echo) =
                     (merged.and(unknown), change.set.fields("compatibility"));
                 for name in &change.removed {
-                    merged.take(if name == "compatibility" {
-                        Config::LEVEL
-                    } else {
-                        name
-                    });
+                    merged.take(if name == "compatibility" { Config::LEVEL } else { name });
                     echo.set(name, Json::Null);
                 }
                 let mut batch = self.batch(scope);
@@ -143,9 +136,7 @@ impl<'a> Call<'a> {
             return self.state.latest(scope).is_some();
         }
         let is_inside = |name| scope == GLOBAL_CONTEXT || subject::context(name) == scope;
-        self.state
-            .subjects()
-            .any(|(name, it)| it.is_live() && is_inside(name))
+        self.state.subjects().any(|(name, it)| it.is_live() && is_inside(name))
     }
 }
 
@@ -162,9 +153,7 @@ pub(super) fn check_name(scope: &str) -> Result<(), Error> {
 }
 
 pub(super) fn invalid_subject(name: &str) -> Error {
-    Code::InvalidSubject.because(format_args!(
-        "The specified subject '{name:.200}' is not valid."
-    ))
+    Code::InvalidSubject.because(format_args!("The specified subject '{name:.200}' is not valid."))
 }
 
 /// `state` completes "Subject S is ... mode".

@@ -20,16 +20,9 @@ impl<'a> Call<'a> {
             let names = self.state.subjects().map(|(name, _)| name);
             shown.extend(names.filter(|name| self.shows(name)).map(subject::context));
         }
-        let contexts = self
-            .state
-            .contexts()
-            .filter(|it| is_open(it) || shown.contains(it));
+        let contexts = self.state.contexts().filter(|it| is_open(it) || shown.contains(it));
         let names: BTreeSet<_> = contexts.map(subject::context_name).collect();
-        self.page(
-            names
-                .into_iter()
-                .filter(|it| it.starts_with(&self.query.context_prefix)),
-        )
+        self.page(names.into_iter().filter(|it| it.starts_with(&self.query.context_prefix)))
     }
 
     pub(super) fn subjects(&self) -> Reply {
@@ -68,9 +61,7 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn referenced_by(&self, name: &str, selector: Selector) -> Result<Reply, Error> {
-        let referrers = self
-            .state
-            .referrers(name, self.select(name, selector)?.number);
+        let referrers = self.state.referrers(name, self.select(name, selector)?.number);
         let referrers = referrers.filter(|id| {
             let mut uses = self.state.uses(id);
             uses.any(|(name, version)| self.query.sees(version) && self.shows(name))
@@ -88,8 +79,7 @@ impl<'a> Call<'a> {
                 && content.metadata.is_some()
                 && wanted.all(|(key, value)| content.property(key) == Some(value))
         });
-        self.entry(name, version.ok_or_else(Error::schema_not_found)?)
-            .map(Reply::of)
+        self.entry(name, version.ok_or_else(Error::schema_not_found)?).map(Reply::of)
     }
 
     /// The subject, if it has a version that the request sees.
@@ -112,15 +102,9 @@ impl<'a> Call<'a> {
             Err(error) if error.is_not_found() && subject::context(name).is_empty() => error,
             found => return found,
         };
-        let names = self
-            .state
-            .contexts()
-            .skip(1)
-            .map(|it| subject::qualify(it, name));
+        let names = self.state.contexts().skip(1).map(|it| subject::qualify(it, name));
         let names = names.filter(|it| self.state.subject(it).is_some() && self.shows(it));
-        let mut found = names
-            .take(CONTEXTS_SEARCHED_MAX)
-            .filter_map(|it| find(&it).ok());
+        let mut found = names.take(CONTEXTS_SEARCHED_MAX).filter_map(|it| find(&it).ok());
         found.next().ok_or(missing)
     }
 
@@ -129,16 +113,12 @@ impl<'a> Call<'a> {
         let version = match selector {
             Selector::Latest => {
                 self.authorize(Operation::Describe, name)?;
-                self.subject(name)?
-                    .versions()
-                    .rfind(|it| self.query.sees(it))
+                self.subject(name)?.versions().rfind(|it| self.query.sees(it))
             }
             Selector::Number(number) => {
                 self.authorize_version(name, number)?;
                 self.subject(name)?;
-                self.state
-                    .version(name, number)
-                    .filter(|it| self.query.sees(it))
+                self.state.version(name, number).filter(|it| self.query.sees(it))
             }
         };
         version.ok_or_else(|| Error::version_not_found(selector))

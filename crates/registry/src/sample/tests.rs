@@ -59,31 +59,17 @@ fn json_schema_has_its_enums_its_formats_and_its_bounds() {
 
 #[test]
 fn a_value_that_is_endless_or_huge_has_no_sample() {
-    let doubling = (0..25).fold(
-        "{'type':'record','name':'R0','fields':[]}".to_owned(),
-        |inner, level| {
+    let doubling =
+        (0..25).fold("{'type':'record','name':'R0','fields':[]}".to_owned(), |inner, level| {
             let fields = format!("{{'name':'a','type':{inner}}},{{'name':'b','type':'R{level}'}}");
-            format!(
-                "{{'type':'record','name':'R{}','fields':[{fields}]}}",
-                level + 1
-            )
-        },
-    );
+            format!("{{'type':'record','name':'R{}','fields':[{fields}]}}", level + 1)
+        });
     for (format, text) in [
         (Format::Avro, &*doubling),
-        (
-            Format::Avro,
-            "{'type':'record','name':'R','fields':[{'name':'r','type':'R'}]}",
-        ),
-        (
-            Format::Avro,
-            "{'type':'fixed','name':'F','size':2000000000}",
-        ),
+        (Format::Avro, "{'type':'record','name':'R','fields':[{'name':'r','type':'R'}]}"),
+        (Format::Avro, "{'type':'fixed','name':'F','size':2000000000}"),
         (Format::Json, "{'minLength':2000000000}"),
-        (
-            Format::Json,
-            "{'properties':{'a':{'$ref':'#'}},'required':['a']}",
-        ),
+        (Format::Json, "{'properties':{'a':{'$ref':'#'}},'required':['a']}"),
     ] {
         assert_eq!(sample(format, text), None, "{text}");
     }

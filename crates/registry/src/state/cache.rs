@@ -76,9 +76,7 @@ impl Cache {
                 queue.size -= size;
                 evicted.push(oldest);
             }
-            queue
-                .schemas
-                .insert(queue.next, (Arc::downgrade(schema), size));
+            queue.schemas.insert(queue.next, (Arc::downgrade(schema), size));
             queue.next += 1;
             queue.size += size;
             queue

@@ -44,10 +44,7 @@ struct Step<'a> {
 
 impl State {
     pub(crate) fn parser(&self) -> Parser<'_> {
-        Parser {
-            state: self,
-            parsed_size: Cell::new(0),
-        }
+        Parser { state: self, parsed_size: Cell::new(0) }
     }
 
     /// Soft-deleted versions count. Of two references with one name the first holds, as at Confluent.
@@ -86,11 +83,7 @@ impl State {
                 size += schema.content.text.len();
                 at_most(COUNT_MAX, chains.len(), "references")?;
                 at_most(SIZE_MAX, size, "bytes of referenced schemas")?;
-                path.push(Step::new(
-                    &reference.name,
-                    &schema.id.context,
-                    &schema.content,
-                ));
+                path.push(Step::new(&reference.name, &schema.id.context, &schema.content));
             }
         }
         Ok(Closure { content, sources })
@@ -125,12 +118,7 @@ impl Parser<'_> {
 
 impl<'a> Step<'a> {
     fn new(name: &'a str, context: &'a str, content: &'a Content) -> Self {
-        Self {
-            name,
-            context,
-            content,
-            visited_count: 0,
-        }
+        Self { name, context, content, visited_count: 0 }
     }
 }
 
@@ -142,9 +130,7 @@ pub(crate) fn missing(subject: &str, version: i32) -> Invalid {
 
 pub(crate) fn at_most(limit: usize, count: usize, things: &str) -> Result<(), Invalid> {
     if limit < count {
-        return Err(Invalid::new(format_args!(
-            "the schema has more than {limit} {things}"
-        )));
+        return Err(Invalid::new(format_args!("the schema has more than {limit} {things}")));
     }
     Ok(())
 }

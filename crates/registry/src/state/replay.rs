@@ -89,16 +89,14 @@ impl State {
             Key::ClearSubject(scope) => fields.map(|_| self.clear(&scope))?,
             Key::Context(context) => {
                 fields?;
-                self.contexts
-                    .update(&context.into(), |it| it.has_record = true);
+                self.contexts.update(&context.into(), |it| it.has_record = true);
             }
             Key::Retired(context, number) => {
                 let context = context.into();
                 self.reserve(&context, number);
                 let guid = fields?.required("guid", Fields::string)?;
                 let guid = guid.parse().map_err(Invalid::new)?;
-                self.contexts
-                    .update(&context, |it| it.retired.insert(number, guid));
+                self.contexts.update(&context, |it| it.retired.insert(number, guid));
                 self.unrecorded.remove(&Id { context, number });
             }
             Key::Noop => {}
@@ -119,9 +117,9 @@ impl State {
                     subject.mode.take_if(|_| item == Item::Mode);
                 });
             }
-            Key::Context(context) => self
-                .contexts
-                .update(&context.into(), |it| it.has_record = false),
+            Key::Context(context) => {
+                self.contexts.update(&context.into(), |it| it.has_record = false)
+            }
             Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::Retired(..) | Key::Noop => {}
         }
     }
@@ -143,10 +141,7 @@ impl State {
     }
 
     fn read_version(&self, name: &str, number: i32, timestamp: i64, value: SchemaValue) -> Value {
-        let id = Id {
-            context: subject::context(name).into(),
-            number: value.id,
-        };
+        let id = Id { context: subject::context(name).into(), number: value.id };
         let is_other =
             |(subject, version): (&str, &Version)| subject != name || version.number != number;
         let schema = match self.schema(&id.context, id.number) {
@@ -180,9 +175,7 @@ impl State {
     ) -> Result<(), Invalid> {
         let is_void = value.is_err();
         let replaced = self.update_subject(name, |subject| {
-            subject
-                .spellings
-                .insert(spelling.into(), Spelling { item, is_void });
+            subject.spellings.insert(spelling.into(), Spelling { item, is_void });
             match &value {
                 Ok(Value::Version(version)) => return subject.insert(version.clone()),
                 Ok(Value::Config(config)) => subject.config = Some(config.clone()),
@@ -200,8 +193,7 @@ impl State {
             }
             Value::Rival(Id { context, number }) => {
                 let add = |names: &mut Map<_, _>| names.insert(name.clone(), ());
-                self.contexts
-                    .update(&context, |it| it.rivals.update(&number, add));
+                self.contexts.update(&context, |it| it.rivals.update(&number, add));
                 return Err(Invalid::new(format_args!(
                     "the id {number} already stands for another schema"
                 )));
@@ -218,16 +210,11 @@ impl State {
     }
 
     fn soft_delete(&mut self, name: &Arc<str>, highest: i32) {
-        let live = self
-            .versions(name)
-            .filter(|it| !it.is_deleted && it.number <= highest);
+        let live = self.versions(name).filter(|it| !it.is_deleted && it.number <= highest);
         let live: Vec<_> = live.cloned().collect();
         self.update_subject(name, |subject| {
             for version in live {
-                subject.insert(Version {
-                    is_deleted: true,
-                    ..version
-                });
+                subject.insert(Version { is_deleted: true, ..version });
             }
         });
     }
@@ -235,10 +222,7 @@ impl State {
     fn clear(&mut self, scope: &str) {
         let names: Vec<Arc<str>> = if subject::is_context(scope) {
             let names = self.subjects.keys();
-            names
-                .filter(|it| subject::context(it) == scope)
-                .cloned()
-                .collect()
+            names.filter(|it| subject::context(it) == scope).cloned().collect()
         } else {
             vec![scope.into()]
         };
@@ -264,9 +248,7 @@ impl State {
             }
             let (schema, mut versions) = (schema.clone(), Map::default());
             add(&mut versions);
-            context
-                .ids
-                .insert(id.number, Registration { schema, versions });
+            context.ids.insert(id.number, Registration { schema, versions });
             true
         });
         if is_new {
@@ -302,8 +284,7 @@ impl State {
     }
 
     fn reserve(&mut self, context: &Arc<str>, id: i32) {
-        self.contexts
-            .update(context, |it| it.highest_id = it.highest_id.max(id));
+        self.contexts.update(context, |it| it.highest_id = it.highest_id.max(id));
     }
 
     /// Changes every set of ids that lists the schema.
@@ -311,8 +292,7 @@ impl State {
         self.guids.update(&schema.guid, &change);
         for reference in &schema.content.references {
             let name = subject::qualify(&schema.id.context, &reference.subject).into();
-            self.referrers
-                .update(&name, |it| it.update(&reference.version, &change));
+            self.referrers.update(&name, |it| it.update(&reference.version, &change));
         }
     }
 
@@ -354,9 +334,7 @@ impl Subject {
     }
 
     fn remove(&mut self, number: i32) -> Option<Version> {
-        self.versions
-            .remove(&number)
-            .inspect(|old| self.uncount(old))
+        self.versions.remove(&number).inspect(|old| self.uncount(old))
     }
 
     fn uncount(&mut self, version: &Version) {

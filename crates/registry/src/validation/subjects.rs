@@ -61,10 +61,7 @@ pub(crate) fn checking_topic<'a>(
 }
 
 fn is_checked(subject: &str, topic: &str, validation: Validation) -> bool {
-    let Some(rest) = subject
-        .strip_prefix(topic)
-        .and_then(|it| it.strip_prefix('-'))
-    else {
+    let Some(rest) = subject.strip_prefix(topic).and_then(|it| it.strip_prefix('-')) else {
         return false;
     };
     let parts = [(Part::Key, validation.key), (Part::Value, validation.value)];

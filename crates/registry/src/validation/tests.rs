@@ -8,14 +8,8 @@ const PROTOBUF: &str =
     r#"syntax = "proto3"; package shop; message Refund { string item = 1; } message Other {}"#;
 const JSON: &str = r#"{"title":"Visit","type":"object","required":["page"],"additionalProperties":{"uniqueItems":true}}"#;
 
-const ID: Check = Check {
-    strategy: Strategy::TopicName,
-    includes_payload: false,
-};
-const PAYLOAD: Check = Check {
-    includes_payload: true,
-    ..ID
-};
+const ID: Check = Check { strategy: Strategy::TopicName, includes_payload: false };
+const PAYLOAD: Check = Check { includes_payload: true, ..ID };
 
 /// Each row is a subject, an id, a format and a schema. A subject's versions are in the order of its rows.
 const REGISTERED: [(&str, i32, &str, &str); 12] = [
@@ -73,10 +67,7 @@ fn verdict(
 }
 
 fn of_values(state: &State, check: Check, effort: Effort) -> Validator<'_> {
-    let validation = Validation {
-        key: None,
-        value: Some(check),
-    };
+    let validation = Validation { key: None, value: Some(check) };
     Validator::new(state, "t", validation, effort)
 }
 
@@ -87,11 +78,7 @@ fn assert_verdicts(check: Check, cases: &[(Vec<u8>, &str)]) {
     let validator = &mut of_values(&state, check, Effort::Unlimited);
     for one in cases {
         for (value, expected) in cases.iter().flat_map(|other| [one, other]) {
-            assert_eq!(
-                verdict(validator, None, Some(value), &[]),
-                *expected,
-                "{value:?}"
-            );
+            assert_eq!(verdict(validator, None, Some(value), &[]), *expected, "{value:?}");
         }
     }
 }
@@ -172,24 +159,15 @@ fn a_payload_must_fit_its_schema() {
 #[test]
 fn keys_and_values_have_their_own_subjects_and_nulls_pass() {
     let state = state();
-    let validation = Validation {
-        key: Some(ID),
-        value: Some(ID),
-    };
+    let validation = Validation { key: Some(ID), value: Some(ID) };
     let validator = &mut Validator::new(&state, "t", validation, Effort::Quick);
     let (key, value) = (framed(4, &[], b""), framed(1, &[], b""));
     assert_eq!(verdict(validator, Some(&key), Some(&value), &[]), "passes");
     assert_eq!(verdict(validator, None, None, &[]), "passes");
     assert_eq!(verdict(validator, Some(&value), None, &[]), "unregistered");
-    assert_eq!(
-        verdict(validator, Some(&key), Some(b"plain"), &[]),
-        "invalid"
-    );
+    assert_eq!(verdict(validator, Some(&key), Some(b"plain"), &[]), "invalid");
     let validator = &mut of_values(&state, ID, Effort::Quick);
-    assert_eq!(
-        verdict(validator, Some(b"plain"), Some(&value), &[]),
-        "passes"
-    );
+    assert_eq!(verdict(validator, Some(b"plain"), Some(&value), &[]), "passes");
 }
 
 #[test]
@@ -206,11 +184,7 @@ fn a_header_may_name_the_schema_by_its_guid() {
     ] {
         let guid = [&[1], &Md5::digest(schema)[..]].concat();
         let headers = [(&b"__value_schema_id"[..], Some(&guid[..]))];
-        assert_eq!(
-            verdict(validator, None, Some(payload), &headers),
-            expected,
-            "{schema}"
-        );
+        assert_eq!(verdict(validator, None, Some(payload), &headers), expected, "{schema}");
     }
 }
 
@@ -218,12 +192,7 @@ fn a_header_may_name_the_schema_by_its_guid() {
 fn a_quick_check_parses_nothing_and_leaves_out_costly_and_large_payloads() {
     let state = state();
     let check = |effort, value: &[u8]| {
-        verdict(
-            &mut of_values(&state, PAYLOAD, effort),
-            None,
-            Some(value),
-            &[],
-        )
+        verdict(&mut of_values(&state, PAYLOAD, effort), None, Some(value), &[])
     };
     let (avro, json) = (framed(1, &[], b"\0"), framed(3, &[], br#"{"page":1}"#));
     assert_eq!(check(Effort::Quick, &avro), "costly");
@@ -239,12 +208,6 @@ fn a_quick_check_parses_nothing_and_leaves_out_costly_and_large_payloads() {
 
     // An odd number is a negative length.
     let of_size = |size| framed(1, &[], &vec![1; size]);
-    assert_eq!(
-        check(Effort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX)),
-        "invalid"
-    );
-    assert_eq!(
-        check(Effort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX + 1)),
-        "costly"
-    );
+    assert_eq!(check(Effort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX)), "invalid");
+    assert_eq!(check(Effort::Quick, &of_size(QUICK_PAYLOAD_SIZE_MAX + 1)), "costly");
 }

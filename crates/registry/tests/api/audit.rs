@@ -8,9 +8,7 @@ use crate::*;
 fn each_version_that_would_break_is_found_and_no_other() {
     let mut registry = Registry::default();
     registry.register("base", &record("Base", &[])).unwrap();
-    registry
-        .register("top", &referrer("Top", "Base", "base"))
-        .unwrap();
+    registry.register("top", &referrer("Top", "Base", "base")).unwrap();
     let of = |format: &str, text: &str| json!({"schemaType": format, "schema": text});
     let nested = (0..31).fold("\"int\"".to_owned(), |inner, level| {
         format!(r#"{{"type":"record","name":"R{level}","fields":[{{"name":"f","type":["null",{inner}]}}]}}"#)
@@ -18,26 +16,14 @@ fn each_version_that_would_break_is_found_and_no_other() {
     let secret = json!({"metadata": {"properties": {"__enc__": "true", "key": "AAAA"}, "sensitive": ["key"]}});
     let twice = "syntax = 'proto3'; message M { int32 a = 1; int32 b = 1; }";
     let cases = [
-        (
-            of(
-                "PROTOBUF",
-                "syntax = 'proto3'; message M { map<string, M> a = 1; message N {} }",
-            ),
-            "",
-        ),
+        (of("PROTOBUF", "syntax = 'proto3'; message M { map<string, M> a = 1; message N {} }"), ""),
         (of("JSON", r#"{"pattern":"[\\w-.]"}"#), ""),
         (with(of("PROTOBUF", twice), json!({"deleted": true})), ""),
         (of("PROTOBUF", twice), "would not evolve"),
         (avro(&nested), "would not parse"),
         (referrer("Top", "Base", "missing"), "would not parse"),
-        (
-            of("JSON", r#"{"pattern":"\\X"}"#),
-            "would not check payloads",
-        ),
-        (
-            with(avro("\"int\""), secret),
-            "has encrypted sensitive metadata",
-        ),
+        (of("JSON", r#"{"pattern":"\\X"}"#), "would not check payloads"),
+        (with(avro("\"int\""), secret), "has encrypted sensitive metadata"),
     ];
     let mut expected = Vec::new();
     for (id, (body, finding)) in (10..).zip(cases) {

@@ -31,10 +31,7 @@ fn requests() -> impl Strategy<Value = String> {
         let body = record("R", &[&format!("f{schema}")]);
         match kind {
             0..3 => format!("POST /subjects/{subject}/versions {body}"),
-            3 => format!(
-                "POST /subjects/{subject}/versions {}",
-                referrer("S", "R", "a")
-            ),
+            3 => format!("POST /subjects/{subject}/versions {}", referrer("S", "R", "a")),
             4 | 5 => format!(
                 "POST /subjects/{subject}/versions {}",
                 with(body, json!({"id": id, "version": version}))
@@ -53,10 +50,8 @@ fn requests() -> impl Strategy<Value = String> {
 
 /// All that a client can see, with the id that each context would assign next.
 fn view(registry: &Registry) -> Vec<Result<Value, u64>> {
-    let mut lines = vec![
-        "GET /schemas?subjectPrefix=:*:&deleted=true".to_owned(),
-        "GET /contexts".into(),
-    ];
+    let mut lines =
+        vec!["GET /schemas?subjectPrefix=:*:&deleted=true".to_owned(), "GET /contexts".into()];
     for subject in SUBJECTS {
         lines.extend(["config", "mode"].map(|it| format!("GET /{it}/{subject}")));
     }

@@ -28,14 +28,7 @@ fn lists_are_of_one_context_or_of_all() {
         "#,
     );
     assert_eq!(registry.ok("GET /schemas").as_array().unwrap().len(), 1);
-    assert_eq!(
-        registry
-            .ok("GET /schemas?subjectPrefix=:*:")
-            .as_array()
-            .unwrap()
-            .len(),
-        3
-    );
+    assert_eq!(registry.ok("GET /schemas?subjectPrefix=:*:").as_array().unwrap().len(), 3);
 }
 
 #[test]
@@ -60,14 +53,8 @@ fn a_guid_is_the_same_in_all_contexts() {
     let entry = registry.ok(r#"POST /subjects/:.c:e/versions {"schema":"\"int\""}"#);
     let guid = entry["guid"].as_str().unwrap();
     let ids = registry.ok(&format!("GET /schemas/guids/{guid}/ids"));
-    assert_eq!(
-        ids,
-        json!([{"context": ".", "id": 1}, {"context": ".c", "id": 2}])
-    );
-    let schema = registry
-        .state
-        .by_guid(guid.parse().unwrap(), ":.c:e")
-        .unwrap();
+    assert_eq!(ids, json!([{"context": ".", "id": 1}, {"context": ".c", "id": 2}]));
+    let schema = registry.state.by_guid(guid.parse().unwrap(), ":.c:e").unwrap();
     assert!(registry.state.is_registered(schema, ":.c:e"));
 }
 
@@ -75,18 +62,9 @@ fn a_guid_is_the_same_in_all_contexts() {
 fn a_reference_is_in_the_context_of_its_referrer() {
     let mut registry = Registry::default();
     registry.register(":.c:base", &record("Base", &[])).unwrap();
-    assert_eq!(
-        registry.register("s", &referrer("R", "Base", "base")),
-        Err(42201)
-    );
-    assert_eq!(
-        registry.register(":.c:s", &referrer("R", "Base", "base")),
-        Ok((2, 1))
-    );
-    assert_eq!(
-        registry.register("s", &referrer("R", "Base", ":.c:base")),
-        Ok((1, 1))
-    );
+    assert_eq!(registry.register("s", &referrer("R", "Base", "base")), Err(42201));
+    assert_eq!(registry.register(":.c:s", &referrer("R", "Base", "base")), Ok((2, 1)));
+    assert_eq!(registry.register("s", &referrer("R", "Base", ":.c:base")), Ok((1, 1)));
     registry.check("GET /subjects/:.c:base/versions/1/referencedby => [1,2]");
 }
 
@@ -94,26 +72,15 @@ fn a_reference_is_in_the_context_of_its_referrer() {
 fn one_guid_has_the_references_of_the_context_that_is_requested() {
     let mut registry = Registry::default();
     for (context, field) in [("", "plain"), (":.dev:", "draft")] {
-        registry
-            .register(&format!("{context}base"), &record("Base", &[field]))
-            .unwrap();
-        registry
-            .register(&format!("{context}s"), &referrer("R", "Base", "base"))
-            .unwrap();
+        registry.register(&format!("{context}base"), &record("Base", &[field])).unwrap();
+        registry.register(&format!("{context}s"), &referrer("R", "Base", "base")).unwrap();
     }
-    let guid = registry.ok("GET /schemas/ids/2")["guid"]
-        .as_str()
-        .unwrap()
-        .to_owned();
+    let guid = registry.ok("GET /schemas/ids/2")["guid"].as_str().unwrap().to_owned();
     for (subject, field, is_of_s) in [("s", "plain", true), (":.dev:", "draft", false)] {
-        let entry = registry.ok(&format!(
-            "GET /schemas/guids/{guid}?format=resolved&subject={subject}"
-        ));
+        let entry =
+            registry.ok(&format!("GET /schemas/guids/{guid}?format=resolved&subject={subject}"));
         assert!(entry["schema"].as_str().unwrap().contains(field), "{entry}");
-        let schema = registry
-            .state
-            .by_guid(guid.parse().unwrap(), subject)
-            .unwrap();
+        let schema = registry.state.by_guid(guid.parse().unwrap(), subject).unwrap();
         assert_eq!(registry.state.is_registered(schema, "s"), is_of_s);
     }
 }
@@ -128,10 +95,7 @@ fn a_subject_without_a_context_is_also_found_in_the_others() {
         let entry = registry.ok(&format!(r#"POST /subjects/a {{"schema":"\"{schema}\""}}"#));
         assert_eq!(entry["subject"], subject);
     }
-    assert_eq!(
-        registry.ok("GET /subjects/b/versions/1")["subject"],
-        ":.c:b"
-    );
+    assert_eq!(registry.ok("GET /subjects/b/versions/1")["subject"], ":.c:b");
     assert_eq!(registry.call("GET /subjects/b/versions/2"), Err(40401));
 }
 

@@ -28,15 +28,9 @@ fn a_version_is_deleted_in_two_steps() {
         "#,
     );
     assert_eq!(registry.ok("GET /subjects/s/versions/latest")["version"], 1);
-    assert_eq!(
-        registry.ok("GET /subjects/s/versions/2?deleted=true")["deleted"],
-        true
-    );
+    assert_eq!(registry.ok("GET /subjects/s/versions/2?deleted=true")["deleted"], true);
     assert_eq!(registry.look_up("s", &record("R", &["b"])), Err(40403));
-    assert_eq!(
-        registry.look_up("s?deleted=true", &record("R", &["b"])),
-        Ok((2, 2))
-    );
+    assert_eq!(registry.look_up("s?deleted=true", &record("R", &["b"])), Ok((2, 2)));
     // Records with the id can still be decoded.
     let schema = registry.state.by_id(2, "s").unwrap();
     assert!(registry.state.is_registered(schema, "s"));
@@ -75,9 +69,7 @@ fn a_subject_is_deleted_in_two_steps_and_takes_its_settings_along() {
         "#,
     );
     assert_eq!(registry.register("s", &record("R", &["b"])), Ok((3, 1)));
-    registry
-        .compacted()
-        .check("GET /subjects/s/versions => [1]");
+    registry.compacted().check("GET /subjects/s/versions => [1]");
 }
 
 #[test]
@@ -109,19 +101,10 @@ fn an_id_gets_no_second_meaning_after_a_hard_delete_and_compaction() {
         let key = r#"{"keytype":"NOOP","magic":0}"#.into();
         registry.append(Record { key, value: None });
         let mut registry = registry.compacted();
-        assert_eq!(
-            registry.clone().register(subject, &avro("\"long\"")),
-            Ok((2, 1))
-        );
+        assert_eq!(registry.clone().register(subject, &avro("\"long\"")), Ok((2, 1)));
         registry.ok(&format!(r#"PUT /mode/{subject} {{"mode":"IMPORT"}}"#));
-        assert_eq!(
-            registry.register(subject, &json!({"schema": "\"long\"", "id": 1})),
-            Err(42205)
-        );
-        assert_eq!(
-            registry.register(subject, &json!({"schema": "\"int\"", "id": 1})),
-            Ok((1, 1))
-        );
+        assert_eq!(registry.register(subject, &json!({"schema": "\"long\"", "id": 1})), Err(42205));
+        assert_eq!(registry.register(subject, &json!({"schema": "\"int\"", "id": 1})), Ok((1, 1)));
     }
 }
 

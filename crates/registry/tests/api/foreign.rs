@@ -79,15 +79,10 @@ fn karapaces_texts_are_found_and_served_as_they_are() {
     assert_eq!(registry.register("s", &record("R", &[])), Ok((1, 1)));
     assert_eq!(registry.register("t", &record("R", &[])), Ok((1, 2)));
     assert_eq!(registry.look_up("k", &avro("\"string\"")), Ok((2, 1)));
-    assert_eq!(
-        registry.ok("GET /schemas/ids/2")["schema"],
-        r#"{"type":"string"}"#
-    );
+    assert_eq!(registry.ok("GET /schemas/ids/2")["schema"], r#"{"type":"string"}"#);
     registry.ok("DELETE /subjects/s/versions/1");
     registry.ok("DELETE /subjects/s/versions/1?permanent=true");
-    registry
-        .compacted()
-        .check(r#"GET /subjects?deleted=true => ["k","t"]"#);
+    registry.compacted().check(r#"GET /subjects?deleted=true => ["k","t"]"#);
 }
 
 #[test]
@@ -102,10 +97,7 @@ fn redpandas_losers_are_void_and_every_spelling_gets_a_tombstone() {
         "#,
     );
     assert_eq!(skipped, [1]);
-    assert_eq!(
-        registry.clone().register("t", &avro("\"null\"")),
-        Ok((10, 1))
-    );
+    assert_eq!(registry.clone().register("t", &avro("\"null\"")), Ok((10, 1)));
     registry.check(
         r#"
         GET /schemas/ids/1/schema => "int"
@@ -114,10 +106,7 @@ fn redpandas_losers_are_void_and_every_spelling_gets_a_tombstone() {
         "#,
     );
     let left = registry.compacted().records(0);
-    assert!(
-        !left.concat().contains("SCHEMA") && !left.concat().contains("CONFIG"),
-        "{left:?}"
-    );
+    assert!(!left.concat().contains("SCHEMA") && !left.concat().contains("CONFIG"), "{left:?}");
 }
 
 #[test]
@@ -134,19 +123,10 @@ fn unreadable_records_are_skipped_and_a_schema_that_does_not_parse_is_served() {
         "#,
     );
     assert_eq!(skipped, [0, 1, 2, 3, 4, 5]);
-    assert_ne!(
-        registry.state.replay(7, 0, None, Some(b"{}")),
-        Replayed::Applied
-    );
+    assert_ne!(registry.state.replay(7, 0, None, Some(b"{}")), Replayed::Applied);
     registry.check(r#"GET /schemas/ids/2/schema => {"type":"what"}"#);
-    assert_eq!(
-        registry.register("t", &avro(r#"{"type":"what"}"#)),
-        Ok((2, 1))
-    );
-    assert_eq!(
-        registry.register("u", &avro(r#"{"type":"what"}"#)),
-        Err(42201)
-    );
+    assert_eq!(registry.register("t", &avro(r#"{"type":"what"}"#)), Ok((2, 1)));
+    assert_eq!(registry.register("u", &avro(r#"{"type":"what"}"#)), Err(42201));
     assert_eq!(registry.register("u", &avro("\"int\"")), Ok((8, 1)));
 }
 
@@ -165,13 +145,8 @@ fn unknown_fields_and_the_md5_are_written_back() {
         records[0].ends_with(r#""normalize":true,"compatibilityLevel":"FULL","later":true}"#),
         "{records:?}"
     );
-    assert!(
-        records[1].ends_with(r#""deleted":true,"later":[1.50]}"#),
-        "{records:?}"
-    );
-    registry
-        .compacted()
-        .ok("GET /schemas/guids/00000000-0000-0000-0000-000000000001");
+    assert!(records[1].ends_with(r#""deleted":true,"later":[1.50]}"#), "{records:?}");
+    registry.compacted().ok("GET /schemas/guids/00000000-0000-0000-0000-000000000001");
 }
 
 #[test]
@@ -184,9 +159,7 @@ fn of_two_texts_with_one_id_the_first_holds_also_after_its_delete() {
     );
     assert_eq!(skipped, [1]);
     registry.ok("DELETE /subjects/a/versions/1");
-    registry
-        .compacted()
-        .check(r#"GET /schemas/ids/1/schema => "int""#);
+    registry.compacted().check(r#"GET /schemas/ids/1/schema => "int""#);
 }
 
 #[test]
@@ -199,14 +172,10 @@ fn versions_that_were_cleared_stay_gone_when_the_subject_is_deleted_again() {
         {"keytype":"CLEAR_SUBJECT","subject":null,"magic":0} {}
         "#,
     );
-    registry
-        .compacted()
-        .check("GET /subjects?deleted=true => []");
+    registry.compacted().check("GET /subjects?deleted=true => []");
     assert_eq!(registry.register("s", &avro("\"null\"")), Ok((3, 1)));
     registry.ok("DELETE /subjects/s");
-    registry
-        .compacted()
-        .check("GET /subjects/s/versions?deleted=true => [1]");
+    registry.compacted().check("GET /subjects/s/versions?deleted=true => [1]");
 }
 
 #[test]
@@ -216,10 +185,7 @@ fn a_schema_may_precede_the_one_that_it_refers_to() {
     let schema = registry.state.by_id(2, "s").unwrap().clone();
     assert!(registry.state.parsed(&schema).is_err());
     store(&mut registry, "base", 1, record("Base", &[]));
-    assert_eq!(
-        registry.state.parsed(&schema).unwrap().record_name(&[]),
-        Some("R")
-    );
+    assert_eq!(registry.state.parsed(&schema).unwrap().record_name(&[]), Some("R"));
     assert_eq!(registry.call("DELETE /subjects/base"), Err(42206));
 }
 

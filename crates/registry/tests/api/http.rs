@@ -9,9 +9,7 @@ fn negotiate(header: &'static str, value: &str) -> Result<String, u16> {
     let mut request = request("PUT /config {}");
     request.headers_mut().insert(header, value.parse().unwrap());
     let request = Request::parse(&request).map_err(|error| error.response().status().as_u16())?;
-    let response = request
-        .decide(&State::default(), &server(), &Anybody)
-        .response;
+    let response = request.decide(&State::default(), &server(), &Anybody).response;
     Ok(response.headers()["content-type"].to_str().unwrap().into())
 }
 
@@ -20,38 +18,22 @@ fn the_response_has_the_type_that_the_client_prefers() {
     const V1: &str = "application/vnd.schemaregistry.v1+json";
     for (header, value, expected) in [
         ("accept", "*/*", Ok(V1)),
-        (
-            "accept",
-            "application/json, text/plain, */*",
-            Ok("application/json"),
-        ),
+        ("accept", "application/json, text/plain, */*", Ok("application/json")),
         (
             "accept",
             "application/json; q=0.5, application/vnd.schemaregistry+json; q=0.9",
             Ok("application/vnd.schemaregistry+json"),
         ),
-        (
-            "accept",
-            "application/json, application/vnd.schemaregistry.v1+json",
-            Ok(V1),
-        ),
+        ("accept", "application/json, application/vnd.schemaregistry.v1+json", Ok(V1)),
         ("accept", "text/html, image/gif, *; q=.2, */*; q=.2", Ok(V1)),
         ("accept", "text/html", Err(406)),
         ("accept", "application/json;q=0", Err(406)),
         ("content-type", "Application/JSON; charset=utf-8", Ok(V1)),
         ("content-type", "application/octet-stream", Ok(V1)),
         ("content-type", "text/plain", Err(415)),
-        (
-            "content-type",
-            "application/x-www-form-urlencoded",
-            Err(415),
-        ),
+        ("content-type", "application/x-www-form-urlencoded", Err(415)),
     ] {
-        assert_eq!(
-            negotiate(header, value),
-            expected.map(String::from),
-            "{value}"
-        );
+        assert_eq!(negotiate(header, value), expected.map(String::from), "{value}");
     }
 }
 
@@ -95,34 +77,13 @@ fn bodies_names_and_records_have_limits() {
     let padded = |size: usize| format!("PUT /config {{}}{}", " ".repeat(size - 2));
     assert_eq!(registry.call(&padded(BODY_SIZE_MAX)), Ok(json!({})));
     assert_eq!(registry.call(&padded(BODY_SIZE_MAX + 1)), Err(413));
-    assert_eq!(
-        registry.call(&format!("PUT /config {}", "[".repeat(100_000))),
-        Err(400)
-    );
-    assert_eq!(
-        registry
-            .clone()
-            .register(&"s".repeat(2048), &avro("\"int\"")),
-        Ok((1, 1))
-    );
-    assert_eq!(
-        registry.register(&"s".repeat(2049), &avro("\"int\"")),
-        Err(42208)
-    );
-    let large = |size| {
-        with(
-            avro("\"int\""),
-            json!({"metadata": {"properties": {"p": "x".repeat(size)}}}),
-        )
-    };
-    assert_eq!(
-        registry.register("s", &large(BODY_SIZE_MAX - 100)),
-        Err(42209)
-    );
-    assert_eq!(
-        registry.register("s", &large(BODY_SIZE_MAX - 300)),
-        Ok((1, 1))
-    );
+    assert_eq!(registry.call(&format!("PUT /config {}", "[".repeat(100_000))), Err(400));
+    assert_eq!(registry.clone().register(&"s".repeat(2048), &avro("\"int\"")), Ok((1, 1)));
+    assert_eq!(registry.register(&"s".repeat(2049), &avro("\"int\"")), Err(42208));
+    let large =
+        |size| with(avro("\"int\""), json!({"metadata": {"properties": {"p": "x".repeat(size)}}}));
+    assert_eq!(registry.register("s", &large(BODY_SIZE_MAX - 100)), Err(42209));
+    assert_eq!(registry.register("s", &large(BODY_SIZE_MAX - 300)), Ok((1, 1)));
 }
 
 #[test]
@@ -158,10 +119,7 @@ fn an_old_state_serves_only_what_cannot_change() {
         ("/subjects/s/versions/latest", false, false),
     ] {
         let request = Request::parse(&request(&format!("GET {path}"))).unwrap();
-        let decided = request
-            .decide(&registry.state, &server(), &Anybody)
-            .response
-            .into_body();
+        let decided = request.decide(&registry.state, &server(), &Anybody).response.into_body();
         let body = |response: Option<::http::Response<Bytes>>| response.map(|it| it.into_body());
         let known = body(request.known(&registry.state, &server(), &Anybody));
         assert_eq!(known, is_known.then(|| decided.clone()), "{path}");

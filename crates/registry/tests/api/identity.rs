@@ -12,10 +12,7 @@ fn protobuf(text: &str) -> Value {
 #[test]
 fn a_schema_is_stored_as_it_is_printed() {
     let mut registry = Registry::default();
-    assert_eq!(
-        registry.register("a", &avro(r#"{ "type": "string" }"#)),
-        Ok((1, 1))
-    );
+    assert_eq!(registry.register("a", &avro(r#"{ "type": "string" }"#)), Ok((1, 1)));
     assert_eq!(registry.register("b", &avro("\"string\"")), Ok((1, 1)));
     assert_eq!(registry.ok("GET /schemas/ids/1")["schema"], "\"string\"");
     let repeated = r#"{"type":"record","name":"R","namespace":"n","fields":[{"name":"e","type":{"type":"fixed","name":"F","namespace":"n","size":1}}]}"#;
@@ -36,18 +33,14 @@ fn any_live_version_is_found_without_a_new_record() {
 #[test]
 fn normalize_ignores_the_order_of_keys() {
     let of = |text: &str| json!({"schemaType": "JSON", "schema": text});
-    let (first, second) = (
-        of(r#"{"type":"string","title":"T"}"#),
-        of(r#"{"title":"T","type":"string"}"#),
-    );
+    let (first, second) =
+        (of(r#"{"type":"string","title":"T"}"#), of(r#"{"title":"T","type":"string"}"#));
     let mut registry = Registry::default();
     registry.register("s", &first).unwrap();
     assert_eq!(registry.clone().register("s", &second), Ok((2, 2)));
     assert_eq!(registry.look_up("s", &second), Ok((1, 1)));
     assert_eq!(
-        numbers(registry.ok(&format!(
-            "POST /subjects/s/versions?normalize=true {second}"
-        ))),
+        numbers(registry.ok(&format!("POST /subjects/s/versions?normalize=true {second}"))),
         (1, 1)
     );
     registry.ok(r#"PUT /config {"normalize":true}"#);
@@ -67,10 +60,7 @@ fn protobuf_registered_as_text_is_found_by_its_descriptor() {
     assert_eq!(registry.look_up("s", &descriptor), Ok((1, 1)));
     let (id, _) = registry.register("t", &descriptor).unwrap();
     let stored = registry.ok(&format!("GET /schemas/ids/{id}/schema"));
-    assert!(
-        stored.as_str().unwrap().starts_with("syntax = "),
-        "{stored}"
-    );
+    assert!(stored.as_str().unwrap().starts_with("syntax = "), "{stored}");
 }
 
 #[test]
@@ -81,14 +71,8 @@ fn metadata_and_rules_are_part_of_a_schema_and_are_inherited() {
     let rule = json!({"name": "r", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT", "tags": ["PII"], "disabled": false, "new": 1});
     let rules = json!({"domainRules": [rule], "enableAt": "CLIENT"});
     registry.register("s", &record("R", &["a"])).unwrap();
-    assert_eq!(
-        registry.register("s", &json!({"metadata": metadata})),
-        Ok((2, 2))
-    );
-    assert_eq!(
-        registry.register("s", &json!({"ruleSet": rules})),
-        Ok((3, 3))
-    );
+    assert_eq!(registry.register("s", &json!({"metadata": metadata})), Ok((2, 2)));
+    assert_eq!(registry.register("s", &json!({"ruleSet": rules})), Ok((3, 3)));
     assert_eq!(registry.register("s", &record("R", &["b"])), Ok((4, 4)));
     assert_eq!(registry.register("s", &record("R", &["b"])), Ok((4, 4)));
     assert_eq!(registry.look_up("s", &record("R", &["b"])), Err(40403));
@@ -97,10 +81,7 @@ fn metadata_and_rules_are_part_of_a_schema_and_are_inherited() {
         (&entry["version"], &entry["metadata"], &entry["ruleSet"]),
         (&json!(4), &metadata, &rules)
     );
-    assert_eq!(
-        registry.call("GET /subjects/s/metadata?key=owner&value=you"),
-        Err(40403)
-    );
+    assert_eq!(registry.call("GET /subjects/s/metadata?key=owner&value=you"), Err(40403));
 }
 
 #[test]
@@ -129,24 +110,10 @@ fn the_guid_is_confluents_and_does_not_decide_identity() {
             json!({"metadata": {"properties": properties}, "ruleSet": rules}),
         )
     };
-    let first = registry.ok(&format!(
-        "POST /subjects/s/versions {}",
-        body(json!({"ab": "c"}))
-    ));
-    let hashed = format!(
-        "{}Basebase\0\0\0\x01\x01abc\x01re\x01",
-        first["schema"].as_str().unwrap()
-    );
-    assert_eq!(
-        first["guid"],
-        Uuid::from_bytes(Md5::digest(hashed).into()).to_string()
-    );
-    let second = registry.ok(&format!(
-        "POST /subjects/t/versions {}",
-        body(json!({"a": "bc"}))
-    ));
-    assert_eq!(
-        (&second["guid"], &second["id"]),
-        (&first["guid"], &json!(3))
-    );
+    let first = registry.ok(&format!("POST /subjects/s/versions {}", body(json!({"ab": "c"}))));
+    let hashed =
+        format!("{}Basebase\0\0\0\x01\x01abc\x01re\x01", first["schema"].as_str().unwrap());
+    assert_eq!(first["guid"], Uuid::from_bytes(Md5::digest(hashed).into()).to_string());
+    let second = registry.ok(&format!("POST /subjects/t/versions {}", body(json!({"a": "bc"}))));
+    assert_eq!((&second["guid"], &second["id"]), (&first["guid"], &json!(3)));
 }

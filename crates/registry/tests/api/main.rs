@@ -63,18 +63,14 @@ fn request(line: &str) -> ::http::Request<Bytes> {
     let mut parts = line.splitn(3, ' ');
     let builder = ::http::Request::builder().method(parts.next().unwrap());
     let builder = builder.uri(parts.next().unwrap());
-    builder
-        .body(parts.next().unwrap_or_default().to_owned().into())
-        .unwrap()
+    builder.body(parts.next().unwrap_or_default().to_owned().into()).unwrap()
 }
 
 /// A body with an Avro record whose fields have defaults, so that any two of one name are compatible.
 fn record(name: &str, fields: &[&str]) -> Value {
     let field = |name: &&str| format!(r#"{{"name":"{name}","type":"int","default":0}}"#);
     let fields = fields.iter().map(field).collect::<Vec<_>>().join(",");
-    avro(&format!(
-        r#"{{"type":"record","name":"{name}","fields":[{fields}]}}"#
-    ))
+    avro(&format!(r#"{{"type":"record","name":"{name}","fields":[{fields}]}}"#))
 }
 
 fn avro(text: &str) -> Value {
@@ -146,14 +142,12 @@ impl Registry {
 
     /// The id and the version.
     fn register(&mut self, subject: &str, body: &Value) -> Result<(i64, i64), u64> {
-        self.call(&format!("POST /subjects/{subject}/versions {body}"))
-            .map(numbers)
+        self.call(&format!("POST /subjects/{subject}/versions {body}")).map(numbers)
     }
 
     /// The id and the version.
     fn look_up(&mut self, subject: &str, body: &Value) -> Result<(i64, i64), u64> {
-        self.call(&format!("POST /subjects/{subject} {body}"))
-            .map(numbers)
+        self.call(&format!("POST /subjects/{subject} {body}")).map(numbers)
     }
 
     /// Runs lines of the form `REQUEST => RESPONSE`, where a response is JSON or `error CODE`.
@@ -171,9 +165,7 @@ impl Registry {
 
     fn append(&mut self, record: Record) -> Replayed {
         let (offset, value) = (self.end_offset, record.value.as_deref());
-        let replayed = self
-            .state
-            .replay(offset, TIMESTAMP, Some(&record.key), value);
+        let replayed = self.state.replay(offset, TIMESTAMP, Some(&record.key), value);
         self.log.push((offset, record));
         self.end_offset += 1;
         replayed
@@ -209,8 +201,5 @@ impl Registry {
 }
 
 fn numbers(entry: Value) -> (i64, i64) {
-    (
-        entry["id"].as_i64().unwrap(),
-        entry["version"].as_i64().unwrap(),
-    )
+    (entry["id"].as_i64().unwrap(), entry["version"].as_i64().unwrap())
 }

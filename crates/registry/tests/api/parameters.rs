@@ -45,13 +45,7 @@ fn lists_take_their_filters() {
     );
     let mut column = |query: &str, name: &str| {
         let entries = registry.ok(&format!("GET /schemas?{query}"));
-        Value::from_iter(
-            entries
-                .as_array()
-                .unwrap()
-                .iter()
-                .map(|it| it[name].clone()),
-        )
+        Value::from_iter(entries.as_array().unwrap().iter().map(|it| it[name].clone()))
     };
     assert_eq!(column("ruleType=CEL", "version"), json!([2]));
     assert_eq!(
@@ -74,10 +68,7 @@ fn references_are_qualified_on_request() {
     registry.register(":.c:base", &record("Base", &[])).unwrap();
     let top = referrer("Top", "Base", "base");
     registry.register(":.c:top", &top).unwrap();
-    for path in [
-        "subjects/:.c:top/versions/1?",
-        "schemas/ids/2?subject=:.c:&",
-    ] {
+    for path in ["subjects/:.c:top/versions/1?", "schemas/ids/2?subject=:.c:&"] {
         for (format, expected) in [("", "base"), ("qualified", ":.c:base")] {
             let entry = registry.ok(&format!("GET /{path}referenceFormat={format}"));
             assert_eq!(entry["references"][0]["subject"], expected);
@@ -94,31 +85,17 @@ fn what_is_not_served_is_refused_by_name() {
     for (line, name) in [
         ("GET /schemas/ids/1?findTags=PII".into(), "findTags"),
         ("GET /schemas?resourceType=topic".into(), "resourceType"),
-        (
-            "GET /schemas/ids/1?referenceFormat=x".into(),
-            "referenceFormat",
-        ),
+        ("GET /schemas/ids/1?referenceFormat=x".into(), "referenceFormat"),
         (register(r#""schemaTagsToAdd":[{}]"#), "schemaTagsToAdd"),
-        (
-            register(r#""schemaTagsToRemove":[{}]"#),
-            "schemaTagsToRemove",
-        ),
-        (
-            register(r#""propagateSchemaTags":true"#),
-            "propagateSchemaTags",
-        ),
-        (
-            r#"PUT /config {"validateRules":true}"#.into(),
-            "validateRules",
-        ),
+        (register(r#""schemaTagsToRemove":[{}]"#), "schemaTagsToRemove"),
+        (register(r#""propagateSchemaTags":true"#), "propagateSchemaTags"),
+        (r#"PUT /config {"validateRules":true}"#.into(), "validateRules"),
         (r#"PUT /config {"aliasForDeks":"d"}"#.into(), "aliasForDeks"),
     ] {
         assert_eq!(registry.call(&line), Err(400), "{line}");
         assert!(registry.message(&line).contains(name), "{line}");
     }
-    registry.ok(&register(
-        r#""schemaTagsToAdd":[],"propagateSchemaTags":false"#,
-    ));
+    registry.ok(&register(r#""schemaTagsToAdd":[],"propagateSchemaTags":false"#));
 }
 
 #[test]
@@ -164,9 +141,6 @@ fn a_config_can_admit_schemas_that_only_older_registries_took() {
     );
     assert_eq!(registry.register("s", &avro(text)), Ok((1, 1)));
     registry.ok("DELETE /config");
-    assert_eq!(
-        registry.look_up("s", &avro(&format!(" {text}"))),
-        Ok((1, 1))
-    );
+    assert_eq!(registry.look_up("s", &avro(&format!(" {text}"))), Ok((1, 1)));
     assert_eq!(registry.register("t", &avro(text)), Err(42201));
 }

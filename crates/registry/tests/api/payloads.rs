@@ -21,10 +21,7 @@ fn check(schema: &Value, payload: &Value) -> Result<(), String> {
 
 #[test]
 fn the_avro_schema_bytes_has_no_length() {
-    for text in [
-        r#""bytes""#,
-        r#"{"type":"bytes","logicalType":"decimal","precision":4}"#,
-    ] {
+    for text in [r#""bytes""#, r#"{"type":"bytes","logicalType":"decimal","precision":4}"#] {
         let schema = registered(&avro(text));
         assert_eq!(schema.validate(&[], b"a\xff"), Ok(()));
         assert_eq!(schema.to_json(&[], b"a\xff").unwrap(), "\"a\u{ff}\"");
@@ -35,11 +32,7 @@ fn the_avro_schema_bytes_has_no_length() {
 #[test]
 fn patterns_that_only_java_takes_check_payloads() {
     for (pattern, good, bad) in [
-        (
-            r"^[\w-\.]+@([\w-]+\.)+[\w-]{2,4}$",
-            "a.b-c@d.org",
-            "a b@d.org",
-        ),
+        (r"^[\w-\.]+@([\w-]+\.)+[\w-]{2,4}$", "a.b-c@d.org", "a b@d.org"),
         (r"^\<\w+\>$", "<a>", "a"),
     ] {
         let schema = json!({"pattern": pattern, "patternProperties": {pattern: false}});

@@ -19,10 +19,7 @@ fn a_look_up_finds_no_file_whose_messages_have_other_indexes() {
     let mut registry = Registry::default();
     let source = file(&format!("map<string, string> tags = 1; {created}"));
     registry.register("s", &proto(&source)).unwrap();
-    for (nested, expected) in [
-        ([created, entry], Ok((1, 1))),
-        ([entry, created], Err(40403)),
-    ] {
+    for (nested, expected) in [([created, entry], Ok((1, 1))), ([entry, created], Err(40403))] {
         let text = file(&format!("repeated TagsEntry tags = 1; {}", nested.concat()));
         let schema = Schema::parse(Format::Protobuf, &text, &[]).unwrap();
         for generated in [text, schema.formatted("serialized").unwrap().unwrap()] {

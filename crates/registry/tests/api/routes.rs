@@ -66,26 +66,11 @@ fn lists_are_sorted_filtered_and_paged() {
         GET /schemas/ids/1/versions?limit=1 => [{"subject":"a-key","version":1}]
         "#,
     );
-    let entries = |list: Value| {
-        list.as_array()
-            .unwrap()
-            .iter()
-            .cloned()
-            .map(numbers)
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(
-        entries(registry.ok("GET /schemas?latestOnly=true")),
-        [(1, 1), (4, 3), (1, 1)]
-    );
-    assert_eq!(
-        entries(registry.ok("GET /schemas?subjectPrefix=a-v&offset=1")),
-        [(3, 2), (4, 3)]
-    );
-    assert_eq!(
-        registry.ok("GET /schemas/ids/1?subject=b-key")["subject"],
-        "b-key"
-    );
+    let entries =
+        |list: Value| list.as_array().unwrap().iter().cloned().map(numbers).collect::<Vec<_>>();
+    assert_eq!(entries(registry.ok("GET /schemas?latestOnly=true")), [(1, 1), (4, 3), (1, 1)]);
+    assert_eq!(entries(registry.ok("GET /schemas?subjectPrefix=a-v&offset=1")), [(3, 2), (4, 3)]);
+    assert_eq!(registry.ok("GET /schemas/ids/1?subject=b-key")["subject"], "b-key");
     let counts = registry.state.counts();
     assert_eq!((counts.subjects, counts.versions, counts.ids), (3, 5, 4));
 }
@@ -94,26 +79,10 @@ fn lists_are_sorted_filtered_and_paged() {
 fn the_list_of_schemas_stops_at_a_thousand() {
     let mut registry = Registry::default();
     for n in 0..1001 {
-        registry
-            .register(&format!("s{n}"), &avro("\"int\""))
-            .unwrap();
+        registry.register(&format!("s{n}"), &avro("\"int\"")).unwrap();
     }
-    assert_eq!(
-        registry
-            .ok("GET /schemas?limit=2000")
-            .as_array()
-            .unwrap()
-            .len(),
-        1000
-    );
-    assert_eq!(
-        registry
-            .ok("GET /schemas?offset=1000")
-            .as_array()
-            .unwrap()
-            .len(),
-        1
-    );
+    assert_eq!(registry.ok("GET /schemas?limit=2000").as_array().unwrap().len(), 1000);
+    assert_eq!(registry.ok("GET /schemas?offset=1000").as_array().unwrap().len(), 1);
 }
 
 #[test]
@@ -121,43 +90,19 @@ fn errors_have_the_words_that_clients_match() {
     let mut registry = filled();
     for (line, code, start) in [
         ("GET /schemas/ids/9", 40403, "Schema 9 not found"),
-        (
-            "GET /schemas/guids/00000000-0000-0000-0000-000000000000",
-            40403,
-            "Schema not found",
-        ),
+        ("GET /schemas/guids/00000000-0000-0000-0000-000000000000", 40403, "Schema not found"),
         ("GET /subjects/x/versions", 40401, "Subject 'x' not found"),
         ("DELETE /subjects/x", 40401, "Subject 'x' not found"),
-        (
-            r#"POST /subjects/x {"schema":"\"int\""}"#,
-            40401,
-            "Subject 'x' not found",
-        ),
-        (
-            r#"POST /subjects/a-key {"schema":"\"int\""}"#,
-            40403,
-            "Schema not found",
-        ),
-        (
-            r#"POST /subjects/a-key {"schema":"{"}"#,
-            42201,
-            "Invalid schema",
-        ),
-        (
-            "GET /subjects/a-key/versions/3",
-            40402,
-            "Version 3 not found",
-        ),
+        (r#"POST /subjects/x {"schema":"\"int\""}"#, 40401, "Subject 'x' not found"),
+        (r#"POST /subjects/a-key {"schema":"\"int\""}"#, 40403, "Schema not found"),
+        (r#"POST /subjects/a-key {"schema":"{"}"#, 42201, "Invalid schema"),
+        ("GET /subjects/a-key/versions/3", 40402, "Version 3 not found"),
         (
             "GET /subjects/a-key/versions/a",
             42202,
             "The specified version 'a' is not a valid version id",
         ),
-        (
-            r#"PUT /config {"compatibility":"INVALID"}"#,
-            42203,
-            "Invalid compatibility level",
-        ),
+        (r#"PUT /config {"compatibility":"INVALID"}"#, 42203, "Invalid compatibility level"),
         (
             r#"POST /subjects/a-key/versions {"schema":"\"int\""}"#,
             40901,
@@ -165,11 +110,7 @@ fn errors_have_the_words_that_clients_match() {
         ),
     ] {
         assert_eq!(registry.call(line), Err(code), "{line}");
-        assert!(
-            registry.message(line).starts_with(start),
-            "{}",
-            registry.message(line)
-        );
+        assert!(registry.message(line).starts_with(start), "{}", registry.message(line));
     }
 }
 

@@ -39,11 +39,7 @@ fn each_level_compares_in_its_directions_with_its_versions() {
         (&["long"], "int", "NONE FORWARD FORWARD_TRANSITIVE"),
         (&["boolean", "int"], "long", "NONE BACKWARD"),
         (&["boolean", "long"], "int", "NONE FORWARD"),
-        (
-            &["boolean", "string"],
-            "bytes",
-            "NONE BACKWARD FORWARD FULL",
-        ),
+        (&["boolean", "string"], "bytes", "NONE BACKWARD FORWARD FULL"),
         (
             &["string"],
             "bytes",
@@ -60,20 +56,11 @@ fn each_level_compares_in_its_directions_with_its_versions() {
                 registry.register("s", &avro(&format!("{old:?}"))).unwrap();
             }
             registry.ok(&format!(r#"PUT /config/s {{"compatibility":"{level}"}}"#));
-            let (body, is_allowed) = (
-                avro(&format!("{new:?}")),
-                allowed.split(' ').any(|it| it == level),
-            );
+            let (body, is_allowed) =
+                (avro(&format!("{new:?}")), allowed.split(' ').any(|it| it == level));
             let verdict = registry.ok(&format!("POST /compatibility/subjects/s/versions {body}"));
-            assert_eq!(
-                verdict,
-                json!({"is_compatible": is_allowed}),
-                "{history:?} {new} {level}"
-            );
-            assert_eq!(
-                registry.register("s", &body).err(),
-                (!is_allowed).then_some(40901)
-            );
+            assert_eq!(verdict, json!({"is_compatible": is_allowed}), "{history:?} {new} {level}");
+            assert_eq!(registry.register("s", &body).err(), (!is_allowed).then_some(40901));
         }
     }
 }
@@ -258,14 +245,8 @@ fn an_import_cannot_use_up_the_ids_of_its_context() {
     registry.ok(r#"PUT /mode/s {"mode":"IMPORT"}"#);
     let body = |id| json!({"schema": "\"int\"", "id": id});
     assert_eq!(registry.register("s", &body(2_130_706_432)), Err(42205));
-    assert_eq!(
-        registry.register("s", &body(2_130_706_431)),
-        Ok((2_130_706_431, 1))
-    );
-    assert_eq!(
-        registry.register("t", &avro("\"long\"")),
-        Ok((2_130_706_432, 1))
-    );
+    assert_eq!(registry.register("s", &body(2_130_706_431)), Ok((2_130_706_431, 1)));
+    assert_eq!(registry.register("t", &avro("\"long\"")), Ok((2_130_706_432, 1)));
 }
 
 #[test]

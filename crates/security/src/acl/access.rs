@@ -114,10 +114,7 @@ impl Authorization {
     /// `None` without an authorizer.
     pub fn new(rules: Option<Authorizer>) -> Option<Arc<Self>> {
         let rules = rules?;
-        Some(Arc::new(Self {
-            rules,
-            ..Self::default()
-        }))
+        Some(Arc::new(Self { rules, ..Self::default() }))
     }
 
     fn entries_of(&self, principal: &Principal, acls: &Arc<Acls>) -> Arc<[Arc<Acl>]> {
@@ -132,10 +129,7 @@ impl Authorization {
         let entries: Arc<[Arc<Acl>]> = acls.of_principal(principal.as_str()).cloned().collect();
         let mut known = owned();
         if !Arc::ptr_eq(&known.acls, acls) || OWNERS_MAX <= known.by_principal.len() {
-            *known = Owned {
-                acls: Arc::clone(acls),
-                by_principal: HashMap::new(),
-            };
+            *known = Owned { acls: Arc::clone(acls), by_principal: HashMap::new() };
         }
         let by_principal = &mut known.by_principal;
         by_principal.insert(principal.clone(), Arc::clone(&entries));
@@ -188,27 +182,23 @@ impl Access {
 
     pub fn topic(&self, operation: Operation, name: &str) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::TOPIC, name);
-        may.then_some(())
-            .ok_or(Forbidden(ErrorCode::TopicAuthorizationFailed))
+        may.then_some(()).ok_or(Forbidden(ErrorCode::TopicAuthorizationFailed))
     }
 
     pub fn group(&self, operation: Operation, id: &str) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::GROUP, id);
-        may.then_some(())
-            .ok_or(Forbidden(ErrorCode::GroupAuthorizationFailed))
+        may.then_some(()).ok_or(Forbidden(ErrorCode::GroupAuthorizationFailed))
     }
 
     pub fn transactional_id(&self, operation: Operation, id: &str) -> Result<(), Forbidden> {
         let kind = ResourceType::TRANSACTIONAL_ID;
         let may = self.may(Aim::Access, operation, kind, id);
-        may.then_some(())
-            .ok_or(Forbidden(ErrorCode::TransactionalIdAuthorizationFailed))
+        may.then_some(()).ok_or(Forbidden(ErrorCode::TransactionalIdAuthorizationFailed))
     }
 
     pub fn cluster(&self, operation: Operation) -> Result<(), Forbidden> {
         let may = self.may(Aim::Access, operation, ResourceType::CLUSTER, CLUSTER_NAME);
-        may.then_some(())
-            .ok_or(Forbidden(ErrorCode::ClusterAuthorizationFailed))
+        may.then_some(()).ok_or(Forbidden(ErrorCode::ClusterAuthorizationFailed))
     }
 
     /// Like [`Self::cluster`], where another permission would do as well: a denial is neither an error nor audited as one.
@@ -263,9 +253,7 @@ impl Access {
         let is_allowed = self.has_cluster(Operation::IDEMPOTENT_WRITE)
             || requester.authorization.rules.allows_any(
                 &requester.acls,
-                &*requester
-                    .authorization
-                    .entries_of(&requester.principal, &requester.acls),
+                &*requester.authorization.entries_of(&requester.principal, &requester.acls),
                 requester.client(),
                 Operation::WRITE,
                 ResourceType::TOPIC,
@@ -296,19 +284,11 @@ impl Access {
 
 impl Requester {
     fn client(&self) -> Client<'_> {
-        Client {
-            principal: &self.principal,
-            host: self.host,
-        }
+        Client { principal: &self.principal, host: self.host }
     }
 
     fn may(&self, aim: Aim, operation: Operation, kind: ResourceType, name: &str) -> bool {
-        let Authorization {
-            rules,
-            allowed,
-            denied,
-            ..
-        } = &*self.authorization;
+        let Authorization { rules, allowed, denied, .. } = &*self.authorization;
         let rule = rules.decide(&self.acls, self.client(), operation, kind, name);
         let is_allowed = rule.allows();
         let count = if is_allowed { allowed } else { denied };

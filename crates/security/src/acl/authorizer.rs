@@ -64,10 +64,7 @@ impl fmt::Display for Rule<'_> {
 impl Authorizer {
     /// Reads `super.users`: principals with semicolons between them. `Err` is what is none.
     pub fn super_users(text: &str) -> Result<BTreeSet<String>, String> {
-        let parts = text
-            .split(';')
-            .map(str::trim)
-            .filter(|part| !part.is_empty());
+        let parts = text.split(';').map(str::trim).filter(|part| !part.is_empty());
         let users = parts.map(|part| match Principal::parse(part) {
             Some(principal) => Ok(principal.as_str().to_owned()),
             None => Err(part.to_owned()),
@@ -119,10 +116,7 @@ impl Authorizer {
         operation: Operation,
         resource_type: ResourceType,
     ) -> bool {
-        if self
-            .decide(acls, client, Operation::READ, resource_type, "hardcode")
-            .allows()
-        {
+        if self.decide(acls, client, Operation::READ, resource_type, "hardcode").allows() {
             return true;
         }
         let mut allowed = Vec::new();

@@ -24,15 +24,12 @@ impl Hosts {
     pub(super) fn new(text: &str) -> Self {
         let fit = match text.split_once('/') {
             _ if text == WILDCARD => Fit::All,
-            None => text.parse().map_or(Fit::None, |address: IpAddr| {
-                Fit::One(address.to_canonical())
-            }),
+            None => {
+                text.parse().map_or(Fit::None, |address: IpAddr| Fit::One(address.to_canonical()))
+            }
             Some((address, bits)) => range(address, bits).unwrap_or(Fit::None),
         };
-        Self {
-            text: text.into(),
-            fit,
-        }
+        Self { text: text.into(), fit }
     }
 
     pub(super) fn text(&self) -> &str {

@@ -100,9 +100,7 @@ impl Acls {
     /// The same entry, if it is there.
     pub fn contains(&self, acl: &Acl) -> bool {
         let key = Key::of(acl);
-        let entries = self
-            .by_principal
-            .at(key.with(Key::of_principal(&acl.principal)));
+        let entries = self.by_principal.at(key.with(Key::of_principal(&acl.principal)));
         entries.is_some_and(|entries| entries.iter().any(|(_, one)| **one == *acl))
     }
 
@@ -128,9 +126,7 @@ impl Acls {
         }
         let key = key.with(Key::of_principal(&acl.principal));
         let entries = self.by_principal.piece(key.place()).entry(key.0);
-        entries
-            .or_insert_with(|| Vec::with_capacity(1))
-            .push((id, acl));
+        entries.or_insert_with(|| Vec::with_capacity(1)).push((id, acl));
     }
 
     pub fn remove(&mut self, id: u128) -> Option<Arc<Acl>> {
@@ -196,15 +192,11 @@ impl Acls {
             }
             for (principal, hash) in principals {
                 let entries = self.by_principal.at(key.with(hash));
-                let entries = entries
-                    .into_iter()
-                    .flatten()
-                    .map(|(_, acl)| acl)
-                    .filter(|one| {
-                        *one.principal == *principal
-                            && is_this((one.resource_type, one.pattern_type, &one.name))
-                            && fits(one)
-                    });
+                let entries = entries.into_iter().flatten().map(|(_, acl)| acl).filter(|one| {
+                    *one.principal == *principal
+                        && is_this((one.resource_type, one.pattern_type, &one.name))
+                        && fits(one)
+                });
                 for acl in entries {
                     match acl.permission {
                         Permission::DENY => {
@@ -289,10 +281,7 @@ impl Key {
 
     fn place(self) -> usize {
         // The middle bits: the map within the piece uses the others.
-        usize::from(u16::from_be_bytes([
-            self.0.to_be_bytes()[3],
-            self.0.to_be_bytes()[4],
-        ])) % PIECES
+        usize::from(u16::from_be_bytes([self.0.to_be_bytes()[3], self.0.to_be_bytes()[4]])) % PIECES
     }
 }
 

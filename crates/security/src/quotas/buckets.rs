@@ -67,8 +67,7 @@ impl<T: Forgettable> Buckets<T> {
             return;
         }
         self.searched = now;
-        self.buckets
-            .retain(|_, bucket| !bucket.is_forgotten(now, window));
+        self.buckets.retain(|_, bucket| !bucket.is_forgotten(now, window));
         // Twice as many must come before the next search, so that each name pays for a few buckets only.
         self.search_at = (2 * self.buckets.len()).clamp(BUCKETS_MIN, BUCKETS_MAX);
     }
@@ -83,10 +82,7 @@ impl<T: Forgettable> Buckets<T> {
 mod tests {
     use super::{super::rate::Rate, *};
 
-    const WINDOW: Window = Window {
-        samples: 11,
-        span_ms: 1000,
-    };
+    const WINDOW: Window = Window { samples: 11, span_ms: 1000 };
 
     #[test]
     fn invented_names_share_a_bucket_in_the_end() {
@@ -101,11 +97,7 @@ mod tests {
         }
         let waits: Vec<i64> = (0..4).map(|n| use_once(BUCKETS_MAX + n, 0).0).collect();
         assert_eq!(waits, [0, 0, 5000, 10_000], "they share a limit");
-        assert_eq!(
-            use_once(7, 0),
-            (0, BUCKETS_MAX + 1),
-            "others are not touched"
-        );
+        assert_eq!(use_once(7, 0), (0, BUCKETS_MAX + 1), "others are not touched");
         // They are all over by now.
         assert_eq!(use_once(BUCKETS_MAX + 9, 20_000), (0, 1));
     }

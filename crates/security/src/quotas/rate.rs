@@ -30,19 +30,14 @@ impl Rate {
                 newest.used = now;
                 newest.sum += amount;
             }
-            _ => self.samples.push_back(Sample {
-                began: now,
-                used: now,
-                sum: amount,
-            }),
+            _ => self.samples.push_back(Sample { began: now, used: now, sum: amount }),
         }
         self.wait_ms(limit, now, window)
     }
 
     fn wait_ms(&mut self, limit: f64, now: i64, window: Window) -> i64 {
         let remembered_ms = window.remembered_ms();
-        self.samples
-            .retain(|sample| now - sample.used < remembered_ms);
+        self.samples.retain(|sample| now - sample.used < remembered_ms);
         let began = self.samples.front().map_or(now, |sample| sample.began);
         let sum: f64 = self.samples.iter().map(|sample| sample.sum).sum();
         let elapsed_ms = elapsed_ms(now - began, window);
@@ -79,10 +74,7 @@ pub(super) fn rounded(ms: f64) -> i64 {
 mod tests {
     use super::*;
 
-    const WINDOW: Window = Window {
-        samples: 11,
-        span_ms: 1000,
-    };
+    const WINDOW: Window = Window { samples: 11, span_ms: 1000 };
 
     /// The waits are those of Apache Kafka 4.4.0's own classes.
     #[test]

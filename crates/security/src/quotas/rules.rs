@@ -55,10 +55,7 @@ struct User {
 
 impl<T: Clone> Default for Named<T> {
     fn default() -> Self {
-        Self {
-            own: Map::new(),
-            default: None,
-        }
+        Self { own: Map::new(), default: None }
     }
 }
 
@@ -91,10 +88,7 @@ impl Rules {
     /// What is not known has no effect.
     pub fn new<'a>(
         quotas: impl IntoIterator<
-            Item = (
-                &'a BTreeMap<String, Option<String>>,
-                &'a BTreeMap<String, f64>,
-            ),
+            Item = (&'a BTreeMap<String, Option<String>>, &'a BTreeMap<String, f64>),
         >,
     ) -> Self {
         let mut rules = Self::default();
@@ -167,21 +161,16 @@ impl Rules {
                 user: Some(user),
                 client_id: Some(client_id),
             });
-            both.or(of.all.map(|limit| Rule {
-                limit,
-                user: Some(user),
-                client_id: None,
-            }))
+            both.or(of.all.map(|limit| Rule { limit, user: Some(user), client_id: None }))
         };
         let own = limits.users.own.get(user).and_then(of_user);
-        own.or_else(|| limits.users.default.as_ref().and_then(of_user))
-            .or_else(|| {
-                limits.clients.of(client_id).map(|limit| Rule {
-                    limit: *limit,
-                    user: None,
-                    client_id: Some(client_id),
-                })
+        own.or_else(|| limits.users.default.as_ref().and_then(of_user)).or_else(|| {
+            limits.clients.of(client_id).map(|limit| Rule {
+                limit: *limit,
+                user: None,
+                client_id: Some(client_id),
             })
+        })
     }
 
     /// How many connections an address may open in a second, if that is limited.
@@ -219,17 +208,8 @@ mod tests {
                 .collect();
             let rules = rules(&limits.join("\n"));
             let found = rules.of(Key::ProducerByteRate, "a", "c").expect("a rule");
-            let names = format!(
-                "{} {}",
-                found.user.unwrap_or("-"),
-                found.client_id.unwrap_or("-")
-            );
-            assert_eq!(
-                (found.limit, &*names),
-                ((at + 1) as f64, shared[at]),
-                "{}",
-                order[at]
-            );
+            let names = format!("{} {}", found.user.unwrap_or("-"), found.client_id.unwrap_or("-"));
+            assert_eq!((found.limit, &*names), ((at + 1) as f64, shared[at]), "{}", order[at]);
             assert_eq!(rules.of(Key::ConsumerByteRate, "a", "c"), None);
         }
     }

@@ -39,15 +39,11 @@ impl Tokens {
         });
     }
 
-    #[expect(
-        clippy::cast_precision_loss,
-        reason = "milliseconds since a moment ago"
-    )]
+    #[expect(clippy::cast_precision_loss, reason = "milliseconds since a moment ago")]
     fn missing(&self, limit: f64, now: i64) -> f64 {
         let taken = self.taken.as_ref();
-        taken.map_or(0.0, |taken| {
-            (taken.amount - (now - taken.at) as f64 / 1000.0 * limit).max(0.0)
-        })
+        taken
+            .map_or(0.0, |taken| (taken.amount - (now - taken.at) as f64 / 1000.0 * limit).max(0.0))
     }
 }
 
@@ -66,20 +62,13 @@ fn size(limit: f64, window: Window) -> f64 {
 mod tests {
     use super::*;
 
-    const WINDOW: Window = Window {
-        samples: 11,
-        span_ms: 1000,
-    };
+    const WINDOW: Window = Window { samples: 11, span_ms: 1000 };
 
     #[test]
     fn one_request_may_take_more_than_there_is() {
         let mut tokens = Tokens::default();
         tokens.take(11.0, 1.0, 0);
-        assert_eq!(
-            tokens.wait_ms(1.0, 0, WINDOW),
-            0,
-            "the bucket is just empty"
-        );
+        assert_eq!(tokens.wait_ms(1.0, 0, WINDOW), 0, "the bucket is just empty");
         tokens.take(5.0, 1.0, 0);
         assert_eq!(tokens.wait_ms(1.0, 0, WINDOW), 5000);
         assert_eq!(tokens.wait_ms(1.0, 4900, WINDOW), 100);

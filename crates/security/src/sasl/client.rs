@@ -89,12 +89,7 @@ impl Login {
         let (user, password) = (user.to_owned(), password.clone());
         Some(match mechanism {
             Mechanism::Plain => Self::Plain { user, password },
-            Mechanism::Scram(hash) => Self::Scram {
-                hash,
-                user,
-                password,
-                by_token: false,
-            },
+            Mechanism::Scram(hash) => Self::Scram { hash, user, password, by_token: false },
             Mechanism::OAuthBearer | Mechanism::Gssapi => return None,
         })
     }
@@ -106,9 +101,7 @@ impl Login {
             let lifetime = option("unsecuredLoginLifetimeSeconds").and_then(|it| it.parse().ok());
             return Some(Self::Unsecured {
                 user: option("unsecuredLoginStringClaim_sub")?.to_owned(),
-                lifetime_ms: lifetime
-                    .unwrap_or(UNSECURED_LIFETIME_SECONDS)
-                    .saturating_mul(1000),
+                lifetime_ms: lifetime.unwrap_or(UNSECURED_LIFETIME_SECONDS).saturating_mul(1000),
             });
         }
         let (user, password) = entry.credentials()?;
@@ -156,12 +149,7 @@ impl Login {
     pub fn begin(&self, host: &str, now_ms: i64) -> Result<Step, Error> {
         let (message, next) = match self {
             Self::Plain { user, password } => (plain::message(user, password), Awaited::Nothing),
-            Self::Scram {
-                hash,
-                user,
-                password,
-                by_token,
-            } => {
+            Self::Scram { hash, user, password, by_token } => {
                 let nonce = scram::new_nonce();
                 let (client, message) =
                     scram::Client::begin(*hash, user, password, *by_token, &nonce);
@@ -169,10 +157,7 @@ impl Login {
             }
             Self::Unsecured { user, lifetime_ms } => {
                 let token = oauthbearer::unsecured_token(user, now_ms, *lifetime_ms);
-                (
-                    oauthbearer::Message::new(&token).to_bytes(),
-                    Awaited::Verdict,
-                )
+                (oauthbearer::Message::new(&token).to_bytes(), Awaited::Verdict)
             }
             Self::Issued { tokens, .. } => {
                 let message = tokens.message(now_ms).map_err(Error::Issuer)?;
@@ -183,10 +168,7 @@ impl Login {
                 (message, Awaited::Context(client))
             }
         };
-        Ok(Step {
-            message,
-            next: Next(next),
-        })
+        Ok(Step { message, next: Next(next) })
     }
 }
 
@@ -205,10 +187,7 @@ impl Next {
             }
             Awaited::Context(mut client) => {
                 let message = client.answer(message).map_err(Error::Kerberos)?;
-                Ok(message.map(|message| Step {
-                    message,
-                    next: Next(Awaited::Context(client)),
-                }))
+                Ok(message.map(|message| Step { message, next: Next(Awaited::Context(client)) }))
             }
             Awaited::Nothing | Awaited::Verdict if message.is_empty() => Ok(None),
             Awaited::Verdict => Err(Error::Token(String::from_utf8_lossy(message).into_owned())),

@@ -110,10 +110,7 @@ pub struct Error {
 impl Keys {
     fn of(entry: &jaas::Entry) -> Result<Self, String> {
         let principal = text(entry, "principal").ok_or("must have principal=\"...\"")?;
-        Ok(Self {
-            keytab: text(entry, "keyTab"),
-            principal,
-        })
+        Ok(Self { keytab: text(entry, "keyTab"), principal })
     }
 }
 
@@ -129,9 +126,9 @@ fn is_true(entry: &jaas::Entry, option: &str) -> bool {
 /// The name of the service is part of the JAAS text or a setting, `sasl.kerberos.service.name`.
 fn service(entry: &jaas::Entry, set: Option<&str>) -> Result<String, String> {
     match (text(entry, "serviceName"), set) {
-        (Some(own), Some(set)) if own != set => Err(format!(
-            "has serviceName {own}, and sasl.kerberos.service.name is {set}"
-        )),
+        (Some(own), Some(set)) if own != set => {
+            Err(format!("has serviceName {own}, and sasl.kerberos.service.name is {set}"))
+        }
         (Some(name), _) => Ok(name),
         (None, Some(set)) => Ok(set.to_owned()),
         (None, None) => Err("needs sasl.kerberos.service.name, which is not set".to_owned()),
@@ -166,15 +163,9 @@ impl Service {
     pub fn begin(&self) -> Result<Server, Failure> {
         let context = Context::accept(&self.keys).map_err(|err| {
             // This side is at fault, and may be mended.
-            Failure::Temporary(format!(
-                "the keys of {} cannot be used: {err}",
-                self.keys.principal
-            ))
+            Failure::Temporary(format!("the keys of {} cannot be used: {err}", self.keys.principal))
         })?;
-        Ok(Server {
-            context,
-            awaited: Awaited::Token,
-        })
+        Ok(Server { context, awaited: Awaited::Token })
     }
 }
 
@@ -221,10 +212,7 @@ fn refused(reason: &str) -> Failure {
 impl Login {
     /// An error follows the name of the JAAS text.
     pub fn new(entry: &jaas::Entry, set: Option<&str>) -> Result<Self, String> {
-        let tickets = match (
-            is_true(entry, "useKeyTab"),
-            is_true(entry, "useTicketCache"),
-        ) {
+        let tickets = match (is_true(entry, "useKeyTab"), is_true(entry, "useTicketCache")) {
             (true, _) => Tickets::ByKeys(Keys::of(entry)?),
             (false, true) => Tickets::In(text(entry, "ticketCache")),
             (false, false) => {
@@ -232,18 +220,12 @@ impl Login {
                 return Err(why.to_owned());
             }
         };
-        Ok(Self {
-            service: service(entry, set)?,
-            tickets,
-        })
+        Ok(Self { service: service(entry, set)?, tickets })
     }
 
     /// Whoever has run `kinit`.
     pub fn by_tickets(service: &str) -> Self {
-        Self {
-            service: service.to_owned(),
-            tickets: Tickets::In(None),
-        }
+        Self { service: service.to_owned(), tickets: Tickets::In(None) }
     }
 
     pub fn user(&self) -> &str {
@@ -257,10 +239,7 @@ impl Login {
     pub fn begin(&self, host: &str) -> Result<(Client, Vec<u8>), Error> {
         let mut context = Context::initiate(&self.tickets, &self.service, host)?;
         let token = context.step(None)?;
-        let client = Client {
-            context,
-            has_chosen: false,
-        };
+        let client = Client { context, has_chosen: false };
         Ok((client, token))
     }
 }
@@ -288,10 +267,7 @@ impl Client {
 
 impl Error {
     fn new(reason: impl Into<String>) -> Self {
-        Self {
-            reason: reason.into(),
-            is_temporary: false,
-        }
+        Self { reason: reason.into(), is_temporary: false }
     }
 }
 
@@ -327,22 +303,10 @@ mod tests {
         assert!(service(&format!("{good} serviceName=kafka"), None).is_ok());
         for (options, set, why) in [
             (good.clone(), None, "sasl.kerberos.service.name"),
-            (
-                format!("{good} serviceName=other"),
-                Some("kafka"),
-                "serviceName other",
-            ),
+            (format!("{good} serviceName=other"), Some("kafka"), "serviceName other"),
             (keys.to_owned(), Some("kafka"), "principal"),
-            (
-                format!("{keys} principal=\"kafka@X\""),
-                Some("kafka"),
-                "service/host",
-            ),
-            (
-                format!("{keys} principal=\"/h@X\""),
-                Some("kafka"),
-                "service/host",
-            ),
+            (format!("{keys} principal=\"kafka@X\""), Some("kafka"), "service/host"),
+            (format!("{keys} principal=\"/h@X\""), Some("kafka"), "service/host"),
             ("useTicketCache=true".to_owned(), Some("kafka"), "useKeyTab"),
         ] {
             let refused = service(&options, set).expect_err(why);

@@ -29,22 +29,10 @@ pub enum Module {
 }
 
 const MODULES: [(&str, Module); 4] = [
-    (
-        "org.apache.kafka.common.security.plain.PlainLoginModule",
-        Module::Plain,
-    ),
-    (
-        "org.apache.kafka.common.security.scram.ScramLoginModule",
-        Module::Scram,
-    ),
-    (
-        "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
-        Module::OAuthBearer,
-    ),
-    (
-        "com.sun.security.auth.module.Krb5LoginModule",
-        Module::Kerberos,
-    ),
+    ("org.apache.kafka.common.security.plain.PlainLoginModule", Module::Plain),
+    ("org.apache.kafka.common.security.scram.ScramLoginModule", Module::Scram),
+    ("org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule", Module::OAuthBearer),
+    ("com.sun.security.auth.module.Krb5LoginModule", Module::Kerberos),
 ];
 
 /// Why a text cannot be used: a sentence that says what to do.
@@ -83,9 +71,7 @@ impl Entry {
     }
 
     pub fn options(&self) -> impl Iterator<Item = (&str, &Secret)> {
-        self.options
-            .iter()
-            .map(|(name, value)| (name.as_str(), value))
+        self.options.iter().map(|(name, value)| (name.as_str(), value))
     }
 
     /// Two entries of the same module as one. Kafka takes each option from the first that has it.
@@ -197,18 +183,11 @@ fn is_word(c: char) -> bool {
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str) -> Self {
-        Self {
-            rest: text.chars().peekable(),
-            line: 1,
-            peeked: None,
-        }
+        Self { rest: text.chars().peekable(), line: 1, peeked: None }
     }
 
     fn error(&self, reason: &str) -> Error {
-        Error {
-            line: self.line,
-            reason: reason.to_owned(),
-        }
+        Error { line: self.line, reason: reason.to_owned() }
     }
 
     fn entry(&mut self) -> Result<Entry, Error> {
@@ -226,9 +205,7 @@ impl<'a> Parser<'a> {
         let module = known.find(|(name, _)| *name == class);
         let module = module.map(|(_, module)| *module).ok_or_else(|| {
             let names = MODULES.map(|(name, _)| name).join(", ");
-            self.error(&format!(
-                "the login module {class} is not known, only {names}"
-            ))
+            self.error(&format!("the login module {class} is not known, only {names}"))
         });
         match self.next()? {
             Some(Token::Word(flag) | Token::Quoted(flag))
@@ -394,23 +371,15 @@ mod tests {
 
     fn options(entry: &Entry) -> String {
         let options = entry.options();
-        let options: Vec<_> = options
-            .map(|(k, v)| format!("{k}={}", v.reveal()))
-            .collect();
+        let options: Vec<_> = options.map(|(k, v)| format!("{k}={}", v.reveal())).collect();
         options.join(" ")
     }
 
     #[test]
     fn a_property_has_one_module_with_its_options() {
         for (text, want) in [
-            (
-                r#"required username="a" password="b";"#,
-                "password=b username=a",
-            ),
-            (
-                "Required\n user_alice='x y' // comment\n;",
-                "user_alice=x y",
-            ),
+            (r#"required username="a" password="b";"#, "password=b username=a"),
+            ("Required\n user_alice='x y' // comment\n;", "user_alice=x y"),
             (r#"optional /* no */ a="q\"\\\101;";"#, r#"a=q"\A;"#),
             (r#"required password="12345";"#, "password=12345"),
             ("required password=abc123;", "password=abc123"),
@@ -426,10 +395,7 @@ mod tests {
     fn what_is_wrong_is_said_without_the_password() {
         for (text, want) in [
             (r#"required password="geheim""#, "semicolon"),
-            (
-                "required password=12345geheim;",
-                "the value of password begins with a digit",
-            ),
+            ("required password=12345geheim;", "the value of password begins with a digit"),
             ("required password=geheim@x;", "quotes"),
             (r#"required password="geheim;"#, "does not end"),
             ("required password=/geheim;", "slash"),

@@ -77,9 +77,7 @@ impl Rules {
             };
             if user.is_empty() || user.contains(['/', '@']) {
                 let (user, name) = (shown(&user), shown(principal));
-                return Err(format!(
-                    "a rule makes {user} of {name}, which is no name of a user"
-                ));
+                return Err(format!("a rule makes {user} of {name}, which is no name of a user"));
             }
             return Ok(user);
         }
@@ -102,9 +100,7 @@ impl Rule {
         let pattern = group("pattern").map(|it| regex(format!("^(?:{it})$")));
         let from = group("from").map(|it| regex(it.to_owned())).transpose()?;
         Ok(Self::Format {
-            parts: group("parts")
-                .and_then(|it| it.parse().ok())
-                .ok_or_else(invalid)?,
+            parts: group("parts").and_then(|it| it.parse().ok()).ok_or_else(invalid)?,
             format: group("format").unwrap_or_default().to_owned(),
             pattern: pattern.transpose()?,
             replacement: from.map(|from| Replacement {
@@ -122,14 +118,7 @@ impl Rule {
 
     /// `parts` begins with the realm. `None`: the rule is not for this name.
     fn apply(&self, parts: &[&str], default_realm: &str) -> Result<Option<String>, String> {
-        let Self::Format {
-            parts: count,
-            format,
-            pattern,
-            replacement,
-            case,
-        } = self
-        else {
+        let Self::Format { parts: count, format, pattern, replacement, case } = self else {
             return Ok((parts[0] == default_realm).then(|| parts[1].to_owned()));
         };
         if parts.len() - 1 != *count {
@@ -139,9 +128,7 @@ impl Rule {
         if pattern.as_ref().is_some_and(|it| !it.is_match(&text)) {
             return Ok(None);
         }
-        let text = replacement
-            .as_ref()
-            .map_or(text.clone(), |it| it.apply(&text));
+        let text = replacement.as_ref().map_or(text.clone(), |it| it.apply(&text));
         Ok(Some(match case {
             Case::Kept => text,
             Case::Lower => text.to_lowercase(),
@@ -180,9 +167,7 @@ mod tests {
 
     fn user(rules: &str, principal: &str) -> Result<String, String> {
         let rules: Vec<String> = rules.split(", ").map(str::to_owned).collect();
-        Rules::parse(&rules)
-            .expect("rules")
-            .user(principal, "EXAMPLE.COM")
+        Rules::parse(&rules).expect("rules").user(principal, "EXAMPLE.COM")
     }
 
     /// All answers are those of Apache Kafka 4.4.0.
@@ -221,11 +206,7 @@ mod tests {
             (partners, "kafka/h@OTHER.ORG", "no rule is for"),
             ("DEFAULT", "a/b/c@EXAMPLE.COM", "at most two parts"),
             ("DEFAULT", "a@b@EXAMPLE.COM", "at most two parts"),
-            (
-                "RULE:[1:$1@$0], DEFAULT",
-                "a@EXAMPLE.COM",
-                "no name of a user",
-            ),
+            ("RULE:[1:$1@$0], DEFAULT", "a@EXAMPLE.COM", "no name of a user"),
             ("RULE:[1:$2], DEFAULT", "a@EXAMPLE.COM", "has a $2"),
             ("RULE:[1:$], DEFAULT", "a@EXAMPLE.COM", "has a $,"),
             ("DEFAULT", "@EXAMPLE.COM", "no name of a user"),

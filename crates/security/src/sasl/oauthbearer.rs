@@ -49,10 +49,7 @@ pub struct Invalid {
 
 impl Invalid {
     pub fn new(reason: impl Into<String>) -> Self {
-        Self {
-            missing_scope: None,
-            reason: reason.into(),
-        }
+        Self { missing_scope: None, reason: reason.into() }
     }
 
     /// What the client is told, first as an answer and then as the error's text.
@@ -69,10 +66,7 @@ impl Invalid {
 
 impl Message {
     pub fn new(token: &str) -> Self {
-        Self {
-            authzid: String::new(),
-            token: token.to_owned(),
-        }
+        Self { authzid: String::new(), token: token.to_owned() }
     }
 
     pub fn parse(message: &[u8]) -> Result<Self, Refused> {
@@ -93,13 +87,9 @@ impl Message {
                 auth = Some(value);
             }
         }
-        let (scheme, token) = auth
-            .and_then(|it| it.split_once(' '))
-            .ok_or_else(malformed)?;
+        let (scheme, token) = auth.and_then(|it| it.split_once(' ')).ok_or_else(malformed)?;
         if !scheme.eq_ignore_ascii_case("bearer") {
-            return Err(Refused::silently(
-                "the client's token is not of the type Bearer",
-            ));
+            return Err(Refused::silently("the client's token is not of the type Bearer"));
         }
         Ok(Self {
             authzid: authzid.replace("=2C", ",").replace("=3D", "="),
@@ -179,22 +169,12 @@ impl Unsecured {
             return Err(Invalid::new("the token has an algorithm, but no signature"));
         }
         let claims = object(claims).ok_or_else(|| Invalid::new("the token has no claims"))?;
-        let claims = Read {
-            claims: &claims,
-            now_ms,
-            skew_ms: self.skew_ms,
-        };
+        let claims = Read { claims: &claims, now_ms, skew_ms: self.skew_ms };
         claims.check_issued(false)?;
-        let found = Claims {
-            expires_at: claims.expires_at()?,
-            user: claims.user(&self.user_claim)?,
-        };
+        let found =
+            Claims { expires_at: claims.expires_at()?, user: claims.user(&self.user_claim)? };
         let scope = claims.scope(&self.scope_claim);
-        if !self
-            .required_scope
-            .iter()
-            .all(|one| scope.contains(&one.as_str()))
-        {
+        if !self.required_scope.iter().all(|one| scope.contains(&one.as_str())) {
             return Err(Invalid {
                 missing_scope: Some(self.required_scope.join(" ")),
                 reason: "the token has not the scope that is required".to_owned(),
@@ -259,20 +239,14 @@ impl Read<'_> {
     fn user(&self, claim: &str) -> Result<String, Invalid> {
         let user = self.claims.get(claim).and_then(Value::as_str);
         let user = user.map(str::trim).filter(|user| !user.is_empty());
-        let missing = || {
-            Invalid::new(format!(
-                "the token has no claim {claim}, which names the user"
-            ))
-        };
+        let missing =
+            || Invalid::new(format!("the token has no claim {claim}, which names the user"));
         user.map(str::to_owned).ok_or_else(missing)
     }
 
     /// A list, or one text with blanks between.
     fn scope(&self, claim: &str) -> Vec<&str> {
-        self.texts(claim)
-            .into_iter()
-            .flat_map(str::split_whitespace)
-            .collect()
+        self.texts(claim).into_iter().flat_map(str::split_whitespace).collect()
     }
 
     fn texts(&self, claim: &str) -> Vec<&str> {
@@ -309,19 +283,13 @@ mod tests {
         let parse = |text: &str| Message::parse(text.as_bytes());
         let message = parse("n,a=alice,\x01x=y=z\x01auth=bearer  abc\x01\x01").expect("a message");
         assert_eq!(message.token, "abc");
-        let claims = |user: &str| Claims {
-            user: user.to_owned(),
-            expires_at: 0,
-        };
+        let claims = |user: &str| Claims { user: user.to_owned(), expires_at: 0 };
         assert!(message.check_user(&claims("alice")).is_ok());
         assert!(message.check_user(&claims("bob")).is_err());
         let refused = message.check_user(&claims(&"line\n".repeat(1000)));
         let logged = refused.expect_err("another user").reason;
         assert!(!logged.contains('\n') && logged.len() < 300, "{logged}");
-        assert_eq!(
-            Message::parse(&Message::new("abc").to_bytes()),
-            Ok(Message::new("abc"))
-        );
+        assert_eq!(Message::parse(&Message::new("abc").to_bytes()), Ok(Message::new("abc")));
         for bad in [
             "",
             "n,,",
@@ -339,10 +307,7 @@ mod tests {
     fn an_unsecured_token_is_taken_until_it_expires() {
         let plain = Unsecured::of(None).expect("the defaults");
         let made = unsecured_token("alice", NOW, 1000);
-        let want = Claims {
-            user: "alice".to_owned(),
-            expires_at: NOW + 1000,
-        };
+        let want = Claims { user: "alice".to_owned(), expires_at: NOW + 1000 };
         assert_eq!(plain.validate(&made, NOW), Ok(want.clone()));
         assert!(plain.validate(&made, NOW + 1000).is_err());
         let skewed = validator("unsecuredValidatorAllowableClockSkewMs=\"500\"");
@@ -377,9 +342,7 @@ mod tests {
         let later = NOW / 1000 + 10;
         let check = |scope: Value| {
             let claims = json!({"sub": "a", "exp": later, "scope": scope});
-            scoped
-                .validate(&token(&claims), NOW)
-                .map_err(|err| err.json())
+            scoped.validate(&token(&claims), NOW).map_err(|err| err.json())
         };
         assert!(check(json!("write read more")).is_ok());
         assert!(check(json!(["write", "read"])).is_ok());

@@ -23,9 +23,7 @@ impl Accounts {
     }
 
     pub fn has(&self, user: &str, password: &Secret) -> bool {
-        self.0
-            .get(user)
-            .is_some_and(|known| known.is(password.reveal()))
+        self.0.get(user).is_some_and(|known| known.is(password.reveal()))
     }
 
     /// The user that a client's message names, if the password is right.
@@ -39,14 +37,10 @@ impl Accounts {
             )));
         };
         if user.is_empty() {
-            return Err(Refused::telling(
-                "Authentication failed: username not specified",
-            ));
+            return Err(Refused::telling("Authentication failed: username not specified"));
         }
         if password.is_empty() {
-            return Err(Refused::telling(
-                "Authentication failed: password not specified",
-            ));
+            return Err(Refused::telling("Authentication failed: password not specified"));
         }
         let known = self.0.get(user);
         // An unknown user takes as long as a known one.
@@ -56,10 +50,9 @@ impl Accounts {
                 told: Some("Authentication failed: Invalid username or password".to_owned()),
                 reason: match known {
                     Some(_) => format!("wrong password of user {}", shown(user)),
-                    None => format!(
-                        "user {} is not configured for PLAIN on this listener",
-                        shown(user)
-                    ),
+                    None => {
+                        format!("user {} is not configured for PLAIN on this listener", shown(user))
+                    }
                 },
             });
         }
@@ -95,26 +88,11 @@ mod tests {
         assert_eq!(check("\0alice\0geheim").as_deref(), Ok("alice"));
         assert_eq!(check("alice\0alice\0geheim").as_deref(), Ok("alice"));
         for (message, want) in [
-            (
-                "\0alice\0wrong",
-                Some("Authentication failed: Invalid username or password"),
-            ),
-            (
-                "\0bob\0geheim",
-                Some("Authentication failed: Invalid username or password"),
-            ),
-            (
-                "\0username\0broker",
-                Some("Authentication failed: Invalid username or password"),
-            ),
-            (
-                "\0\0geheim",
-                Some("Authentication failed: username not specified"),
-            ),
-            (
-                "\0alice\0",
-                Some("Authentication failed: password not specified"),
-            ),
+            ("\0alice\0wrong", Some("Authentication failed: Invalid username or password")),
+            ("\0bob\0geheim", Some("Authentication failed: Invalid username or password")),
+            ("\0username\0broker", Some("Authentication failed: Invalid username or password")),
+            ("\0\0geheim", Some("Authentication failed: username not specified")),
+            ("\0alice\0", Some("Authentication failed: password not specified")),
             (
                 "bob\0alice\0geheim",
                 Some(

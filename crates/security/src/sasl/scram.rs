@@ -219,12 +219,7 @@ impl ClientFirst {
                 _ => (),
             }
         }
-        Ok(Self {
-            user,
-            by_token,
-            nonce: nonce.to_owned(),
-            bare: bare.to_owned(),
-        })
+        Ok(Self { user, by_token, nonce: nonce.to_owned(), bare: bare.to_owned() })
     }
 }
 
@@ -268,12 +263,7 @@ impl Server {
             STANDARD.encode(&credential.salt),
             credential.iterations
         );
-        let server = Self {
-            hash,
-            credential,
-            nonce,
-            said: format!("{},{answer}", first.bare),
-        };
+        let server = Self { hash, credential, nonce, said: format!("{},{answer}", first.bare) };
         (server, answer.into_bytes())
     }
 
@@ -290,9 +280,7 @@ impl Server {
             return Err(malformed());
         };
         if !nonce.ends_with(&self.nonce) {
-            return Err(Refused::silently(
-                "the client's last message belongs to another login",
-            ));
+            return Err(Refused::silently("the client's last message belongs to another login"));
         }
         let said = format!("{},{signed}", self.said);
         let signature = self.hash.hmac(&self.credential.stored_key, said.as_bytes());
@@ -353,12 +341,7 @@ impl Client {
         let extension = if by_token { ",tokenauth=true" } else { "" };
         let bare = format!("n={user},r={nonce}{extension}");
         let message = format!("n,,{bare}").into_bytes();
-        let client = Self {
-            hash,
-            password: password.clone(),
-            nonce: nonce.to_owned(),
-            bare,
-        };
+        let client = Self { hash, password: password.clone(), nonce: nonce.to_owned(), bare };
         (client, message)
     }
 
@@ -477,29 +460,18 @@ mod tests {
         let hash = Hash::Sha256;
         let known = credential(hash, "geheim");
         let first = ClientFirst::parse(b"n,,n=alice,r=abc").expect("a message");
-        for (nonce, is_accepted) in [
-            ("abcXYZ", true),
-            ("abcabcXYZ", true),
-            ("XYZ", false),
-            ("abcXYZ1", false),
-            ("", false),
-        ] {
+        for (nonce, is_accepted) in
+            [("abcXYZ", true), ("abcabcXYZ", true), ("XYZ", false), ("abcXYZ1", false), ("", false)]
+        {
             let (server, answer) = Server::begin(hash, &first, known.clone(), "XYZ");
             // The proof is right for each of them.
-            let said = format!(
-                "{},{},c=biws,r={nonce}",
-                first.bare,
-                String::from_utf8_lossy(&answer)
-            );
+            let said =
+                format!("{},{},c=biws,r={nonce}", first.bare, String::from_utf8_lossy(&answer));
             let salted = hash.salted_password(&Secret::new("geheim"), b"salt", 4096);
             let key = hash.hmac(&salted, b"Client Key");
             let proof = xor(&key, &hash.hmac(&known.stored_key, said.as_bytes()));
             let last = format!("c=biws,r={nonce},p={}", STANDARD.encode(proof));
-            assert_eq!(
-                server.finish(last.as_bytes()).is_ok(),
-                is_accepted,
-                "{nonce}"
-            );
+            assert_eq!(server.finish(last.as_bytes()).is_ok(), is_accepted, "{nonce}");
         }
     }
 

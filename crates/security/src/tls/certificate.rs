@@ -78,8 +78,7 @@ impl Purpose {
             Self::Server => SERVER,
             Self::Client => CLIENT,
         };
-        ids.iter()
-            .any(|id| id.value() == own.as_bytes() || id.value() == ANY.as_bytes())
+        ids.iter().any(|id| id.value() == own.as_bytes() || id.value() == ANY.as_bytes())
     }
 }
 
@@ -99,10 +98,7 @@ impl Name {
             attributes.sort_by_key(|it| it.encoded);
             attributes.into_iter().map(Attribute::read).collect()
         });
-        Some(Self {
-            parts: parts?,
-            encoded: der.to_vec(),
-        })
+        Some(Self { parts: parts?, encoded: der.to_vec() })
     }
 
     /// As Java writes it: RFC 2253, the last part first.
@@ -290,33 +286,18 @@ impl Certificate {
                 if names.is_empty() {
                     names.extend(self.subject_values(COMMON_NAME).last());
                 }
-                names
-                    .iter()
-                    .any(|pattern| is_name_of(pattern, name.as_ref()))
+                names.iter().any(|pattern| is_name_of(pattern, name.as_ref()))
             }
             _ => false,
         };
         if is_for {
             return Ok(());
         }
-        names.extend(
-            self.hosts()
-                .into_iter()
-                .filter(|it| !names.contains(it))
-                .collect::<Vec<_>>(),
-        );
-        let shown = names
-            .iter()
-            .map(String::as_str)
-            .take(10)
-            .collect::<Vec<_>>();
+        names.extend(self.hosts().into_iter().filter(|it| !names.contains(it)).collect::<Vec<_>>());
+        let shown = names.iter().map(String::as_str).take(10).collect::<Vec<_>>();
         Err(Error::Other(other(format!(
             "the certificate is for {}, and not for {}",
-            if shown.is_empty() {
-                "no host".to_owned()
-            } else {
-                shown.join(", ")
-            },
+            if shown.is_empty() { "no host".to_owned() } else { shown.join(", ") },
             host.to_str()
         ))))
     }
@@ -418,9 +399,7 @@ fn text(value: Element<'_>) -> Option<String> {
         UTF8 | PRINTABLE | IA5 => Some(String::from_utf8_lossy(bytes).into_owned()),
         TELETEX => Some(bytes.iter().copied().map(char::from).collect()),
         BMP => {
-            let units = bytes
-                .chunks_exact(2)
-                .map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
+            let units = bytes.chunks_exact(2).map(|pair| u16::from_be_bytes([pair[0], pair[1]]));
             Some(
                 char::decode_utf16(units)
                     .map(|it| it.unwrap_or(char::REPLACEMENT_CHARACTER))

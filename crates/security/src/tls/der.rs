@@ -86,11 +86,7 @@ impl<'a> Reader<'a> {
         let (contents, rest) = rest.split_at_checked(size)?;
         let encoded = &self.0[..self.0.len() - rest.len()];
         self.0 = rest;
-        Some(Element {
-            tag,
-            contents,
-            encoded,
-        })
+        Some(Element { tag, contents, encoded })
     }
 
     /// The next element, if it has this tag.
@@ -145,8 +141,7 @@ impl<'a> Reader<'a> {
         }
         let local = DateTime::new(year, month, day, hour, minute, second).ok()?;
         let seconds = local.unix_duration().as_secs();
-        zone.is_empty()
-            .then_some(seconds.saturating_add_signed(to_utc))
+        zone.is_empty().then_some(seconds.saturating_add_signed(to_utc))
     }
 }
 

@@ -152,10 +152,7 @@ impl<C: Side> Endpoint<C> {
         *self.tried() = Tried::now(&settings);
         let loaded = load(settings)?;
         if let Err(err) = self.check_successor(&loaded, now) {
-            self.tried().again_at = loaded
-                .identity
-                .map(|it| it.begins_at)
-                .filter(|at| now < *at);
+            self.tried().again_at = loaded.identity.map(|it| it.begins_at).filter(|at| now < *at);
             return Err(err);
         }
         self.current.store(Arc::new(loaded));
@@ -175,11 +172,7 @@ impl<C: Side> Endpoint<C> {
 
 impl Tried {
     fn now(settings: &Settings) -> Self {
-        Self {
-            files: look_at(settings),
-            settings: settings.clone(),
-            again_at: None,
-        }
+        Self { files: look_at(settings), settings: settings.clone(), again_at: None }
     }
 }
 
@@ -193,9 +186,7 @@ impl Endpoint<ServerConfig> {
         let subject = certificate.subject();
         match self.current.load().settings.mapping.apply(&subject) {
             Some(name) => Ok(Principal::user(&name)),
-            None => Err(format!(
-                "no rule of ssl.principal.mapping.rules fits {subject}"
-            )),
+            None => Err(format!("no rule of ssl.principal.mapping.rules fits {subject}")),
         }
     }
 }
@@ -206,10 +197,7 @@ fn check_identity<C>(old: &Current<C>, new: &Current<C>) -> Result<(), Error> {
     let (Some(before), Some(after)) = (&old.identity, &new.identity) else {
         return match old.identity == new.identity {
             true => Ok(()),
-            false => Err(Error::of(
-                KEY,
-                "a key store can be added or removed only by a restart",
-            )),
+            false => Err(Error::of(KEY, "a key store can be added or removed only by a restart")),
         };
     };
     let (subject, hosts) = new.settings.may_change;
@@ -222,11 +210,7 @@ fn check_identity<C>(old: &Current<C>, new: &Current<C>) -> Result<(), Error> {
             ),
         ));
     }
-    let missing: Vec<_> = before
-        .hosts
-        .iter()
-        .filter(|host| !after.hosts.contains(host))
-        .collect();
+    let missing: Vec<_> = before.hosts.iter().filter(|host| !after.hosts.contains(host)).collect();
     match missing.first() {
         Some(host) if !hosts => Err(Error::of(
             KEY,
@@ -296,10 +280,9 @@ fn load<C: Side>(settings: Settings) -> Result<Current<C>, Error> {
     let shown = read.keys.first().filter(|_| settings.is_between_nodes);
     let to_nodes = match shown {
         None => None,
-        Some(key) => Some(ToNodes {
-            key: Arc::clone(key),
-            trust: trust_in_servers(&settings, &read)?,
-        }),
+        Some(key) => {
+            Some(ToNodes { key: Arc::clone(key), trust: trust_in_servers(&settings, &read)? })
+        }
     };
     Ok(Current {
         to_nodes,
@@ -326,11 +309,9 @@ impl Side for ServerConfig {
             asked => {
                 let (trusted, source, keywords) = match read.trusted {
                     Some(own) => (Some(own), &settings.truststore, TRUSTSTORE),
-                    None => (
-                        default_trusted(settings)?,
-                        &settings.default_trust.source,
-                        DEFAULT_TRUST,
-                    ),
+                    None => {
+                        (default_trusted(settings)?, &settings.default_trust.source, DEFAULT_TRUST)
+                    }
                 };
                 // Java would trust everybody who has a certificate of a public authority.
                 let trusted = trusted.ok_or_else(|| Error::of(
@@ -376,8 +357,7 @@ struct Keys(Vec<Arc<CertifiedKey>>);
 impl Keys {
     fn first_for(&self, schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let mut keys = self.0.iter();
-        keys.find(|key| key.key.choose_scheme(schemes).is_some())
-            .cloned()
+        keys.find(|key| key.key.choose_scheme(schemes).is_some()).cloned()
     }
 }
 
@@ -412,11 +392,8 @@ const DEFAULT_TRUST: Keywords = Keywords {
     password: DefaultTrust::PASSWORD,
     inline: DefaultTrust::LOCATION,
 };
-const CRL: Keywords = Keywords {
-    location: CRL_LOCATION,
-    password: CRL_LOCATION,
-    inline: CRL_LOCATION,
-};
+const CRL: Keywords =
+    Keywords { location: CRL_LOCATION, password: CRL_LOCATION, inline: CRL_LOCATION };
 
 #[derive(Clone, Copy)]
 struct Keywords {
@@ -443,14 +420,8 @@ fn keys_of(settings: &Settings) -> Result<Vec<KeyAndChain>, Error> {
             store::keys(&bytes, password, key_password).map_err(flaw)
         }
         Source::Inline { key, certificates } => {
-            let (key, chain) = (
-                key.as_ref().map_or("", Secret::reveal),
-                certificates.reveal(),
-            );
-            let of_key = Keywords {
-                inline: "ssl.keystore.key",
-                ..KEYSTORE
-            };
+            let (key, chain) = (key.as_ref().map_or("", Secret::reveal), certificates.reveal());
+            let of_key = Keywords { inline: "ssl.keystore.key", ..KEYSTORE };
             let key = store::pem::key(key, key_password);
             Ok(vec![KeyAndChain {
                 key: key.map_err(|flaw| flawed(&settings.keystore, of_key, flaw))?,
@@ -481,19 +452,13 @@ fn trust_in_servers(settings: &Settings, read: &Read) -> Result<Trust, Error> {
 fn revocation_lists(settings: &Settings) -> Result<Lists, Error> {
     let mut lists = Vec::new();
     for path in &settings.crl_files {
-        let source = Source::File {
-            path: path.clone(),
-            password: None,
-        };
+        let source = Source::File { path: path.clone(), password: None };
         let found = store::revocation_lists(&read(path, CRL)?);
         for der in found.map_err(|flaw| flawed(&source, CRL, flaw))? {
             lists.push(List::read(&der).map_err(|why| at(&source, CRL, why))?);
         }
     }
-    Ok(Lists {
-        lists,
-        are_required: settings.requires_crls,
-    })
+    Ok(Lists { lists, are_required: settings.requires_crls })
 }
 
 fn default_trusted(settings: &Settings) -> Result<Option<Vec<Trusted>>, Error> {
@@ -512,9 +477,7 @@ fn trusted(source: &Source, keywords: Keywords) -> Result<Option<Vec<Trusted>>, 
             store::trusted(certificates.reveal().as_bytes(), None)
         }
     };
-    trusted
-        .map(Some)
-        .map_err(|flaw| flawed(source, keywords, flaw))
+    trusted.map(Some).map_err(|flaw| flawed(source, keywords, flaw))
 }
 
 fn certified(
@@ -538,9 +501,7 @@ fn certified(
 
 /// Nobody, if this machine has no list.
 fn common_authorities() -> Vec<Trusted> {
-    let mut found = COMMON_AUTHORITIES
-        .iter()
-        .filter_map(|path| fs::read(path).ok());
+    let mut found = COMMON_AUTHORITIES.iter().filter_map(|path| fs::read(path).ok());
     let list = found.find_map(|bytes| store::trusted(&bytes, None).ok());
     list.unwrap_or_default()
 }
@@ -553,20 +514,16 @@ fn read(path: &Path, keywords: Keywords) -> Result<Vec<u8>, Error> {
     };
     let size = fs::metadata(path).map_err(failed)?.len();
     if STORE_MAX < size {
-        return Err(failed(io::Error::other(format!(
-            "{size} bytes are too many for a store"
-        ))));
+        return Err(failed(io::Error::other(format!("{size} bytes are too many for a store"))));
     }
     fs::read(path).map_err(failed)
 }
 
 fn at(source: &Source, keywords: Keywords, reason: String) -> Error {
     match source {
-        Source::File { path, .. } => Error {
-            key: keywords.location,
-            file: Some(path.clone()),
-            reason,
-        },
+        Source::File { path, .. } => {
+            Error { key: keywords.location, file: Some(path.clone()), reason }
+        }
         _ => Error::of(keywords.inline, reason),
     }
 }
@@ -575,23 +532,13 @@ fn flawed(source: &Source, keywords: Keywords, flaw: Flaw) -> Error {
     let (key, reason) = match flaw {
         Flaw::Damaged(reason) => return at(source, keywords, reason),
         Flaw::Password => (keywords.password, "the store's password is wrong"),
-        Flaw::NoPassword => (
-            keywords.password,
-            "it is not set, and the store has a password",
-        ),
-        Flaw::KeyPassword => (
-            "ssl.key.password",
-            "the password of the private key is wrong",
-        ),
-        Flaw::NoKeyPassword => (
-            "ssl.key.password",
-            "it is not set, and the private key has a password",
-        ),
+        Flaw::NoPassword => (keywords.password, "it is not set, and the store has a password"),
+        Flaw::KeyPassword => ("ssl.key.password", "the password of the private key is wrong"),
+        Flaw::NoKeyPassword => {
+            ("ssl.key.password", "it is not set, and the private key has a password")
+        }
     };
-    Error {
-        key,
-        ..at(source, keywords, reason.to_owned())
-    }
+    Error { key, ..at(source, keywords, reason.to_owned()) }
 }
 
 fn look_at(settings: &Settings) -> Vec<Seen> {

@@ -39,10 +39,7 @@ impl Eq for Mapping {}
 
 impl Default for Mapping {
     fn default() -> Self {
-        Self {
-            text: "DEFAULT".to_owned(),
-            rules: vec![Rule::Default],
-        }
+        Self { text: "DEFAULT".to_owned(), rules: vec![Rule::Default] }
     }
 }
 
@@ -70,21 +67,14 @@ impl Mapping {
         if rules.is_empty() {
             return Ok(Self::default());
         }
-        Ok(Self {
-            text: text.to_owned(),
-            rules,
-        })
+        Ok(Self { text: text.to_owned(), rules })
     }
 
     /// The name for this subject; `None` if no rule fits, which ends the connection.
     pub fn apply(&self, subject: &str) -> Option<String> {
         self.rules.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
-            Rule::Replace {
-                pattern,
-                replacement,
-                case,
-            } => {
+            Rule::Replace { pattern, replacement, case } => {
                 let groups = pattern.captures(subject)?;
                 let name = expand(replacement, &groups);
                 Some(match case {
@@ -110,14 +100,7 @@ fn replacing(text: &str) -> Result<(Rule, &str), String> {
     };
     let pattern = Regex::new(&format!("^(?:{})$", with_plain_hyphens(pattern)))
         .map_err(|err| format!("Invalid rule: the pattern `{pattern}` cannot be used: {err}"))?;
-    Ok((
-        Rule::Replace {
-            pattern,
-            replacement: replacement.to_owned(),
-            case,
-        },
-        rest,
-    ))
+    Ok((Rule::Replace { pattern, replacement: replacement.to_owned(), case }, rest))
 }
 
 /// Java reads the hyphen of `[\w-.]` as itself. The library would refuse it as a range.
@@ -128,11 +111,7 @@ fn with_plain_hyphens(pattern: &str) -> String {
             part.replace(&format!("{class}-"), &format!(r"{class}\-"))
         })
     };
-    pattern
-        .split(r"\\")
-        .map(escape)
-        .collect::<Vec<_>>()
-        .join(r"\\")
+    pattern.split(r"\\").map(escape).collect::<Vec<_>>().join(r"\\")
 }
 
 /// What stands before the next slash that has no backslash before it, and what after it.

@@ -85,9 +85,7 @@ fn bases(constraints: &[u8]) -> Option<[Vec<Name>; 2]> {
     let base = |subtree: Element<'_>| {
         let mut fields = Element::of(subtree.encoded, SEQUENCE)?.fields();
         let base = Name::of(general_name(fields.any()?)?)?;
-        let has_minimum = fields
-            .take(primitive(0))
-            .is_some_and(|it| it.contents != [0]);
+        let has_minimum = fields.take(primitive(0)).is_some_and(|it| it.contents != [0]);
         (!has_minimum && fields.is_empty()).then_some(base)
     };
     let mut fields = Element::of(constraints, SEQUENCE)?.fields();
@@ -125,9 +123,7 @@ fn common_names_as_hosts(leaf: &Certificate, names: &[Name], hosts: Hosts) -> Ve
         Err(_) => is_host(text.trim_start_matches("*.")).then(|| Name::Dns(lower(&text))),
     };
     let hosts = leaf.subject_values(COMMON_NAME).filter_map(as_host);
-    hosts
-        .filter(|host| !names.iter().any(|it| it.has_form_of(host)))
-        .collect()
+    hosts.filter(|host| !names.iter().any(|it| it.has_form_of(host))).collect()
 }
 
 impl Name {

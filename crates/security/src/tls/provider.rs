@@ -14,16 +14,11 @@ pub(super) fn provider(settings: &Settings) -> Result<CryptoProvider, Error> {
         format!("{:?}", suite.suite()).replace("TLS13_", "TLS_")
     };
     let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
-    provider
-        .cipher_suites
-        .retain(|suite| settings.cipher_suites.contains(&name(suite)));
+    provider.cipher_suites.retain(|suite| settings.cipher_suites.contains(&name(suite)));
     match provider.cipher_suites.is_empty() {
         true => Err(Error::of(
             "ssl.cipher.suites",
-            format!(
-                "none of them is known here; these are: {}",
-                known.join(", ")
-            ),
+            format!("none of them is known here; these are: {}", known.join(", ")),
         )),
         false => Ok(provider),
     }

@@ -91,15 +91,9 @@ impl Settings {
     pub fn read(mut get: impl FnMut(&'static str) -> Option<String>) -> Result<Self, Error> {
         let mut secret = |key| get(key).map(Secret::new);
         let key_password = secret("ssl.key.password");
-        let (key, chain) = (
-            secret("ssl.keystore.key"),
-            secret("ssl.keystore.certificate.chain"),
-        );
+        let (key, chain) = (secret("ssl.keystore.key"), secret("ssl.keystore.certificate.chain"));
         let trusted = secret("ssl.truststore.certificates");
-        let passwords = (
-            secret("ssl.keystore.password"),
-            secret("ssl.truststore.password"),
-        );
+        let passwords = (secret("ssl.keystore.password"), secret("ssl.truststore.password"));
         let keystore = match (get("ssl.keystore.location"), key, chain) {
             (Some(_), Some(_), _) | (Some(_), _, Some(_)) => {
                 return Err(Error::of(
@@ -107,14 +101,10 @@ impl Settings {
                     "the key is given in a file and in ssl.keystore.key: one of them must go",
                 ));
             }
-            (Some(path), None, None) => Source::File {
-                path: path.into(),
-                password: passwords.0,
-            },
-            (None, Some(key), Some(certificates)) => Source::Inline {
-                key: Some(key),
-                certificates,
-            },
+            (Some(path), None, None) => Source::File { path: path.into(), password: passwords.0 },
+            (None, Some(key), Some(certificates)) => {
+                Source::Inline { key: Some(key), certificates }
+            }
             (None, Some(_), None) => {
                 return Err(Error::of(
                     "ssl.keystore.certificate.chain",
@@ -142,14 +132,8 @@ impl Settings {
                     "certificates are given in a file and in ssl.truststore.certificates: one of them must go",
                 ));
             }
-            (Some(path), None) => Source::File {
-                path: path.into(),
-                password: passwords.1,
-            },
-            (None, Some(certificates)) => Source::Inline {
-                key: None,
-                certificates,
-            },
+            (Some(path), None) => Source::File { path: path.into(), password: passwords.1 },
+            (None, Some(certificates)) => Source::Inline { key: None, certificates },
             (None, None) if passwords.1.is_some() => {
                 return Err(Error::of(
                     "ssl.truststore.location",
@@ -237,10 +221,7 @@ pub(super) fn check_type(key: &'static str, kind: &str) -> Result<(), Error> {
 }
 
 fn listed(text: &str) -> Vec<String> {
-    let names = text
-        .split(',')
-        .map(str::trim)
-        .filter(|name| !name.is_empty());
+    let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
     names.map(str::to_owned).collect()
 }
 

@@ -164,10 +164,7 @@ impl Digest {
             Self::Sha384 => 48,
             Self::Sha512 => 64,
         };
-        Pss {
-            digest: self,
-            salt_size,
-        }
+        Pss { digest: self, salt_size }
     }
 
     fn read(identifier: &[u8]) -> Option<Self> {

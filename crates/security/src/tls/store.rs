@@ -28,10 +28,7 @@ pub(super) struct Trusted {
 
 impl From<Vec<u8>> for Trusted {
     fn from(der: Vec<u8>) -> Self {
-        Self {
-            der: der.into(),
-            rejected: Vec::new(),
-        }
+        Self { der: der.into(), rejected: Vec::new() }
     }
 }
 
@@ -109,11 +106,7 @@ pub(super) fn keys(
             let entry = |entry: &KeyStoreEntry| match entry {
                 KeyStoreEntry::PrivateKeyChain(chain) => Some(Entry {
                     key: chain.key().as_der().to_vec(),
-                    chain: chain
-                        .certs()
-                        .iter()
-                        .map(|it| it.as_der().to_vec())
-                        .collect(),
+                    chain: chain.certs().iter().map(|it| it.as_der().to_vec()).collect(),
                 }),
                 _ => None,
             };
@@ -128,9 +121,7 @@ pub(super) fn keys(
         })
         .collect();
     match keys.is_empty() {
-        true => Err(Flaw::Damaged(
-            "there is no private key with a certificate in it".to_owned(),
-        )),
+        true => Err(Flaw::Damaged("there is no private key with a certificate in it".to_owned())),
         false => Ok(keys),
     }
 }
@@ -153,9 +144,9 @@ pub(super) fn trusted(bytes: &[u8], password: Option<&str>) -> Result<Vec<Truste
         }
     };
     match certificates.is_empty() {
-        true => Err(Flaw::Damaged(
-            "there is no certificate in it that is to be trusted".to_owned(),
-        )),
+        true => {
+            Err(Flaw::Damaged("there is no certificate in it that is to be trusted".to_owned()))
+        }
         false => Ok(certificates.into_iter().map(Trusted::from).collect()),
     }
 }

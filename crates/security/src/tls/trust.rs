@@ -137,9 +137,7 @@ impl Trust {
         let algorithms = schemes.find(|(scheme, _)| *scheme == signature.scheme);
         let algorithms = algorithms.map_or(&[][..], |(_, algorithms)| algorithms);
         let certificate = Certificate::read(cert)?;
-        match certificate
-            .key
-            .has_signed(message, signature.signature(), algorithms.iter().copied())
+        match certificate.key.has_signed(message, signature.signature(), algorithms.iter().copied())
         {
             true => Ok(HandshakeSignatureValid::assertion()),
             false => Err(CertificateError::BadSignature.into()),
@@ -176,9 +174,7 @@ impl Search<'_> {
                 let checked = path::check(&shown, trusted, trust.purpose, self.now)
                     .and_then(|()| standing.clone())
                     .and_then(|()| {
-                        trust
-                            .lists
-                            .check(&shown, trusted, self.now, trust.algorithms.all)
+                        trust.lists.check(&shown, trusted, self.now, trust.algorithms.all)
                     });
                 match checked {
                     Ok(()) => return true,
@@ -220,11 +216,7 @@ impl Clients {
         }
         let subjects = trust.certificates.iter().map(Certificate::encoded_subject);
         let hints = subjects.map(|it| it.to_vec().into()).collect();
-        Ok(Self {
-            trust,
-            is_required,
-            hints,
-        })
+        Ok(Self { trust, is_required, hints })
     }
 }
 

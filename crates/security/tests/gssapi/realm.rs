@@ -71,10 +71,7 @@ fn in_realm<'a>(command: &'a mut Command, dir: &Path) -> &'a mut Command {
         .env(SETTINGS, dir.join("krb5.conf"))
         .env(CENTER_SETTINGS, dir.join("kdc.conf"))
         .env("KRB5CCNAME", dir.join("tickets"))
-        .env(
-            "KRB5RCACHENAME",
-            format!("file2:{}", dir.join("seen").display()),
-        )
+        .env("KRB5RCACHENAME", format!("file2:{}", dir.join("seen").display()))
 }
 
 impl Center {
@@ -135,9 +132,7 @@ fn write_settings(dir: &Path, address: SocketAddr) {
 
 #[track_caller]
 fn run(command: &mut Command, dir: &Path) {
-    let output = in_realm(command, dir)
-        .output()
-        .expect("Debian's package krb5-admin-server");
+    let output = in_realm(command, dir).output().expect("Debian's package krb5-admin-server");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{command:?}: {said}");
 }

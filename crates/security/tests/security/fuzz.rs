@@ -57,7 +57,5 @@ fn store(name: &str) -> Vec<u8> {
 }
 
 fn certificate(name: &str) -> Vec<u8> {
-    CertificateDer::from_pem_slice(&store(name))
-        .unwrap()
-        .to_vec()
+    CertificateDer::from_pem_slice(&store(name)).unwrap().to_vec()
 }

@@ -111,11 +111,9 @@ fn pem_may_be_on_one_line() {
 #[test]
 fn no_part_of_a_damaged_key_is_in_the_error() {
     let key = text("server.key").replace('\n', " ");
-    for damaged in [
-        key[..500].to_owned(),
-        key.replacen("KEY-----", "KEY", 1),
-        key.replacen("MII", "?", 1),
-    ] {
+    for damaged in
+        [key[..500].to_owned(), key.replacen("KEY-----", "KEY", 1), key.replacen("MII", "?", 1)]
+    {
         let mut own = of_server("server", "");
         own[0].1 = damaged;
         let refused = Server::open(settings(&own).unwrap()).unwrap_err();
@@ -129,12 +127,7 @@ fn no_part_of_a_damaged_key_is_in_the_error() {
 /// As in Java. The authority behind the key may be one that issues certificates to everybody.
 #[test]
 fn a_key_store_that_is_used_as_trust_store_vouches_only_for_its_own_certificate() {
-    for file in [
-        "keytool.p12",
-        "openssl.p12",
-        "keytool.jks",
-        "keytool-keypass.jks",
-    ] {
+    for file in ["keytool.p12", "openssl.p12", "keytool.jks", "keytool-keypass.jks"] {
         let mut own = of_server("server", "required");
         own.insert(0, ("ssl.truststore.location", path(file)));
         own.push(("ssl.truststore.password", "changeit".to_owned()));
@@ -212,10 +205,7 @@ fn a_server_must_be_the_host_that_was_asked_for_unless_nobody_cares() {
         ("ssl.truststore.location", path("ca.pem")),
         ("ssl.endpoint.identification.algorithm", String::new()),
     ];
-    let careless = (
-        Client::open(settings(&careless).unwrap()).unwrap(),
-        "broker",
-    );
+    let careless = (Client::open(settings(&careless).unwrap()).unwrap(), "broker");
     assert!(shake(&server("server", ""), &careless).is_ok());
     assert!(shake(&server("unknown", ""), &careless).is_err());
 }
@@ -225,10 +215,7 @@ fn a_certificate_counts_only_together_with_its_key() {
     let shown = |name| {
         let config = client("ca.pem", name, "").0.config();
         let schemes = [SignatureScheme::RSA_PSS_SHA256];
-        config
-            .client_auth_cert_resolver
-            .resolve(&[], &schemes)
-            .unwrap()
+        config.client_auth_cert_resolver.resolve(&[], &schemes).unwrap()
     };
     let stolen = CertifiedKey::new(shown("server").cert.clone(), shown("unknown").key.clone());
     let stolen = Arc::new(SingleCertAndKey::from(stolen));
@@ -278,19 +265,11 @@ fn protocols_and_cipher_suites_are_chosen() {
         ("ssl.truststore.location", path("ca.pem")),
         ("ssl.enabled.protocols", "TLSv1.3".to_owned()),
     ];
-    let newer = (
-        Client::open(settings(&newer).unwrap()).unwrap(),
-        "localhost",
-    );
+    let newer = (Client::open(settings(&newer).unwrap()).unwrap(), "localhost");
     assert!(shake(&server, &newer).is_err());
     let mut unknown = of_server("server", "");
-    unknown.push((
-        "ssl.cipher.suites",
-        "TLS_RSA_WITH_AES_128_CBC_SHA".to_owned(),
-    ));
-    let refused = Server::open(settings(&unknown).unwrap())
-        .unwrap_err()
-        .to_string();
+    unknown.push(("ssl.cipher.suites", "TLS_RSA_WITH_AES_128_CBC_SHA".to_owned()));
+    let refused = Server::open(settings(&unknown).unwrap()).unwrap_err().to_string();
     assert!(refused.contains(suite), "{refused}");
 }
 
@@ -320,51 +299,15 @@ fn what_cannot_be_used_is_said_with_key_and_file_but_not_with_its_password() {
             "ssl.keystore.password: ",
             "openssl.p12: the store's password is wrong",
         ),
-        (
-            keystore("openssl.p12", "", ""),
-            "ssl.keystore.password: ",
-            "it is not set",
-        ),
-        (
-            keystore("keytool-keypass.jks", "changeit", secret),
-            "ssl.key.password: ",
-            "is wrong",
-        ),
-        (
-            keystore("sealed-all.pem", "", secret),
-            "ssl.key.password: ",
-            "is wrong",
-        ),
-        (
-            keystore("sealed-v1-all.pem", "", secret),
-            "ssl.key.password: ",
-            "is wrong",
-        ),
-        (
-            keystore("sealed-all.pem", "", ""),
-            "ssl.key.password: ",
-            "it is not set",
-        ),
-        (
-            keystore("server-all.pem", secret, ""),
-            "ssl.keystore.password: ",
-            "PEM",
-        ),
-        (
-            keystore("absent", secret, ""),
-            "ssl.keystore.location: ",
-            "absent: it cannot be read",
-        ),
-        (
-            keystore("make", "", ""),
-            "ssl.keystore.location: ",
-            "no JKS store",
-        ),
-        (
-            keystore("trust.jks", "changeit", ""),
-            "ssl.keystore.location: ",
-            "no private key",
-        ),
+        (keystore("openssl.p12", "", ""), "ssl.keystore.password: ", "it is not set"),
+        (keystore("keytool-keypass.jks", "changeit", secret), "ssl.key.password: ", "is wrong"),
+        (keystore("sealed-all.pem", "", secret), "ssl.key.password: ", "is wrong"),
+        (keystore("sealed-v1-all.pem", "", secret), "ssl.key.password: ", "is wrong"),
+        (keystore("sealed-all.pem", "", ""), "ssl.key.password: ", "it is not set"),
+        (keystore("server-all.pem", secret, ""), "ssl.keystore.password: ", "PEM"),
+        (keystore("absent", secret, ""), "ssl.keystore.location: ", "absent: it cannot be read"),
+        (keystore("make", "", ""), "ssl.keystore.location: ", "no JKS store"),
+        (keystore("trust.jks", "changeit", ""), "ssl.keystore.location: ", "no private key"),
         (
             foreign_key,
             "ssl.keystore.certificate.chain: ",
@@ -379,14 +322,8 @@ fn what_cannot_be_used_is_said_with_key_and_file_but_not_with_its_password() {
         ),
     ];
     for (settings_of_server, key, reason) in cases {
-        let refused = settings(&settings_of_server)
-            .and_then(Server::open)
-            .unwrap_err()
-            .to_string();
-        assert!(
-            refused.starts_with(key) && refused.contains(reason),
-            "{refused}"
-        );
+        let refused = settings(&settings_of_server).and_then(Server::open).unwrap_err().to_string();
+        assert!(refused.starts_with(key) && refused.contains(reason), "{refused}");
         assert!(!refused.contains(secret), "{refused}");
     }
 }
@@ -419,10 +356,7 @@ fn a_certificate_is_exchanged_when_its_file_changes_and_a_bad_one_is_not() {
     let write = |text: String| {
         // As tools for certificates do: a new file in the place of the old one.
         let new = dir.path().join("new");
-        fs::File::create(&new)
-            .unwrap()
-            .write_all(text.as_bytes())
-            .unwrap();
+        fs::File::create(&new).unwrap().write_all(text.as_bytes()).unwrap();
         fs::rename(new, &file).unwrap();
     };
     write(text("server-all.pem"));
@@ -439,33 +373,17 @@ fn a_certificate_is_exchanged_when_its_file_changes_and_a_bad_one_is_not() {
     write(text("ec.key") + &text("ec.pem"));
     assert!(is_outdated(&server));
     let refused = reload(&server).unwrap_err().to_string();
-    assert!(
-        refused.contains("the new certificate is for CN=ec"),
-        "{refused}"
-    );
-    assert!(
-        !is_outdated(&server),
-        "what was refused is not tried again until it changes"
-    );
-    assert!(
-        shake(&server, &client("ca.pem", "", "localhost")).is_ok(),
-        "the old one goes on"
-    );
+    assert!(refused.contains("the new certificate is for CN=ec"), "{refused}");
+    assert!(!is_outdated(&server), "what was refused is not tried again until it changes");
+    assert!(shake(&server, &client("ca.pem", "", "localhost")).is_ok(), "the old one goes on");
 
-    server
-        .exchange(settings(&location("true")).unwrap(), NOW)
-        .unwrap();
+    server.exchange(settings(&location("true")).unwrap(), NOW).unwrap();
     assert!(shake(&server, &client("ca.pem", "", "localhost")).is_err());
     assert!(shake(&server, &client("ec.pem", "", "localhost")).is_ok());
     assert!(server.ends_at().is_some_and(|end| 4_900_000_000 < end));
 
     write("nothing".to_owned());
-    assert!(
-        reload(&server)
-            .unwrap_err()
-            .to_string()
-            .contains("server.pem")
-    );
+    assert!(reload(&server).unwrap_err().to_string().contains("server.pem"));
     assert!(shake(&server, &client("ec.pem", "", "localhost")).is_ok());
 }
 
@@ -492,10 +410,7 @@ fn between_nodes_a_certificate_is_taken_when_it_has_become_valid() {
         let own = [
             ("ssl.keystore.key", text("ec.key")),
             ("ssl.keystore.certificate.chain", text(name)),
-            (
-                "ssl.truststore.certificates",
-                trusted.iter().copied().map(text).collect(),
-            ),
+            ("ssl.truststore.certificates", trusted.iter().copied().map(text).collect()),
             ("ssl.allow.dn.changes", "true".to_owned()),
         ];
         let mut settings = settings(&own).unwrap();
@@ -543,10 +458,7 @@ fn settings(pairs: &[(&str, String)]) -> Result<Settings, Error> {
 fn of_server(name: &str, client_auth: &str) -> Vec<(&'static str, String)> {
     vec![
         ("ssl.keystore.key", text(&format!("{name}.key"))),
-        (
-            "ssl.keystore.certificate.chain",
-            text(&format!("{name}.pem")),
-        ),
+        ("ssl.keystore.certificate.chain", text(&format!("{name}.pem"))),
         ("ssl.truststore.location", path("trust.pem")),
         ("ssl.client.auth", client_auth.to_owned()),
     ]
@@ -561,10 +473,7 @@ fn client<'a>(trusted: &str, name: &str, host: &'a str) -> (Client, &'a str) {
     let mut client = vec![("ssl.truststore.location", path(trusted))];
     if !name.is_empty() {
         client.push(("ssl.keystore.key", text(&format!("{name}.key"))));
-        client.push((
-            "ssl.keystore.certificate.chain",
-            text(&format!("{name}.pem")),
-        ));
+        client.push(("ssl.keystore.certificate.chain", text(&format!("{name}.pem"))));
     }
     (Client::open(settings(&client).unwrap()).unwrap(), host)
 }

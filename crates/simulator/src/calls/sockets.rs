@@ -132,9 +132,7 @@ replace! {
 
 fn open(kernel: &mut Kernel, socket: SocketId, flags: c_int) -> c_int {
     kernel.tcp.sockets[socket].options.is_nonblocking = flags & libc::SOCK_NONBLOCK != 0;
-    kernel
-        .descriptors
-        .open(Object::Socket(socket), &mut kernel.scheduler)
+    kernel.descriptors.open(Object::Socket(socket), &mut kernel.scheduler)
 }
 
 fn put(fd: c_int, bytes: &[u8]) -> Result<isize> {
@@ -173,9 +171,7 @@ fn on_socket<T>(fd: c_int, call: impl FnOnce(&mut Kernel, SocketId) -> Result<T>
 }
 
 fn options(fd: c_int) -> Result<(SocketId, Options)> {
-    on_socket(fd, |it, socket| {
-        Ok((socket, it.tcp.sockets[socket].options))
-    })
+    on_socket(fd, |it, socket| Ok((socket, it.tcp.sockets[socket].options)))
 }
 
 fn set_options(fd: c_int, change: impl FnOnce(&mut Options)) -> Result<c_int> {

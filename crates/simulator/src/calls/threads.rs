@@ -90,9 +90,7 @@ pub(super) unsafe fn futex(
             return Ok(woken.cast_signed());
         }
         _ if AtomicU32::from_ptr(word).load(Relaxed) != value => return Err(Errno::EAGAIN),
-        libc::FUTEX_WAIT_BITSET => timeout
-            .as_ref()
-            .map(|it| time::at(libc::CLOCK_MONOTONIC, it)),
+        libc::FUTEX_WAIT_BITSET => timeout.as_ref().map(|it| time::at(libc::CLOCK_MONOTONIC, it)),
         libc::FUTEX_WAIT => {
             // This is parking_lot. It decides by a lock's address whether to hand the lock to the waiter, or to let it compete. Both have
             // the same outcome if the waiter runs first.

@@ -90,11 +90,7 @@ impl Checker {
         }
         let crc = crc32c::crc32c(&self.head[CRC_START..]);
         self.head.clear();
-        Ok(Body {
-            header,
-            missing_bytes: header.size - HEADER_SIZE,
-            crc,
-        })
+        Ok(Body { header, missing_bytes: header.size - HEADER_SIZE, crc })
     }
 
     fn end(&mut self, Body { header, crc, .. }: &Body) -> Result<(), Error> {

@@ -139,9 +139,7 @@ impl Log {
             Ok(())
         };
         let store = &self.shared.store;
-        store
-            .stream(&self.name, self.size, range, Transfer::Plain, sink)
-            .await
+        store.stream(&self.name, self.size, range, Transfer::Plain, sink).await
     }
 
     async fn download_compressed(
@@ -178,9 +176,7 @@ impl Log {
             Ok(())
         };
         let store = &self.shared.store;
-        store
-            .stream(&self.name, object_size, frames, Transfer::Compressed, sink)
-            .await
+        store.stream(&self.name, object_size, frames, Transfer::Compressed, sink).await
     }
 
     fn block_size(&self, number: u64) -> usize {

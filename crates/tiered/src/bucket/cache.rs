@@ -198,23 +198,14 @@ impl Cache {
         let (sender, receiver) = watch::channel(None);
         state.entry_count += 1;
         let number = state.entry_count;
-        let entry = Entry {
-            outcome: Pending(receiver.clone()),
-            number,
-            protected_until: None,
-        };
+        let entry = Entry { outcome: Pending(receiver.clone()), number, protected_until: None };
         state.entries.insert(key, entry);
         if let Some(retention) = self.retention.filter(|_| !state.has_sweeper) {
             state.has_sweeper = true;
             tokio::spawn(sweep(Arc::downgrade(self), retention));
         }
-        let promise = Promise {
-            cache: Arc::clone(self),
-            key,
-            number,
-            room: Some(room),
-            outcome: sender,
-        };
+        let promise =
+            Promise { cache: Arc::clone(self), key, number, room: Some(room), outcome: sender };
         (Pending(receiver), Some(promise))
     }
 

@@ -71,10 +71,7 @@ impl Access {
         if region.as_deref().is_some_and(|region| !is_name(region)) {
             return Err("the variable AWS_REGION or AWS_DEFAULT_REGION is no region".into());
         }
-        let url = either(
-            key::S3_ENDPOINT,
-            ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"],
-        );
+        let url = either(key::S3_ENDPOINT, ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"]);
         let mut url = endpoint(url, "the variable AWS_ENDPOINT_URL_S3 or AWS_ENDPOINT_URL")?;
         // A certificate does not cover a bucket with dots as a host, and an IP address has no subdomains.
         let is_path_style = settings.flag(key::S3_PATH_STYLE);
@@ -267,9 +264,7 @@ impl Access {
             self.set_secret("access_key", access_key);
             "access_key"
         } else if let Some(sas) = sas {
-            let signatures = sas
-                .split(['?', '&'])
-                .filter_map(|it| it.strip_prefix("sig="));
+            let signatures = sas.split(['?', '&']).filter_map(|it| it.strip_prefix("sig="));
             for signature in signatures {
                 // A server may repeat it with or without its escapes.
                 let escapes = [("%2B", "+"), ("%2F", "/"), ("%3D", "=")].iter();
@@ -312,9 +307,7 @@ impl Access {
     fn machine(&mut self, settings: &Settings, missing: &str) -> Result<(), String> {
         let switch = full(MACHINE_CREDENTIALS);
         if settings.flag(MACHINE_CREDENTIALS) != Some(true) {
-            return Err(format!(
-                "{missing}, or {switch}=true for the machine's own identity"
-            ));
+            return Err(format!("{missing}, or {switch}=true for the machine's own identity"));
         }
         self.source = format!("the machine's identity, which {switch} selects");
         Ok(())

@@ -78,28 +78,13 @@ impl Bucket {
                 && let Ok(names) = layout.names(&named)
                 && let Some(at) = names.all().iter().position(|name| name.key() == key)
             {
-                let order = (
-                    named.topic.clone(),
-                    named.partition,
-                    named.start_offset,
-                    named.id,
-                );
+                let order = (named.topic.clone(), named.partition, named.start_offset, named.id);
                 let sizes = [None; 3];
-                found
-                    .entry(order)
-                    .or_insert(Listed {
-                        named,
-                        names,
-                        sizes,
-                    })
-                    .sizes[at] = Some(size);
+                found.entry(order).or_insert(Listed { named, names, sizes }).sizes[at] = Some(size);
             }
             true
         };
-        self.0
-            .store
-            .list_all(&format!("{prefix}{start}"), visit)
-            .await?;
+        self.0.store.list_all(&format!("{prefix}{start}"), visit).await?;
         Ok(found.into_values().collect())
     }
 
@@ -134,9 +119,8 @@ impl Bucket {
         let names = self.0.layout.names(segment)?;
         let files = self.check_index_files(segment).await?;
         let entries = decode_ascending::<OffsetEntry>(&files.offset_index).into_iter();
-        let mut indexed = entries
-            .map(|it| u64::try_from(it.position).unwrap_or(u64::MAX))
-            .peekable();
+        let mut indexed =
+            entries.map(|it| u64::try_from(it.position).unwrap_or(u64::MAX)).peekable();
         let mut position = 0;
         let mut pieces = std::pin::pin!(self.batches(segment, i64::MAX));
         while let Some(piece) = pieces.try_next().await? {
@@ -147,10 +131,7 @@ impl Bucket {
         }
         self.0.forget(segment.id);
         if position != segment.size_bytes {
-            let why = format!(
-                "its batches end at byte {position} of {}",
-                segment.size_bytes
-            );
+            let why = format!("its batches end at byte {position} of {}", segment.size_bytes);
             return Err(Error::damaged(&names.log, why));
         }
         match indexed.next() {
@@ -164,10 +145,8 @@ impl Bucket {
 
     /// A damaged transaction index would show aborted records, and the plug-in's manifest has no checksum for it.
     pub(super) async fn check_index_files(&self, segment: &Segment) -> Result<IndexFiles, Error> {
-        let (files, name) = (
-            self.index_files(segment).await?,
-            self.0.layout.names(segment)?.indexes,
-        );
+        let (files, name) =
+            (self.index_files(segment).await?, self.0.layout.names(segment)?.indexes);
         decode_snapshot(&files.producer_snapshot).map_err(|why| Error::damaged(&name, why))?;
         self.aborted(segment).await?;
         Ok(files)
@@ -233,14 +212,8 @@ impl Bucket {
         let names = self.0.layout.names(segment)?;
         // Custom metadata may name other objects than those that were listed.
         let listed = listed.filter(|it| it.names.log == names.log);
-        let compressed_size = manifest
-            .chunks
-            .as_ref()
-            .and_then(|it| it.positions.last().copied());
-        let expected = [
-            compressed_size.unwrap_or(segment.size_bytes),
-            manifest.indexes_size,
-        ];
+        let compressed_size = manifest.chunks.as_ref().and_then(|it| it.positions.last().copied());
+        let expected = [compressed_size.unwrap_or(segment.size_bytes), manifest.indexes_size];
         for (at, (name, expected)) in names.all().into_iter().zip(expected).enumerate() {
             // The object may be newer than the listing.
             let size = match listed.and_then(|it| it.sizes[at]) {

@@ -36,13 +36,7 @@ pub(super) enum IndexFile {
 }
 
 /// The manifest's names of the [`IndexFile`]s.
-const FIELDS: [&str; 5] = [
-    "offset",
-    "timestamp",
-    "producerSnapshot",
-    "leaderEpoch",
-    "transaction",
-];
+const FIELDS: [&str; 5] = ["offset", "timestamp", "producerSnapshot", "leaderEpoch", "transaction"];
 
 #[derive(Debug)]
 pub(super) struct Manifest {
@@ -128,12 +122,8 @@ struct DescribedSegment {
 
 /// The segment that a manifest describes. `named` has the fields that are in the manifest's name. Fails as [`Manifest::decode`] does.
 pub(super) fn describe(bytes: &[u8], named: &Segment) -> Result<(Segment, Manifest), String> {
-    let description: Description = serde_json::from_slice(bytes).map_err(|err| {
-        format!(
-            "it does not describe its segment, at column {}",
-            err.column()
-        )
-    })?;
+    let description: Description = serde_json::from_slice(bytes)
+        .map_err(|err| format!("it does not describe its segment, at column {}", err.column()))?;
     let stored = description.remote_log_segment_metadata;
     let mut segment = Segment {
         end_offset: stored.end_offset,
@@ -246,11 +236,7 @@ impl Manifest {
             file.crc = crcs.and_then(|crcs| crcs.get(field).copied());
             end += size;
         }
-        Ok(Manifest {
-            chunks,
-            indexes_size: end,
-            files,
-        })
+        Ok(Manifest { chunks, indexes_size: end, files })
     }
 
     pub(super) fn file(&self, file: IndexFile) -> &Extent {
@@ -290,9 +276,8 @@ impl Chunks {
         if count > 0 {
             positions.push(position + u64::from(sizes.try_get_u32().ok()?));
         }
-        positions.is_sorted_by(|a, b| a < b).then_some(Chunks {
-            original_size: original_size.into(),
-            positions,
-        })
+        positions
+            .is_sorted_by(|a, b| a < b)
+            .then_some(Chunks { original_size: original_size.into(), positions })
     }
 }

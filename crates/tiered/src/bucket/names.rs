@@ -68,11 +68,7 @@ impl Layout {
         };
         let [log, indexes, manifest] =
             SUFFIXES.map(|suffix| self.name(prefix, &format!("{stem}.{suffix}")).checked());
-        Ok(Names {
-            log: log?,
-            indexes: indexes?,
-            manifest: manifest?,
-        })
+        Ok(Names { log: log?, indexes: indexes?, manifest: manifest? })
     }
 
     pub(super) fn prefix(&self) -> &str {
@@ -80,8 +76,7 @@ impl Layout {
     }
 
     pub(super) fn directory(&self, topic: &str, partition: PartitionId) -> Result<Name, Error> {
-        self.name(&self.prefix, &directory(topic, partition))
-            .checked()
+        self.name(&self.prefix, &directory(topic, partition)).checked()
     }
 
     /// A directory under the prefix that no topic has, so that listing it costs nothing.
@@ -110,10 +105,7 @@ impl Name {
 
     /// `file` is a name that [`parse`] accepts.
     pub(super) fn join(&self, file: &str) -> Name {
-        Name {
-            key: format!("{}/{file}", self.key),
-            masked_size: self.masked_size,
-        }
+        Name { key: format!("{}/{file}", self.key), masked_size: self.masked_size }
     }
 
     fn checked(self) -> Result<Name, Error> {
@@ -156,9 +148,7 @@ pub(super) fn parse_directory(key: &str) -> Option<(&str, PartitionId, &str)> {
     let (index, file) = rest.split_once('/')?;
     // An id may have dashes too.
     let (topic, id) = topic_and_id.split_at_checked(topic_and_id.len().checked_sub(ID_SIZE)?)?;
-    let topic = topic
-        .strip_suffix('-')
-        .filter(|it| topic_name::check(it).is_ok())?;
+    let topic = topic.strip_suffix('-').filter(|it| topic_name::check(it).is_ok())?;
     let partition = PartitionId {
         topic_id: decode_uuid(id)?,
         index: index.parse().ok().filter(|it| 0 <= *it)?,

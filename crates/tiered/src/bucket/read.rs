@@ -169,15 +169,7 @@ async fn cursor(shared: &Arc<Shared>, segment: &Segment, offset: i64) -> Result<
 
 impl<'a> Window<'a> {
     fn new(log: &'a Arc<Log>, segment: &'a Segment, start: u64) -> Window<'a> {
-        Window {
-            log,
-            segment,
-            start,
-            bytes: Vec::new(),
-            goal: 0,
-            horizon: 0,
-            block: None,
-        }
+        Window { log, segment, start, bytes: Vec::new(), goal: 0, horizon: 0, block: None }
     }
 
     /// Moves the window's start to the first batch that ends at or after `offset`, or to the log's end.
@@ -301,8 +293,7 @@ impl<'a> Window<'a> {
             let wanted = in_memory(goal.min(self.log.size).max(range.end) - self.end());
             let rest = &block[in_memory(self.end() % BLOCK_SIZE)..];
             self.bytes.reserve(wanted);
-            self.bytes
-                .extend_from_slice(&rest[..wanted.min(rest.len())]);
+            self.bytes.extend_from_slice(&rest[..wanted.min(rest.len())]);
         }
         Ok(&self.bytes[in_memory(range.start - self.start)..in_memory(range.end - self.start)])
     }
@@ -335,10 +326,7 @@ impl<'a> Window<'a> {
             Some(_) => ", to which the segment's .indexes object leads,",
             None => "",
         };
-        let why = format!(
-            "the batch at byte {}{source} is invalid: {why}",
-            place.position
-        );
+        let why = format!("the batch at byte {}{source} is invalid: {why}", place.position);
         Error::damaged(&self.log.name, why)
     }
 }

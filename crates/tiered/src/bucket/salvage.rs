@@ -38,16 +38,9 @@ impl Bucket {
     ) -> Result<Segment, Error> {
         let segment = self.describe(listed).await?;
         self.check_index_files(&segment).await?;
-        let unbounded = Segment {
-            end_offset: OFFSET_MAX,
-            ..segment.clone()
-        };
-        let last = self
-            .read(&unbounded, segment.end_offset, i64::MAX, 1)
-            .await?;
-        let beyond = self
-            .read(&unbounded, segment.next_offset(), i64::MAX, 1)
-            .await?;
+        let unbounded = Segment { end_offset: OFFSET_MAX, ..segment.clone() };
+        let last = self.read(&unbounded, segment.end_offset, i64::MAX, 1).await?;
+        let beyond = self.read(&unbounded, segment.next_offset(), i64::MAX, 1).await?;
         self.0.forget(segment.id);
         if !beyond.is_empty() || (last.is_empty() && !may_end_early(&segment)) {
             let why = format!("the batches do not end at offset {}", segment.end_offset);
@@ -66,13 +59,9 @@ impl Bucket {
         while let Some(batch) = batches.try_next().await? {
             let header = batch.header();
             match segment.epochs.last() {
-                None => segment
-                    .epochs
-                    .push((header.leader_epoch.max(0), segment.start_offset)),
+                None => segment.epochs.push((header.leader_epoch.max(0), segment.start_offset)),
                 Some((epoch, _)) if *epoch < header.leader_epoch => {
-                    segment
-                        .epochs
-                        .push((header.leader_epoch, header.base_offset));
+                    segment.epochs.push((header.leader_epoch, header.base_offset));
                 }
                 Some(_) => (),
             }
@@ -81,9 +70,8 @@ impl Bucket {
             segment.size_bytes += header.size as u64;
         }
         let described = self.readable_manifest(listed).await?.map(|it| it.0);
-        segment.event_timestamp_ms = described
-            .as_ref()
-            .map_or(segment.max_timestamp_ms, |it| it.event_timestamp_ms);
+        segment.event_timestamp_ms =
+            described.as_ref().map_or(segment.max_timestamp_ms, |it| it.event_timestamp_ms);
         if segment.size_bytes < described.map_or(1, |it| it.size_bytes) {
             let why = format!("it ends after {} bytes", segment.size_bytes);
             return Err(Error::damaged(&listed.names.log, why));
@@ -100,14 +88,10 @@ impl Bucket {
         let batches = move |reader: Reader<'a>| {
             stream::try_unfold(reader, move |mut reader| async move {
                 let batch = reader.next().await?;
-                Ok(batch
-                    .filter(|it| it.header().last_offset() < end)
-                    .map(|it| (it, reader)))
+                Ok(batch.filter(|it| it.header().last_offset() < end).map(|it| (it, reader)))
             })
         };
-        stream::once(Reader::open(self, listed))
-            .map_ok(batches)
-            .try_flatten()
+        stream::once(Reader::open(self, listed)).map_ok(batches).try_flatten()
     }
 
     /// What the manifest says, and its chunks. `None` if it is missing or invalid.
@@ -115,12 +99,7 @@ impl Bucket {
         &self,
         listed: &Listed,
     ) -> Result<Option<(Segment, Option<Chunks>)>, Error> {
-        let bytes = match self
-            .0
-            .store
-            .whole(&listed.names.manifest, manifest::SIZE_MAX)
-            .await
-        {
+        let bytes = match self.0.store.whole(&listed.names.manifest, manifest::SIZE_MAX).await {
             Err(Error::Damaged(_)) => return Ok(None),
             bytes => bytes?,
         };

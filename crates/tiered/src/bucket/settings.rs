@@ -209,8 +209,7 @@ impl Settings {
         let on_disk = self.text(CACHE_CLASS);
         let on_disk = on_disk.is_some_and(|class| class.ends_with(".DiskChunkCache"));
         let size = self.number(CACHE_SIZE).filter(|_| !on_disk);
-        size.unwrap_or(protocol::memory::scaled(128 << 20) as u64)
-            .max(8 << 20)
+        size.unwrap_or(protocol::memory::scaled(128 << 20) as u64).max(8 << 20)
     }
 
     /// How long the cache keeps what is not read. `None`: until the room is needed.
@@ -250,9 +249,7 @@ impl Settings {
 
     /// Why nothing may be uploaded. [`Self::parse`] accepts such a class, so that the broker starts and serves its local logs.
     pub(super) fn refused_class(&self) -> Option<String> {
-        let class = self
-            .text(S3_STORAGE_CLASS)
-            .filter(|_| self.kind == Kind::S3)?;
+        let class = self.text(S3_STORAGE_CLASS).filter(|_| self.kind == Kind::S3)?;
         let is_archive = ["GLACIER", "DEEP_ARCHIVE"].contains(&&*class.to_ascii_uppercase());
         is_archive.then(|| {
             format!(
@@ -307,11 +304,10 @@ impl Settings {
                 .or_else(|| excludes(AWS_PROVIDER, &[AWS_KEY_ID]))
                 .or_else(|| self.refused_provider()),
             Kind::Gcs => excludes(GCS_JSON, &[GCS_PATH]),
-            Kind::Azure => excludes(
-                AZURE_CONNECTION,
-                &[AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, AZURE_ENDPOINT],
-            )
-            .or_else(|| excludes(AZURE_KEY, &[AZURE_SAS])),
+            Kind::Azure => {
+                excludes(AZURE_CONNECTION, &[AZURE_ACCOUNT, AZURE_KEY, AZURE_SAS, AZURE_ENDPOINT])
+                    .or_else(|| excludes(AZURE_KEY, &[AZURE_SAS]))
+            }
         }
     }
 
@@ -352,10 +348,7 @@ impl Type {
     fn check(&self, value: &str) -> Result<(), String> {
         let (is_valid, expected) = match self {
             Type::Text | Type::Secret => return Ok(()),
-            Type::Name => (
-                is_name(value),
-                "a name of letters, digits, '.', '-' and '_'".into(),
-            ),
+            Type::Name => (is_name(value), "a name of letters, digits, '.', '-' and '_'".into()),
             Type::Prefix => (
                 is_object_name(&format!("{value}x")),
                 "a path without a leading '/', '//', '.', '..' and control characters".into(),
@@ -364,10 +357,9 @@ impl Type {
                 is_endpoint(value),
                 "a URL such as https://host:port, without a user or a query".into(),
             ),
-            Type::Flag => (
-                ["true", "false"].contains(&&*value.to_ascii_lowercase()),
-                "true or false".into(),
-            ),
+            Type::Flag => {
+                (["true", "false"].contains(&&*value.to_ascii_lowercase()), "true or false".into())
+            }
             Type::Number(range) => (
                 value.parse().is_ok_and(|number| range.contains(&number)),
                 format!("a number from {} to {}", range.start(), range.end()),
@@ -464,8 +456,5 @@ fn select(values: &BTreeMap<&'static str, String>) -> Result<Kind, Invalid> {
 }
 
 fn invalid(key: &str, why: impl Into<String>) -> Invalid {
-    Invalid {
-        key: key.to_owned(),
-        why: why.into(),
-    }
+    Invalid { key: key.to_owned(), why: why.into() }
 }

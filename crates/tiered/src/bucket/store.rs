@@ -118,10 +118,7 @@ impl Store {
         let transfers = transfer_bytes / TRANSFER_BYTES;
         let transfers = transfers.clamp(Transfer::Compressed as u64, TRANSFERS_MAX);
         Ok(Store {
-            deadline: Deadline {
-                timeout: settings.call_timeout(),
-                setting: backend.setting(),
-            },
+            deadline: Deadline { timeout: settings.call_timeout(), setting: backend.setting() },
             backend,
             downloads: Progress::new(),
             transfers: Semaphore::new(in_memory(transfers)),
@@ -132,9 +129,9 @@ impl Store {
         let mut names = self.backend.list(directory.key());
         match self.deadline.limit(names.try_next()).await {
             Ok(_) | Err(Failure::Missing) => Ok(()),
-            Err(Failure::Damaged(why) | Failure::Other(why)) => Err(Error::Unavailable(format!(
-                "the bucket cannot be used: {why}"
-            ))),
+            Err(Failure::Damaged(why) | Failure::Other(why)) => {
+                Err(Error::Unavailable(format!("the bucket cannot be used: {why}")))
+            }
         }
     }
 
@@ -181,8 +178,7 @@ impl Store {
             bytes.extend_from_slice(&piece);
             Ok(())
         };
-        self.stream(name, object_size, range, Transfer::Plain, sink)
-            .await?;
+        self.stream(name, object_size, range, Transfer::Plain, sink).await?;
         Ok(bytes)
     }
 
@@ -305,10 +301,8 @@ impl Store {
     ) -> Result<(), Error> {
         let mut objects = self.backend.list_all(prefix);
         // The prefix may be masked.
-        while let Some((key, size)) = self
-            .deadline
-            .other("list", "the bucket", objects.try_next())
-            .await?
+        while let Some((key, size)) =
+            self.deadline.other("list", "the bucket", objects.try_next()).await?
             && visit(&key, size)
         {}
         Ok(())
@@ -388,9 +382,7 @@ impl Deadline {
 fn check_size(found: u64, written: u64) -> Result<(), Failure> {
     match found == written {
         true => Ok(()),
-        false => Err(Failure::Damaged(format!(
-            "it has {found} bytes, and {written} were written"
-        ))),
+        false => Err(Failure::Damaged(format!("it has {found} bytes, and {written} were written"))),
     }
 }
 

@@ -218,10 +218,7 @@ impl Reader<'_> {
                     None => Ok(piece.len()),
                 };
                 let read = read.map_err(|err| {
-                    failed(
-                        &owned_name,
-                        format!("the local segment cannot be read: {err}"),
-                    )
+                    failed(&owned_name, format!("the local segment cannot be read: {err}"))
                 })?;
                 if let Some(checker) = &mut checker {
                     checker.check(&piece[..read])?;
@@ -245,20 +242,14 @@ impl Reader<'_> {
             Some(checker) => {
                 checker.damaged(format!("the segment has {comparison} than {size} bytes"))
             }
-            None => failed(
-                name,
-                format!("the local segment has {comparison} than {size} bytes"),
-            ),
+            None => failed(name, format!("the local segment has {comparison} than {size} bytes")),
         })
     }
 }
 
 impl Pace {
     pub(super) fn new(bytes_per_second: Option<u64>) -> Pace {
-        Pace {
-            bytes_per_second,
-            free_at: Mutex::new(Instant::now()),
-        }
+        Pace { bytes_per_second, free_at: Mutex::new(Instant::now()) }
     }
 
     /// Waits until the bytes before these have had their time.

@@ -134,10 +134,7 @@ impl World {
     fn new() -> Self {
         Self {
             real: Cluster {
-                lineage: Lineage {
-                    epochs: vec![(0, 0)],
-                    end_offset: 0,
-                },
+                lineage: Lineage { epochs: vec![(0, 0)], end_offset: 0 },
                 start_offset: 0,
                 local_starts: [0; 2],
                 leader: 0,
@@ -170,19 +167,13 @@ impl World {
             Event::ReplaceDisks if self.lost_from.is_none() => {
                 self.lost_from = Some(real.copied_end(real.start_offset));
                 real.elect();
-                real.lineage = Lineage {
-                    epochs: vec![(real.leader_epoch(), 0)],
-                    end_offset: 0,
-                };
+                real.lineage = Lineage { epochs: vec![(real.leader_epoch(), 0)], end_offset: 0 };
                 (real.start_offset, real.local_starts) = (0, [0; 2]);
                 self.has_its_metadata = false;
             }
             Event::BackUp => {
-                self.backup = Some(Cluster {
-                    uncommitted: Vec::new(),
-                    rounds: Vec::new(),
-                    ..real.clone()
-                });
+                self.backup =
+                    Some(Cluster { uncommitted: Vec::new(), rounds: Vec::new(), ..real.clone() });
             }
             Event::RestoreMetadata => {
                 if let Some(backup) = &self.backup {
@@ -227,9 +218,7 @@ impl World {
                     }
                     _ => round.steps.clear(),
                 }
-                cluster
-                    .rounds
-                    .extend(Some(round).filter(|it| !it.steps.is_empty()));
+                cluster.rounds.extend(Some(round).filter(|it| !it.steps.is_empty()));
             }
             Event::Commit(at) => cluster.commit(at),
             Event::Lose(at) => drop(take(&mut cluster.uncommitted, at)),
@@ -249,9 +238,7 @@ impl World {
         // Each replica may become the leader, so neither counts on the other's disk.
         let local_start = self.real.local_starts[0].max(self.real.local_starts[1]);
         (first..self.lost_from.unwrap_or(local_start)).find(|offset| {
-            !copies
-                .iter()
-                .any(|it| (it.start_offset..=it.end_offset).contains(offset))
+            !copies.iter().any(|it| (it.start_offset..=it.end_offset).contains(offset))
         })
     }
 }
@@ -279,9 +266,7 @@ impl Cluster {
     }
 
     fn copied_end(&self, from: i64) -> i64 {
-        self.by_end()
-            .into_iter()
-            .fold(from, |end, it| self.lineage.extend(end, it))
+        self.by_end().into_iter().fold(from, |end, it| self.lineage.extend(end, it))
     }
 
     /// Odd ids delete if there is anything to delete, so that a deletion that keeps failing does not stop the copies.
@@ -291,10 +276,7 @@ impl Cluster {
     }
 
     fn plan_deletion(&mut self, now: i64) -> Option<Round> {
-        let config = Config {
-            retention_ms: RETENTION_MS,
-            ..Config::default()
-        };
+        let config = Config { retention_ms: RETENTION_MS, ..Config::default() };
         let mut retention = Retention {
             lineage: &self.lineage,
             config: &config,
@@ -304,21 +286,15 @@ impl Cluster {
             now,
         };
         let segments = self.by_end();
-        let mut expired = segments
-            .iter()
-            .map_while(|it| Some((*it, retention.deletes(it).continue_value()?)));
+        let mut expired =
+            segments.iter().map_while(|it| Some((*it, retention.deletes(it).continue_value()?)));
         let expired = expired.find_map(|(it, deletes)| deletes.then_some((it, Verdict::Delete)));
         let unfinished = segments.iter().rev().map(|it| {
             let copied_end = self.copied_end(it.start_offset.max(self.start_offset));
-            (
-                *it,
-                of_unfinished(it, &self.lineage, self.start_offset, copied_end),
-            )
+            (*it, of_unfinished(it, &self.lineage, self.start_offset, copied_end))
         });
-        let (segment, verdict) = expired
-            .into_iter()
-            .chain(unfinished)
-            .find(|it| it.1 != Verdict::Keep)?;
+        let (segment, verdict) =
+            expired.into_iter().chain(unfinished).find(|it| it.1 != Verdict::Keep)?;
         let segment = segment.clone();
         self.start_offset = retention.start_offset;
         let check = (verdict == Verdict::DeleteUnlessItHasManifest).then_some(Step::StopIfManifest);
@@ -329,10 +305,7 @@ impl Cluster {
             Step::DeleteRecords,
             Step::Write(State::DeleteFinished),
         ]);
-        Some(Round {
-            segment,
-            steps: steps.collect(),
-        })
+        Some(Round { segment, steps: steps.collect() })
     }
 
     fn plan_copy(&self, id: Uuid) -> Option<Round> {
@@ -353,10 +326,7 @@ impl Cluster {
             Step::PutManifest,
             Step::Write(State::CopyFinished),
         ];
-        Some(Round {
-            segment,
-            steps: steps.into(),
-        })
+        Some(Round { segment, steps: steps.into() })
     }
 
     fn step(&mut self, round: &mut Round, bucket: &mut Bucket) {
@@ -393,14 +363,9 @@ impl Cluster {
     }
 
     fn retain_locally(&mut self, replica: usize, bucket: &Bucket) {
-        let (size, start) = (
-            SEGMENT_RECORDS[replica],
-            self.local_starts[replica].max(self.start_offset),
-        );
-        let found = self
-            .by_end()
-            .into_iter()
-            .filter(|it| bucket.manifests.contains(&it.id));
+        let (size, start) =
+            (SEGMENT_RECORDS[replica], self.local_starts[replica].max(self.start_offset));
+        let found = self.by_end().into_iter().filter(|it| bucket.manifests.contains(&it.id));
         let end = found.fold(start, |end, it| self.lineage.extend(end, it));
         self.local_starts[replica] = self.local_starts[replica].max(end / size * size);
     }

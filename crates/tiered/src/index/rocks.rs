@@ -65,10 +65,7 @@ pub(super) fn open(dir: &Path) -> Result<Box<dyn Store>, Error> {
         }
         _ => return Err(Error("its format has another version".to_owned())),
     }
-    Ok(Box::new(Rocks {
-        db,
-        is_in_memory: false,
-    }))
+    Ok(Box::new(Rocks { db, is_in_memory: false }))
 }
 
 /// Creates an empty store that uses no disk.
@@ -77,10 +74,7 @@ pub(super) fn in_memory() -> Result<Box<dyn Store>, Error> {
     options.set_env(&Env::mem_env().map_err(failed)?);
     // The crate creates this directory on the real disk, so it must exist already. Nothing is written there.
     let db = DB::open(&options, "/dev").map_err(failed)?;
-    Ok(Box::new(Rocks {
-        db,
-        is_in_memory: true,
-    }))
+    Ok(Box::new(Rocks { db, is_in_memory: true }))
 }
 
 /// Checks that files can be written in `dir`, and that there is room for a store of `size_bytes`. Creates `dir`.
@@ -127,9 +121,7 @@ pub(super) fn create(dir: &Path) -> Result<Box<dyn Store>, Error> {
 
 /// Whether [`open`] failed because this or another process has the store open. RocksDB has no code for that.
 pub(super) fn is_in_use(err: &Error) -> bool {
-    ["lock hold by current process", "While lock file"]
-        .iter()
-        .any(|text| err.0.contains(text))
+    ["lock hold by current process", "While lock file"].iter().any(|text| err.0.contains(text))
 }
 
 fn options() -> Options {

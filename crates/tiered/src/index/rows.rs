@@ -155,11 +155,7 @@ impl<'a> Pending<'a> {
     /// Empty if no record was new.
     pub(super) fn into_writes(self) -> Writes {
         let mut writes = Writes::new();
-        for (stored, now) in self
-            .segments
-            .into_values()
-            .filter(|(stored, now)| stored != now)
-        {
+        for (stored, now) in self.segments.into_values().filter(|(stored, now)| stored != now) {
             let old = stored.as_ref().map(rows_of).unwrap_or_default();
             let mut new = now.as_ref().map(rows_of).unwrap_or_default();
             for (key, value) in old {
@@ -172,16 +168,10 @@ impl<'a> Pending<'a> {
             writes.extend(new.into_iter().map(|(key, value)| (key, Some(value))));
         }
         for summary in self.summaries.values() {
-            writes.push((
-                prefix(SUMMARIES, summary.partition),
-                Some(encode_summary(summary)),
-            ));
+            writes.push((prefix(SUMMARIES, summary.partition), Some(encode_summary(summary))));
         }
         if self.stored_offset != self.next_offset {
-            writes.push((
-                prefix(NEXT_OFFSETS, self.source),
-                Some(encode_offset(self.next_offset)),
-            ));
+            writes.push((prefix(NEXT_OFFSETS, self.source), Some(encode_offset(self.next_offset))));
         }
         writes
     }
@@ -193,16 +183,10 @@ pub(super) fn next_offset(rows: &dyn Snapshot, source: PartitionId) -> Result<i6
     }
     // Rows of a deleted metadata topic would count as copies here, and nowhere else.
     let own = [&[NEXT_OFFSETS][..], source.topic_id.as_bytes()].concat();
-    rows.scan(
-        &[NEXT_OFFSETS],
-        &[NEXT_OFFSETS],
-        &mut |key, _| match key.starts_with(&own) {
-            true => Ok(ControlFlow::Break(())),
-            false => Err(Error(
-                "it was built from an earlier metadata topic".to_owned(),
-            )),
-        },
-    )?;
+    rows.scan(&[NEXT_OFFSETS], &[NEXT_OFFSETS], &mut |key, _| match key.starts_with(&own) {
+        true => Ok(ControlFlow::Break(())),
+        false => Err(Error("it was built from an earlier metadata topic".to_owned())),
+    })?;
     Ok(0)
 }
 
@@ -277,13 +261,7 @@ fn count(summary: &mut Summary, before: Option<State>, after: Option<&Segment>) 
 }
 
 fn rows_of(segment: &Segment) -> BTreeMap<Vec<u8>, Bytes> {
-    let Segment {
-        partition,
-        end_offset,
-        id,
-        state,
-        ..
-    } = *segment;
+    let Segment { partition, end_offset, id, state, .. } = *segment;
     let value = metadata::encode(segment, state);
     let mut rows = BTreeMap::from([(id_key(partition, id), encode_offset(end_offset))]);
     for (table, has_row) in [
@@ -338,9 +316,7 @@ fn encode_offset(offset: i64) -> Bytes {
 fn offset_at(rows: &dyn Snapshot, key: &[u8]) -> Result<Option<i64>, Error> {
     let decode = |value: Bytes| {
         let offset = value[..].try_into().ok().map(i64::from_be_bytes);
-        offset
-            .filter(|offset| 0 <= *offset)
-            .ok_or_else(|| damaged(key[0]))
+        offset.filter(|offset| 0 <= *offset).ok_or_else(|| damaged(key[0]))
     };
     rows.get(key)?.map(decode).transpose()
 }
@@ -371,8 +347,5 @@ fn decode_summary(key: &[u8], mut value: &[u8]) -> Option<Summary> {
 }
 
 fn damaged(letter: u8) -> Error {
-    Error(format!(
-        "a row of the kind `{}` is damaged",
-        char::from(letter)
-    ))
+    Error(format!("a row of the kind `{}` is damaged", char::from(letter)))
 }

@@ -22,10 +22,7 @@ use crate::{
 };
 
 const SOURCE: Uuid = Uuid::from_u128(5);
-const PARTITION: PartitionId = PartitionId {
-    topic_id: Uuid::from_u128(7),
-    index: 0,
-};
+const PARTITION: PartitionId = PartitionId { topic_id: Uuid::from_u128(7), index: 0 };
 
 type Rows = BTreeMap<Vec<u8>, Bytes>;
 
@@ -141,13 +138,7 @@ fn records_that_cannot_be_used_are_passed_and_the_offset_moves_on() {
     let mut control = Builder::new().base_offset(5).control();
     control.push(0, None, Some(&started(&segment(3))), &[]);
     let index = Memory::default().index();
-    index
-        .apply(
-            SOURCE,
-            0,
-            &[mixed.build().unwrap(), control.build().unwrap()],
-        )
-        .unwrap();
+    index.apply(SOURCE, 0, &[mixed.build().unwrap(), control.build().unwrap()]).unwrap();
     assert_eq!(scanned(&index, PARTITION, 0).unwrap(), [segment(1)]);
     assert_eq!(index.next_offset(SOURCE, 0), Ok(6));
     assert_eq!(index.next_offset(SOURCE, 1), Ok(0));
@@ -166,10 +157,7 @@ fn a_large_call_is_written_in_parts_and_its_repetition_writes_nothing() {
         assert_eq!(store.writes.lock().unwrap().len(), 2);
     }
     assert_eq!(index.next_offset(SOURCE, 0), Ok(20_000));
-    assert_eq!(
-        index.summary(PARTITION).unwrap().unwrap().finished_count,
-        10_000
-    );
+    assert_eq!(index.summary(PARTITION).unwrap().unwrap().finished_count, 10_000);
     assert_eq!(index.unfinished(PARTITION).unwrap(), []);
 }
 
@@ -190,9 +178,7 @@ fn concurrent_calls_count_each_segment_once() {
         start.wait();
         for offset in 0..100 {
             let value = started(&segment(2 * offset + u32::from(source)));
-            index
-                .apply(SOURCE, source.into(), &[batch(offset.into(), [value])])
-                .unwrap();
+            index.apply(SOURCE, source.into(), &[batch(offset.into(), [value])]).unwrap();
         }
     };
     std::thread::scope(|scope| {
@@ -206,14 +192,8 @@ fn concurrent_calls_count_each_segment_once() {
 #[test]
 fn a_damaged_row_is_an_error_and_never_a_panic() {
     let whole = Memory::default();
-    let first = Segment {
-        txn_index_empty: false,
-        ..segment(0)
-    };
-    whole
-        .index()
-        .apply(SOURCE, 0, &[batch(0, [started(&first)])])
-        .unwrap();
+    let first = Segment { txn_index_empty: false, ..segment(0) };
+    whole.index().apply(SOURCE, 0, &[batch(0, [started(&first)])]).unwrap();
     let rows = whole.rows.lock().unwrap().clone();
     assert_eq!(rows.len(), 6);
     let use_all_rows = |key: &[u8], value: Bytes| {
@@ -221,21 +201,13 @@ fn a_damaged_row_is_an_error_and_never_a_panic() {
         *store.rows.lock().unwrap() = rows.clone();
         store.rows.lock().unwrap().insert(key.to_vec(), value);
         let index = store.index();
-        let states = [
-            State::CopyFinished,
-            State::DeleteStarted,
-            State::DeleteFinished,
-        ];
+        let states = [State::CopyFinished, State::DeleteStarted, State::DeleteFinished];
         let results = [
             scanned(&index, PARTITION, 0).map(drop),
             index.scan_with_aborted(PARTITION, 0, |_| ControlFlow::Continue(())),
             index.unfinished(PARTITION).map(drop),
             index.summaries().map(drop),
-            index.apply(
-                SOURCE,
-                0,
-                &[batch(1, states.map(|state| updated(&first, state, 1, 0)))],
-            ),
+            index.apply(SOURCE, 0, &[batch(1, states.map(|state| updated(&first, state, 1, 0)))]),
         ];
         assert_eq!(index.is_damaged(), results.iter().any(Result::is_err));
         index.is_damaged()

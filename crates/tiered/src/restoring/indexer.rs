@@ -40,10 +40,7 @@ impl Indexer {
             start_offset,
             known_end,
             open: open.iter().map(|it| (it.first_offset, *it)).collect(),
-            first_offsets: open
-                .iter()
-                .map(|it| (it.producer_id, it.first_offset))
-                .collect(),
+            first_offsets: open.iter().map(|it| (it.producer_id, it.first_offset)).collect(),
             ..Self::default()
         }
     }
@@ -56,22 +53,12 @@ impl Indexer {
         let relative_offset = i32::try_from(header.last_offset() - self.start_offset);
         if let (Ok(relative_offset), Ok(position)) = (relative_offset, i32::try_from(self.position))
         {
-            if self
-                .newest
-                .is_none_or(|it| it.timestamp < header.max_timestamp)
-            {
-                self.newest = Some(TimeEntry {
-                    timestamp: header.max_timestamp,
-                    relative_offset,
-                });
+            if self.newest.is_none_or(|it| it.timestamp < header.max_timestamp) {
+                self.newest = Some(TimeEntry { timestamp: header.max_timestamp, relative_offset });
             }
             if self.indexed_position + INTERVAL_BYTES <= self.position {
                 self.indexed_position = self.position;
-                OffsetEntry {
-                    relative_offset,
-                    position,
-                }
-                .encode(&mut self.offset_index);
+                OffsetEntry { relative_offset, position }.encode(&mut self.offset_index);
                 self.index_time();
             }
         }
@@ -92,10 +79,7 @@ impl Indexer {
     }
 
     fn index_time(&mut self) {
-        if let Some(newest) = self
-            .newest
-            .filter(|it| self.indexed_timestamp < Some(it.timestamp))
-        {
+        if let Some(newest) = self.newest.filter(|it| self.indexed_timestamp < Some(it.timestamp)) {
             self.indexed_timestamp = Some(newest.timestamp);
             newest.encode(&mut self.time_index);
         }
@@ -105,17 +89,10 @@ impl Indexer {
         let header = batch.header();
         let (producer_id, producer_epoch) = (header.producer_id, header.producer_epoch);
         if !header.is_control() {
-            let first_offset = *self
-                .first_offsets
-                .entry(producer_id)
-                .or_insert(header.base_offset);
+            let first_offset = *self.first_offsets.entry(producer_id).or_insert(header.base_offset);
             self.open.insert(
                 first_offset,
-                OpenTransaction {
-                    first_offset,
-                    producer_id,
-                    producer_epoch,
-                },
+                OpenTransaction { first_offset, producer_id, producer_epoch },
             );
         } else if let Ok(Some(marker)) = Marker::of(batch)
             && let Some(first_offset) = self.first_offsets.remove(&producer_id)
@@ -125,11 +102,7 @@ impl Indexer {
                 producer_id,
                 first_offset,
                 last_offset: header.last_offset(),
-                last_stable_offset: self
-                    .open
-                    .keys()
-                    .next()
-                    .map_or(header.next_offset(), |it| *it),
+                last_stable_offset: self.open.keys().next().map_or(header.next_offset(), |it| *it),
             };
             if !marker.commit {
                 self.txn_index.extend(aborted.encode());

@@ -48,9 +48,7 @@ async fn check(segment: &Segment) {
         }
     }
 
-    let found = bucket
-        .find_timestamp(segment, ORIGIN_MS + 2500, 0..10)
-        .await;
+    let found = bucket.find_timestamp(segment, ORIGIN_MS + 2500, 0..10).await;
     let found = found.expect("a time index").expect("a record");
     assert_eq!((found.offset, found.timestamp), (3, ORIGIN_MS + 3000));
 
@@ -73,10 +71,7 @@ async fn check(segment: &Segment) {
 
 fn segment(topic: &str, topic_id: u128, id: u128) -> Segment {
     Segment {
-        partition: PartitionId {
-            topic_id: Uuid::from_u128(topic_id),
-            index: 0,
-        },
+        partition: PartitionId { topic_id: Uuid::from_u128(topic_id), index: 0 },
         topic: topic.to_owned(),
         id: Uuid::from_u128(id),
         start_offset: 0,

@@ -162,10 +162,7 @@ async fn a_single_read_downloads_little_and_only_the_index_that_it_needs() {
     assert!(bucket.aborted(&sample.segment).await.unwrap().is_empty());
     assert!(mock.state().requests.is_empty());
     let read = bucket.read(&sample.segment, START + 200, i64::MAX, 1);
-    assert_eq!(
-        read.await.unwrap(),
-        sample.expected(START + 200, i64::MAX, 1)
-    );
+    assert_eq!(read.await.unwrap(), sample.expected(START + 200, i64::MAX, 1));
     let state = mock.state();
     let of_indexes = state.requests.iter().filter(|it| it.is("GET", ".indexes"));
     let ranges: Vec<&str> = of_indexes.map(|it| it.header("range")).collect();
@@ -188,7 +185,5 @@ async fn an_idle_cache_gives_its_memory_back() {
             ticks.tick().await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(100), emptied)
-        .await
-        .unwrap();
+    tokio::time::timeout(Duration::from_secs(100), emptied).await.unwrap();
 }

@@ -19,27 +19,17 @@ async fn errors(root: &Path, sample: &Sample) -> Vec<String> {
     // Backwards, so that no read continues another.
     for (range, header) in sample.batches.iter().rev() {
         let read = bucket.read(segment, header.last_offset(), header.next_offset(), MIB);
-        results.push(
-            read.await
-                .map(|it| assert_eq!(it, sample.log.slice(range.clone()))),
-        );
+        results.push(read.await.map(|it| assert_eq!(it, sample.log.slice(range.clone()))));
     }
     let (size, result) = sample.consume(bucket, MIB).await;
     results.push(result.map(|()| assert_eq!(size, sample.log.len())));
     let (_, last) = sample.batches.last().unwrap();
     let found = bucket.find_timestamp(segment, last.base_timestamp, 0..i64::MAX);
-    results.push(
-        found
-            .await
-            .map(|it| assert_eq!(it.unwrap().offset, last.base_offset)),
-    );
+    results.push(found.await.map(|it| assert_eq!(it.unwrap().offset, last.base_offset)));
     let aborted = bucket.aborted(segment).await;
     results.push(aborted.map(|it| assert_eq!(*it, sample.aborted)));
     results.push(bucket.aux_state(segment).await.map(|it| {
-        assert_eq!(
-            [it.producer_snapshot, it.leader_epochs],
-            ["producers", "epochs"]
-        );
+        assert_eq!([it.producer_snapshot, it.leader_epochs], ["producers", "epochs"]);
     }));
     let errors = results.into_iter().filter(Result::is_err);
     errors.map(|result| damaged(result, &[])).collect()
@@ -123,12 +113,7 @@ async fn an_altered_offset_index_without_a_checksum_hides_no_record() {
 #[tokio::test]
 async fn an_altered_length_that_leads_to_a_later_batch_hides_no_record() {
     let root = tempdir().unwrap();
-    let shape = Shape {
-        gap: 0,
-        record_count: 1,
-        value_size: 9,
-        timestamp: 1,
-    };
+    let shape = Shape { gap: 0, record_count: 1, value_size: 9, timestamp: 1 };
     let (bucket, sample) = uploaded(root.path(), Sample::new(&[shape; 3], 9)).await;
     let length = u8::try_from(sample.batches[0].1.size - 12).unwrap();
     let path = root.path().join(sample.name("log"));
@@ -147,10 +132,7 @@ async fn a_missing_short_or_long_object_is_named_and_read_after_its_repair() {
         let whole = fs::read(&path).unwrap();
         for bytes in [&whole[..whole.len() - 1], &[], &whole.repeat(2)] {
             fs::write(&path, bytes).unwrap();
-            damaged(
-                bucket.read(&sample.segment, last, i64::MAX, 1).await,
-                &[name],
-            );
+            damaged(bucket.read(&sample.segment, last, i64::MAX, 1).await, &[name]);
         }
         fs::remove_file(&path).unwrap();
         let read = bucket.read(&sample.segment, last, i64::MAX, 1).await;
@@ -183,15 +165,9 @@ async fn a_manifest_that_is_encrypted_foreign_or_huge_is_refused() {
     let path = |sample: &Sample| root.path().join(sample.name("rsm-manifest"));
     let own = fs::read_to_string(path(&sample)).unwrap();
     for (manifest, why) in [
-        (
-            own.replacen('{', r#"{"encryption":{"aad":"a"},"#, 1),
-            "encryption",
-        ),
+        (own.replacen('{', r#"{"encryption":{"aad":"a"},"#, 1), "encryption"),
         (fs::read_to_string(path(&other)).unwrap(), "another segment"),
-        (
-            own.replace(r#""size":34"#, r#""size":4000000000"#),
-            "4000000000",
-        ),
+        (own.replace(r#""size":34"#, r#""size":4000000000"#), "4000000000"),
         (" ".repeat(2 * MIB) + &own, "over 1048576 bytes"),
     ] {
         fs::write(path(&sample), manifest).unwrap();

@@ -33,16 +33,7 @@ async fn all_fail(bucket: &Bucket, words: &[&str]) -> [String; 8] {
     };
     let results = tokio::time::timeout(Duration::from_secs(100), calls).await;
     let (a, b, c, d, e, f, g, h) = results.unwrap();
-    let results = [
-        a,
-        b,
-        c,
-        d.map(drop),
-        e.map(drop),
-        f.map(drop),
-        g.map(drop),
-        h.map(drop),
-    ];
+    let results = [a, b, c, d.map(drop), e.map(drop), f.map(drop), g.map(drop), h.map(drop)];
     results.map(|result| unavailable(result, words))
 }
 
@@ -77,26 +68,11 @@ async fn a_refusal_names_the_reason_and_the_setting_and_is_no_damage() {
             Fault::error(403, "AccessDenied", "Go away."),
             ["403 Forbidden, AccessDenied: Go away (", "access.key.id"],
         ),
-        (
-            Fault::error(404, "NoSuchBucket", "Gone."),
-            ["NoSuchBucket", "s3.bucket.name"],
-        ),
-        (
-            Fault::error(400, "Malformed", "The region is wrong"),
-            ["Malformed", "s3.region"],
-        ),
-        (
-            Fault::error(400, "InvalidRequest", "Unknown checksum"),
-            ["checksum", "legacy.md5"],
-        ),
-        (
-            Fault::Respond(301, String::new()),
-            ["redirect", "s3.region"],
-        ),
-        (
-            Fault::Respond(404, "<html>Not here</html>".into()),
-            ["Not here", ENDPOINT],
-        ),
+        (Fault::error(404, "NoSuchBucket", "Gone."), ["NoSuchBucket", "s3.bucket.name"]),
+        (Fault::error(400, "Malformed", "The region is wrong"), ["Malformed", "s3.region"]),
+        (Fault::error(400, "InvalidRequest", "Unknown checksum"), ["checksum", "legacy.md5"]),
+        (Fault::Respond(301, String::new()), ["redirect", "s3.region"]),
+        (Fault::Respond(404, "<html>Not here</html>".into()), ["Not here", ENDPOINT]),
         (Fault::Respond(404, String::new()), ["404", ENDPOINT]),
         (Fault::Close, ["connection", ENDPOINT]),
     ] {
@@ -142,10 +118,7 @@ async fn an_upload_to_a_full_bucket_is_aborted_and_has_no_manifest() {
     let (bucket, sample) = (s3(&mock.url, &[]), Sample::even(6, MIB));
     let full = || Fault::error(400, "QuotaExceeded", "Full");
     mock.rule(move |request| (request.query("partNumber") == Some("2")).then(full));
-    unavailable(
-        sample.upload(&bucket).await,
-        &[&sample.name("log"), "QuotaExceeded"],
-    );
+    unavailable(sample.upload(&bucket).await, &[&sample.name("log"), "QuotaExceeded"]);
     mock.until(|state| state.count("DELETE", ".log") == 1).await;
     assert!(mock.state().objects.is_empty());
 
@@ -195,13 +168,8 @@ async fn a_range_beyond_a_short_object_is_damage() {
     mock.state().objects.extend(sample.as_of_the_plug_in(None));
     for size in [100, 0] {
         let name = sample.name("log");
-        mock.state()
-            .objects
-            .insert(name.clone(), sample.log.slice(..size));
-        damaged(
-            sample.consume(&bucket, 1).await.1,
-            &[&name, "manifest says"],
-        );
+        mock.state().objects.insert(name.clone(), sample.log.slice(..size));
+        damaged(sample.consume(&bucket, 1).await.1, &[&name, "manifest says"]);
     }
 }
 
@@ -230,10 +198,7 @@ async fn a_404_without_a_body_means_missing_only_if_a_listing_agrees() {
 
 /// Both timeouts are a second.
 fn impatient(endpoint: &str) -> Bucket {
-    let keys = [
-        ("storage.s3.api.call.timeout", "1000"),
-        ("fetch.chunk.cache.size", "33554432"),
-    ];
+    let keys = [("storage.s3.api.call.timeout", "1000"), ("fetch.chunk.cache.size", "33554432")];
     s3(endpoint, &keys)
 }
 
@@ -275,10 +240,8 @@ async fn a_large_upload_to_a_hanging_bucket_times_out() {
 #[tokio::test]
 async fn a_hanging_part_that_others_have_overtaken_is_sent_again_after_one_timeout() {
     let (mock, sample) = (Mock::start().await, Sample::even(31, MIB));
-    let keys = [
-        ("storage.s3.api.call.attempt.timeout", "2000"),
-        ("storage.s3.api.call.timeout", "20000"),
-    ];
+    let keys =
+        [("storage.s3.api.call.attempt.timeout", "2000"), ("storage.s3.api.call.timeout", "20000")];
     let mut hold = Some(Fault::Hold);
     mock.rule(move |request| hold.take_if(|_| request.query("partNumber") == Some("1")));
     sample.upload(&s3(&mock.url, &keys)).await.unwrap();

@@ -32,11 +32,8 @@ impl Link {
     pub(crate) async fn to(url: &str, bytes_per_second: Option<u64>) -> Link {
         let server = url.strip_prefix("http://").unwrap().to_owned();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let state = Arc::new(Mutex::new(State {
-            bytes_per_second,
-            free_at: Instant::now(),
-            victim: None,
-        }));
+        let state =
+            Arc::new(Mutex::new(State { bytes_per_second, free_at: Instant::now(), victim: None }));
         let link = Link {
             url: format!("http://{}", listener.local_addr().unwrap()),
             state: Arc::clone(&state),

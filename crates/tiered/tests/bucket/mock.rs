@@ -150,11 +150,7 @@ impl Mock {
                 _ => self.state().respond(&request, body),
             };
             self.changed.notify_waiters();
-            let Response {
-                status,
-                headers,
-                body,
-            } = response;
+            let Response { status, headers, body } = response;
             let head = format!(
                 "HTTP/1.1 {status} X\r\ncontent-length: {}\r\netag: \"1\"\r\nlast-modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n{headers}\r\n",
                 body.len()
@@ -188,9 +184,7 @@ async fn receive(stream: &mut BufReader<TcpStream>) -> io::Result<Option<(Reques
     let request = Request {
         method: words.next().unwrap(),
         target: decode(&words.next().unwrap()),
-        headers: headers
-            .map(|(name, value)| (name.to_lowercase(), value.into()))
-            .collect(),
+        headers: headers.map(|(name, value)| (name.to_lowercase(), value.into())).collect(),
     };
     let mut body = vec![0; request.header("content-length").parse().unwrap_or(0)];
     stream.read_exact(&mut body).await?;
@@ -200,10 +194,7 @@ async fn receive(stream: &mut BufReader<TcpStream>) -> io::Result<Option<(Reques
 impl State {
     /// The requests for objects with this suffix.
     pub(crate) fn count(&self, method: &str, suffix: &str) -> usize {
-        self.requests
-            .iter()
-            .filter(|it| it.is(method, suffix))
-            .count()
+        self.requests.iter().filter(|it| it.is(method, suffix)).count()
     }
 
     fn respond(&mut self, request: &Request, body: Bytes) -> Response {
@@ -223,10 +214,7 @@ impl State {
                 return object.map_or_else(no_such_key, |object| Response::new(200, object));
             }
             ("PUT", _, Some(part)) => {
-                self.uploads
-                    .entry(key)
-                    .or_default()
-                    .insert(part.into(), body);
+                self.uploads.entry(key).or_default().insert(part.into(), body);
             }
             ("PUT", Some("blocklist"), _) => self.complete(key, &text(), "<Uncommitted>"),
             ("PUT", ..) => drop(self.objects.insert(key, body)),
@@ -288,10 +276,7 @@ impl State {
 
     fn complete(&mut self, key: String, list: &str, tag: &str) {
         let parts = self.uploads.remove(&key).unwrap();
-        let ids = list
-            .split(tag)
-            .skip(1)
-            .map(|it| it.split('<').next().unwrap());
+        let ids = list.split(tag).skip(1).map(|it| it.split('<').next().unwrap());
         let parts: Vec<&[u8]> = ids.map(|id| &parts[id][..]).collect();
         self.objects.insert(key, parts.concat().into());
     }
@@ -304,10 +289,7 @@ impl State {
             let blobs = keys.map(|key| {
                 format!("<Blob><Name>{key}</Name><Properties>{properties}</Properties></Blob>")
             });
-            format!(
-                "<Results><Blobs>{}</Blobs></Results>",
-                blobs.collect::<String>()
-            )
+            format!("<Results><Blobs>{}</Blobs></Results>", blobs.collect::<String>())
         } else {
             let properties = "<Size>1</Size><LastModified>2026-01-01T00:00:00Z</LastModified>";
             let contents =
@@ -356,11 +338,7 @@ impl Request {
 
 impl Response {
     fn new(status: u16, body: impl Into<Bytes>) -> Response {
-        Response {
-            status,
-            headers: String::new(),
-            body: body.into(),
-        }
+        Response { status, headers: String::new(), body: body.into() }
     }
 }
 

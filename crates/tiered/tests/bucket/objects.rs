@@ -97,10 +97,7 @@ async fn a_directory_that_is_away_is_neither_created_nor_taken_for_empty() {
     unavailable(sample.upload(&bucket).await, words);
     unavailable(bucket.read(segment, START, i64::MAX, 1).await, words);
     unavailable(bucket.delete(segment).await, words);
-    unavailable(
-        bucket.list("t", segment.partition, |_, _| true).await,
-        words,
-    );
+    unavailable(bucket.list("t", segment.partition, |_, _| true).await, words);
     fs::create_dir(&root).unwrap();
     sample.round_trip(&bucket).await;
 }
@@ -113,15 +110,8 @@ async fn a_listing_has_at_most_1000_wanted_objects_of_the_layout() {
     let dir = dir.parent().unwrap();
     fs::create_dir_all(dir).unwrap();
     let id = encode_uuid(Uuid::max());
-    let foreign = [
-        "notes.txt".into(),
-        format!("5-{id}.log"),
-        format!("{:020}-{id}.log.bak", 5),
-    ];
-    for name in (0..1200)
-        .map(|at| format!("{at:020}-{id}.log"))
-        .chain(foreign)
-    {
+    let foreign = ["notes.txt".into(), format!("5-{id}.log"), format!("{:020}-{id}.log.bak", 5)];
+    for name in (0..1200).map(|at| format!("{at:020}-{id}.log")).chain(foreign) {
         fs::write(dir.join(name), "").unwrap();
     }
     let all = bucket.list(&segment.topic, segment.partition, |_, _| true);
@@ -173,10 +163,7 @@ async fn a_masked_prefix_is_not_shown() {
 #[tokio::test]
 async fn uploads_share_the_rate_limit() {
     let root = tempdir().unwrap();
-    let bucket = directory(
-        root.path(),
-        &[("upload.rate.limit.bytes.per.second", "1048576")],
-    );
+    let bucket = directory(root.path(), &[("upload.rate.limit.bytes.per.second", "1048576")]);
     let samples = [(); 3].map(|()| Sample::even(1, MIB / 4));
     let start = Instant::now();
     let uploads = samples.iter().map(|sample| sample.upload(&bucket));

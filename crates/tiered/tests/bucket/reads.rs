@@ -17,12 +17,7 @@ fn shape() -> impl Strategy<Value = Shape> {
     let value_size =
         prop_oneof![8 => 0..200usize, 3 => 0..100_000usize, 1 => 200_000..600_000usize];
     (gap, 1..4i64, value_size, 1..300i64).prop_map(|(gap, record_count, value_size, timestamp)| {
-        Shape {
-            gap,
-            record_count,
-            value_size,
-            timestamp,
-        }
+        Shape { gap, record_count, value_size, timestamp }
     })
 }
 

@@ -46,12 +46,7 @@ pub(crate) struct Sample {
 impl Sample {
     /// Batches of two records, without gaps, 10 ms apart.
     pub(crate) fn even(count: i64, value_size: usize) -> Sample {
-        let shape = |at| Shape {
-            gap: 0,
-            record_count: 2,
-            value_size,
-            timestamp: 10 * (at + 1),
-        };
+        let shape = |at| Shape { gap: 0, record_count: 2, value_size, timestamp: 10 * (at + 1) };
         Sample::new(&(0..count).map(shape).collect::<Vec<_>>(), 2)
     }
 
@@ -81,18 +76,10 @@ impl Sample {
             }
             if at > 0 && at % interval == 0 {
                 let position = log.len().try_into().unwrap();
-                OffsetEntry {
-                    relative_offset,
-                    position,
-                }
-                .encode(&mut offset_index);
+                OffsetEntry { relative_offset, position }.encode(&mut offset_index);
                 let (timestamp, relative_offset) = newest;
                 if std::mem::replace(&mut indexed_time, timestamp) < timestamp {
-                    TimeEntry {
-                        timestamp,
-                        relative_offset,
-                    }
-                    .encode(&mut time_index);
+                    TimeEntry { timestamp, relative_offset }.encode(&mut time_index);
                 }
             }
             batches.push((log.len()..log.len() + header.size, header));
@@ -106,10 +93,7 @@ impl Sample {
             last_stable_offset: offset,
         });
         let segment = Segment {
-            partition: PartitionId {
-                topic_id: Uuid::from_u128(1),
-                index: 7,
-            },
+            partition: PartitionId { topic_id: Uuid::from_u128(1), index: 7 },
             topic: "my-topic.a".into(),
             id: Uuid::new_v4(),
             start_offset: START,
@@ -165,9 +149,7 @@ impl Sample {
         let Some(first) = ranges.next() else {
             return Bytes::new();
         };
-        let last = ranges
-            .take_while(|it| it.end - first.start <= max_bytes)
-            .last();
+        let last = ranges.take_while(|it| it.end - first.start <= max_bytes).last();
         self.log.slice(first.start..last.unwrap_or(first).end)
     }
 
@@ -180,18 +162,13 @@ impl Sample {
         let mut position = 0;
         let mut offset = START;
         loop {
-            let bytes = match bucket
-                .read(&self.segment, offset, i64::MAX, max_bytes)
-                .await
-            {
+            let bytes = match bucket.read(&self.segment, offset, i64::MAX, max_bytes).await {
                 Ok(bytes) if !bytes.is_empty() => bytes,
                 result => return (position, result.map(drop)),
             };
             assert!(self.log[position..].starts_with(&bytes), "at {position}");
             position += bytes.len();
-            let last = self
-                .batches
-                .binary_search_by_key(&position, |(it, _)| it.end);
+            let last = self.batches.binary_search_by_key(&position, |(it, _)| it.end);
             offset = self.batches[last.expect("whole batches")].1.next_offset();
             tokio::task::yield_now().await;
         }
@@ -277,10 +254,7 @@ impl Sample {
         assert_eq!(found.await.unwrap().unwrap().offset, last.last_offset());
         assert_eq!(*bucket.aborted(segment).await.unwrap(), self.aborted);
         let state = bucket.aux_state(segment).await.unwrap();
-        assert_eq!(
-            [state.producer_snapshot, state.leader_epochs],
-            ["producers", "epochs"]
-        );
+        assert_eq!([state.producer_snapshot, state.leader_epochs], ["producers", "epochs"]);
         let objects = list().await.unwrap();
         assert_eq!(objects.len(), 3);
         bucket.delete_object(&objects[0]).await.unwrap();

@@ -31,10 +31,7 @@ impl Server {
         let mut command = Command::new(SCRIPT);
         command.arg("run").arg(dir).arg(port.to_string());
         let command = command.stdout(Stdio::piped()).stderr(Stdio::null());
-        let mut server = Server {
-            process: command.spawn().unwrap(),
-            port,
-        };
+        let mut server = Server { process: command.spawn().unwrap(), port };
         let output = BufReader::new(server.process.stdout.take()?);
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || sender.send(output.lines().next()));
@@ -61,10 +58,7 @@ async fn seaweedfs_serves_every_call_and_its_refusals_name_a_setting() {
     let url = |port| format!("http://127.0.0.1:{port}");
     let endpoint = url(server.port);
     for legacy in ["false", "true"] {
-        let keys = [
-            ("key.prefix", "a b+c/"),
-            ("storage.s3.legacy.md5.plugin.enabled", legacy),
-        ];
+        let keys = [("key.prefix", "a b+c/"), ("storage.s3.legacy.md5.plugin.enabled", legacy)];
         let bucket = s3(&endpoint, &keys);
         Sample::even(5, 100).round_trip(&bucket).await;
         Sample::even(11, MIB).round_trip(&bucket).await;
@@ -79,11 +73,7 @@ async fn seaweedfs_serves_every_call_and_its_refusals_name_a_setting() {
     for (key, value, reason) in [
         ("storage.s3.bucket.name", "other", "NoSuchBucket"),
         ("storage.aws.access.key.id", "other", "InvalidAccessKeyId"),
-        (
-            "storage.aws.secret.access.key",
-            "other",
-            "SignatureDoesNotMatch",
-        ),
+        ("storage.aws.secret.access.key", "other", "SignatureDoesNotMatch"),
         // The volume server speaks HTTP, but not S3.
         ("storage.s3.endpoint.url", &url(server.port + 3), ""),
     ] {

@@ -7,10 +7,8 @@ use crate::{Keys, MIB, containing, map};
 const CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
 const S3: (&str, &str) = ("storage.s3.bucket.name", "b");
 const GCS: (&str, &str) = ("storage.gcs.bucket.name", "b");
-const AZURE: Keys<'_> = &[
-    ("storage.azure.container.name", "b"),
-    ("storage.azure.account.name", "a"),
-];
+const AZURE: Keys<'_> =
+    &[("storage.azure.container.name", "b"), ("storage.azure.account.name", "a")];
 const MACHINE: (&str, &str) = ("storage.machine.credentials.enabled", "true");
 const PROVIDER: &str = "storage.aws.credentials.provider.class";
 
@@ -30,10 +28,7 @@ fn provider(name: &str) -> String {
 #[test]
 fn the_settings_of_the_plug_in_are_accepted_and_their_secrets_hidden() {
     let keys = map(&[
-        (
-            "storage.backend.class",
-            "io.aiven.kafka.tieredstorage.storage.s3.S3Storage",
-        ),
+        ("storage.backend.class", "io.aiven.kafka.tieredstorage.storage.s3.S3Storage"),
         S3,
         GCS,
         ("storage.aws.access.key.id", "sesame1"),
@@ -130,33 +125,12 @@ fn the_usual_variables_give_credentials() {
     std::fs::write(&file, r#"{"type":"service_account"}"#).unwrap();
     let (client, tenant) = (("AZURE_CLIENT_ID", "c"), ("AZURE_TENANT_ID", "t"));
     let cases: [(Keys<'_>, Keys<'_>); 7] = [
-        (
-            &[S3],
-            &[("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")],
-        ),
-        (
-            &[S3],
-            &[("AWS_WEB_IDENTITY_TOKEN_FILE", "f"), ("AWS_ROLE_ARN", "r")],
-        ),
-        (
-            &[GCS],
-            &[(
-                "GOOGLE_APPLICATION_CREDENTIALS",
-                file.path().to_str().unwrap(),
-            )],
-        ),
+        (&[S3], &[("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")]),
+        (&[S3], &[("AWS_WEB_IDENTITY_TOKEN_FILE", "f"), ("AWS_ROLE_ARN", "r")]),
+        (&[GCS], &[("GOOGLE_APPLICATION_CREDENTIALS", file.path().to_str().unwrap())]),
         (AZURE, &[("AZURE_STORAGE_KEY", "a2V5")]),
-        (
-            &AZURE[..1],
-            &[(
-                "AZURE_STORAGE_CONNECTION_STRING",
-                "AccountName=a;AccountKey=a2V5",
-            )],
-        ),
-        (
-            AZURE,
-            &[client, tenant, ("AZURE_FEDERATED_TOKEN_FILE", "f")],
-        ),
+        (&AZURE[..1], &[("AZURE_STORAGE_CONNECTION_STRING", "AccountName=a;AccountKey=a2V5")]),
+        (AZURE, &[client, tenant, ("AZURE_FEDERATED_TOKEN_FILE", "f")]),
         (AZURE, &[client, tenant, ("AZURE_CLIENT_SECRET", "s")]),
     ];
     for (keys, variables) in cases {
@@ -166,15 +140,9 @@ fn the_usual_variables_give_credentials() {
 
 #[test]
 fn unusable_credentials_are_refused_without_being_shown() {
-    let json = (
-        "storage.gcs.credentials.json",
-        r#"{"type":"external_account","a":"sesame"}"#,
-    );
+    let json = ("storage.gcs.credentials.json", r#"{"type":"external_account","a":"sesame"}"#);
     let id = ("storage.aws.access.key.id", "sesame\u{7}");
-    for keys in [
-        &[GCS, json][..],
-        &[S3, id, ("storage.aws.secret.access.key", "s")],
-    ] {
+    for keys in [&[GCS, json][..], &[S3, id, ("storage.aws.secret.access.key", "s")]] {
         let why = containing(missing_credentials(keys, &[]).unwrap(), &[keys[1].0]);
         assert!(!why.contains("sesame"));
     }

@@ -17,11 +17,8 @@ use crate::{
 };
 
 /// Bytes of a sample's objects, with their suffixes. In the manifest, the flip changes a digit of a valid number.
-pub(crate) const VICTIMS: [(&[u8], &str); 3] = [
-    (b"[\\]^_`ab", "log"),
-    (b"producersepochs", "indexes"),
-    (b"\"brokerId\":1", "rsm-manifest"),
-];
+pub(crate) const VICTIMS: [(&[u8], &str); 3] =
+    [(b"[\\]^_`ab", "log"), (b"producersepochs", "indexes"), (b"\"brokerId\":1", "rsm-manifest")];
 
 /// No upload with a flipped bit succeeds, or leaves a manifest.
 pub(crate) async fn check_flips(link: &Link, bucket: &Bucket) {
@@ -81,11 +78,7 @@ async fn a_checked_upload_takes_what_reads_take() {
     let mut older_than_its_epochs = Sample::even(4, 10);
     older_than_its_epochs.segment.epochs.remove(1);
     let batch_across_parts = Sample::even(2, 6 * MIB);
-    for sample in [
-        Sample::even(0, 0),
-        older_than_its_epochs,
-        batch_across_parts,
-    ] {
+    for sample in [Sample::even(0, 0), older_than_its_epochs, batch_across_parts] {
         let uploaded = bucket.upload_checked(&sample.segment, sample.files());
         uploaded.await.unwrap();
         sample.verify(&bucket).await;
@@ -103,10 +96,7 @@ async fn a_stream_may_have_pieces_of_any_size_but_must_add_up() {
         long.log = [&good.log[..], b"x"].concat().into();
         altered.log = [&good.log[..good.log.len() - 1], b"x"].concat().into();
         for (sample, word) in [(short, "fewer"), (long, "more"), (altered, "offset 1004")] {
-            damaged(
-                stream_in_pieces(&bucket, &sample, piece_size).await,
-                &[word],
-            );
+            damaged(stream_in_pieces(&bucket, &sample, piece_size).await, &[word]);
             assert_eq!(bucket.has_manifest(&good.segment).await, Ok(false));
         }
         let good = Sample::even(3, value_size);

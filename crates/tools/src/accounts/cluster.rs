@@ -58,9 +58,7 @@ pub(super) async fn apply(client: &mut Client, step: &Step<'_>) -> Result<(), Er
     match step {
         Step::MarkUser(user) | Step::AdoptUser(user) => {
             let (name, random) = (marker::of_user(user), Secret::new(new_nonce()));
-            client
-                .set_password(&name, marker::HASH, iterations, &random)
-                .await
+            client.set_password(&name, marker::HASH, iterations, &random).await
         }
         Step::AddPassword(user, hash, password) | Step::SetPassword(user, hash, password) => {
             client.set_password(user, *hash, iterations, password).await
@@ -82,9 +80,7 @@ pub(super) async fn apply(client: &mut Client, step: &Step<'_>) -> Result<(), Er
 async fn tokens(client: &mut Client) -> Result<Vec<(String, String)>, Error> {
     let request = DescribeDelegationTokenRequest::default().with_owners(None);
     let tokens = client.any(3, &request).await?.tokens.into_iter();
-    Ok(tokens
-        .map(|it| (it.principal_name.to_string(), it.token_id.to_string()))
-        .collect())
+    Ok(tokens.map(|it| (it.principal_name.to_string(), it.token_id.to_string())).collect())
 }
 
 async fn remove_password(client: &mut Client, user: &str, hash: Hash) -> Result<(), Error> {

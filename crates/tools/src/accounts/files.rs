@@ -78,11 +78,7 @@ impl Reader {
             }
             match lines::parse(&line, user) {
                 Ok(acls) if acls.iter().any(|acl| marker::marked_acl(acl).is_some()) => {
-                    self.fail(at_line(
-                        file,
-                        number,
-                        "this ACL is reserved for the tool's markers",
-                    ));
+                    self.fail(at_line(file, number, "this ACL is reserved for the tool's markers"));
                 }
                 Ok(acls) => self.wanted.acls.extend(acls),
                 Err(why) => self.fail(at_line(file, number, why)),
@@ -163,9 +159,7 @@ fn text(file: &Path) -> Result<String, String> {
             return Err(io::Error::other("a regular file is expected"));
         }
         let mut bytes = Vec::new();
-        fs::File::open(file)?
-            .take(FILE_SIZE_MAX + 1)
-            .read_to_end(&mut bytes)?;
+        fs::File::open(file)?.take(FILE_SIZE_MAX + 1).read_to_end(&mut bytes)?;
         if FILE_SIZE_MAX < bytes.len() as u64 {
             return Err(io::Error::other("the file is larger than 1 MiB"));
         }

@@ -55,15 +55,7 @@ pub(super) fn of_acl(Binding { resource, entry }: &Binding) -> Binding {
 pub(super) fn marked_acl(marker: &Binding) -> Option<Binding> {
     let fields = marker.entry.principal.strip_prefix(PRINCIPAL_PREFIX)?;
     let fields: [String; 7] = serde_json::from_str(fields).ok()?;
-    let [
-        permission,
-        principal,
-        operation,
-        kind,
-        pattern_type,
-        name,
-        host,
-    ] = fields;
+    let [permission, principal, operation, kind, pattern_type, name, host] = fields;
     let acl = Binding {
         resource: Resource {
             kind: ResourceType::parse(&kind)?,

@@ -95,16 +95,11 @@ impl<'a> Plan<'a> {
     fn remove_user(&mut self, user: &'a str, found: &Found, policy: &Policy) {
         if let Some(passwords) = found.users.get(user) {
             if let Some(why) = policy.reason_to_keep(Some(user)) {
-                self.warnings.push(format!(
-                    "the account {user} is not in the files, and stays {why}"
-                ));
+                self.warnings
+                    .push(format!("the account {user} is not in the files, and stays {why}"));
                 return;
             }
-            self.steps.extend(
-                passwords
-                    .keys()
-                    .map(|hash| Step::RemovePassword(user, *hash)),
-            );
+            self.steps.extend(passwords.keys().map(|hash| Step::RemovePassword(user, *hash)));
             for (_, id) in found.tokens.iter().filter(|(owner, _)| owner == user) {
                 self.warnings.push(format!(
                     "the delegation token {id} authenticates as {user} until it expires"
@@ -120,11 +115,7 @@ impl<'a> Plan<'a> {
         if policy.adopts {
             self.in_batches(Step::AdoptAcls, &foreign);
         } else {
-            self.warnings.extend(
-                foreign
-                    .iter()
-                    .map(|acl| not_owned(&format!("the ACL {acl}"))),
-            );
+            self.warnings.extend(foreign.iter().map(|acl| not_owned(&format!("the ACL {acl}"))));
         }
         self.in_batches(Step::MarkAcls, &new);
         let (denying, allowing) = by_permission(wanted.acls.difference(&found.acls));
@@ -137,17 +128,13 @@ impl<'a> Plan<'a> {
         for acl in found.marked_acls.difference(&wanted.acls) {
             match policy.reason_to_keep(acl.entry.principal.strip_prefix("User:")) {
                 Some(why) if found.acls.contains(acl) => {
-                    self.warnings.push(format!(
-                        "the ACL {acl} is not in the files, and stays {why}"
-                    ));
+                    self.warnings
+                        .push(format!("the ACL {acl} is not in the files, and stays {why}"));
                 }
                 _ => dropped.push(acl),
             }
         }
-        let existing = dropped
-            .iter()
-            .copied()
-            .filter(|acl| found.acls.contains(acl));
+        let existing = dropped.iter().copied().filter(|acl| found.acls.contains(acl));
         let (denying, allowing) = by_permission(existing);
         self.in_batches(Step::RemoveAcls, &allowing);
         self.in_batches(Step::RemoveAcls, &denying);
@@ -160,9 +147,7 @@ impl<'a> Plan<'a> {
             _ if found.marked_users.contains(user) => (),
             None => self.steps.push(Step::MarkUser(user)),
             Some(_) if policy.adopts => self.steps.push(Step::AdoptUser(user)),
-            Some(_) => self
-                .warnings
-                .push(not_owned(&format!("the account {user}"))),
+            Some(_) => self.warnings.push(not_owned(&format!("the account {user}"))),
         }
         for hash in Hash::ALL {
             match existing.and_then(|passwords| passwords.get(&hash)) {
@@ -174,10 +159,7 @@ impl<'a> Plan<'a> {
     }
 
     fn in_batches(&mut self, step: fn(Vec<&'a Binding>) -> Step<'a>, acls: &[&'a Binding]) {
-        self.steps.extend(
-            acls.chunks(ACLS_PER_REQUEST)
-                .map(|batch| step(batch.to_vec())),
-        );
+        self.steps.extend(acls.chunks(ACLS_PER_REQUEST).map(|batch| step(batch.to_vec())));
     }
 }
 

@@ -77,9 +77,7 @@ pub(crate) fn is_invisible(c: char) -> bool {
 fn options(words: &[String]) -> Result<Options, String> {
     for (position, word) in (1..).zip(words) {
         if NAME_SIZE_MAX < word.len() {
-            return Err(format!(
-                "word {position} is longer than {NAME_SIZE_MAX} bytes"
-            ));
+            return Err(format!("word {position} is longer than {NAME_SIZE_MAX} bytes"));
         }
         if word.trim().contains(is_invisible) || regex!("(^|=)[‘’‚“”„–—]").is_match(word)
         {
@@ -88,18 +86,15 @@ fn options(words: &[String]) -> Result<Options, String> {
             ));
         }
     }
-    let command = Options::augment_args(Command::new("acls"))
-        .no_binary_name(true)
-        .disable_help_flag(true);
+    let command =
+        Options::augment_args(Command::new("acls")).no_binary_name(true).disable_help_flag(true);
     let words = respell(&command, words)?;
     let matches = command.try_get_matches_from(words);
-    matches
-        .and_then(|it| Options::from_arg_matches(&it))
-        .map_err(|err| {
-            let text = err.to_string();
-            let first = text.lines().next().unwrap_or_default();
-            first.trim_start_matches("error: ").to_owned()
-        })
+    matches.and_then(|it| Options::from_arg_matches(&it)).map_err(|err| {
+        let text = err.to_string();
+        let first = text.lines().next().unwrap_or_default();
+        first.trim_start_matches("error: ").to_owned()
+    })
 }
 
 /// Writes each option as `--name` or `--name=value`. Kafka's parser also takes one dash, a shortened name, and a flag twice or with `true`.
@@ -107,11 +102,7 @@ fn options(words: &[String]) -> Result<Options, String> {
 /// An error does not quote a stray word, which may be a misplaced password.
 fn respell(command: &Command, words: &[String]) -> Result<Vec<String>, String> {
     let find = |word: &str| {
-        let name = word
-            .strip_prefix("--")
-            .or(word.strip_prefix('-'))?
-            .split('=')
-            .next()?;
+        let name = word.strip_prefix("--").or(word.strip_prefix('-'))?.split('=').next()?;
         let all = command
             .get_arguments()
             .filter_map(|it| Some((it.get_long()?, it.get_action().takes_values())));

@@ -23,15 +23,11 @@ pub(super) async fn plan(client: &mut Client, call: &Call) -> Result<Status, Fai
     let image = image(client).await?;
     let mut reports = Reports::new();
     for id in image.brokers.keys() {
-        let response = client
-            .at(*id, 4, &DescribeLogDirsRequest::default().with_topics(None))
-            .await?;
+        let response =
+            client.at(*id, 4, &DescribeLogDirsRequest::default().with_topics(None)).await?;
         refused(response.error_code, None)?;
         let online = response.results.iter().filter(|it| it.error_code == 0);
-        reports.insert(
-            *id,
-            Arc::new(Report::new(online.map(|it| disk(&image, it)).collect())),
-        );
+        reports.insert(*id, Arc::new(Report::new(online.map(|it| disk(&image, it)).collect())));
     }
     let defaults = Config::load(&Sources::default()).map_err(Failure::refused)?;
     let mut settings = defaults.balancer().clone();
@@ -62,18 +58,9 @@ async fn image(client: &mut Client) -> Result<ClusterImage, Failure> {
         }));
     }
     for topic in &metadata.topics {
-        let (name, topic_id) = (
-            topic
-                .name
-                .as_ref()
-                .map(|it| it.to_string())
-                .unwrap_or_default(),
-            topic.topic_id,
-        );
-        records.push(MetadataRecord::Topic(TopicRecord {
-            name: name.clone(),
-            topic_id,
-        }));
+        let (name, topic_id) =
+            (topic.name.as_ref().map(|it| it.to_string()).unwrap_or_default(), topic.topic_id);
+        records.push(MetadataRecord::Topic(TopicRecord { name: name.clone(), topic_id }));
         let mut partitions: Vec<_> = topic.partitions.iter().collect();
         partitions.sort_by_key(|it| it.partition_index);
         for partition in partitions {
@@ -85,9 +72,7 @@ async fn image(client: &mut Client) -> Result<ClusterImage, Failure> {
                 isr: ids(&partition.isr_nodes),
                 leader: partition.leader_id.0,
                 adding_replicas: reassignment.map(|it| it.adding.clone()).unwrap_or_default(),
-                removing_replicas: reassignment
-                    .map(|it| it.removing.clone())
-                    .unwrap_or_default(),
+                removing_replicas: reassignment.map(|it| it.removing.clone()).unwrap_or_default(),
                 ..PartitionRecord::default()
             }));
         }
@@ -105,15 +90,10 @@ async fn image(client: &mut Client) -> Result<ClusterImage, Failure> {
 /// Each log directory counts as a disk of its own.
 fn disk(image: &ClusterImage, directory: &DescribeLogDirsResult) -> Disk {
     let bytes = |count: i64| u64::try_from(count).unwrap_or(0);
-    let topics = directory
-        .topics
-        .iter()
-        .filter_map(|it| Some((image.topic(&it.name)?.id, &it.partitions)));
+    let topics =
+        directory.topics.iter().filter_map(|it| Some((image.topic(&it.name)?.id, &it.partitions)));
     let logs = topics.flat_map(|(id, partitions)| {
-        partitions
-            .iter()
-            .filter(|it| !it.is_future_key)
-            .map(move |it| (id, it))
+        partitions.iter().filter(|it| !it.is_future_key).map(move |it| (id, it))
     });
     let replicas = logs.map(|(id, it)| Replica {
         key: (id, it.partition_index),
@@ -124,10 +104,7 @@ fn disk(image: &ClusterImage, directory: &DescribeLogDirsResult) -> Disk {
     let used_bytes = bytes(directory.total_bytes).saturating_sub(bytes(directory.usable_bytes));
     Disk {
         total_bytes: bytes(directory.total_bytes),
-        other_bytes: replicas
-            .iter()
-            .map(|it| it.size_bytes)
-            .fold(used_bytes, u64::saturating_sub),
+        other_bytes: replicas.iter().map(|it| it.size_bytes).fold(used_bytes, u64::saturating_sub),
         takes_replicas: true,
         replicas,
     }

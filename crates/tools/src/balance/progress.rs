@@ -22,10 +22,7 @@ pub(crate) async fn until(
     let (mut printed, mut printed_at) = (vec![left(&status)], Instant::now());
     let mut is_first = true;
     while !is_done(&status) {
-        let lines: Vec<String> = [left(&status)]
-            .into_iter()
-            .chain(status.obstacles)
-            .collect();
+        let lines: Vec<String> = [left(&status)].into_iter().chain(status.obstacles).collect();
         if std::mem::take(&mut is_first) || PRINT_INTERVAL <= printed_at.elapsed() {
             for line in lines.iter().filter(|it| !printed.contains(it)) {
                 console.line(line)?;

@@ -22,9 +22,7 @@ pub(super) fn describe(status: &Status, console: &mut Console) -> Result<(), Fai
         console.line("A balancing is in progress.")?;
     }
     for (topic, factor) in &status.factors {
-        console.line(&format!(
-            "Topic {topic} is getting the replication factor {factor}."
-        ))?;
+        console.line(&format!("Topic {topic} is getting the replication factor {factor}."))?;
     }
     match status.remaining_count() {
         0 => console.line("No move is in progress or planned.")?,
@@ -63,42 +61,22 @@ pub(super) fn brokers(status: &Status, console: &mut Console) -> Result<(), Fail
         vec![
             it.id.to_string(),
             or_dash(it.rack.as_ref()),
-            format!(
-                "{}{}",
-                it.state,
-                if it.is_decommissioned {
-                    ",decommissioned"
-                } else {
-                    ""
-                }
-            ),
+            format!("{}{}", it.state, if it.is_decommissioned { ",decommissioned" } else { "" }),
             change(&|load| load.replicas.to_string()),
             change(&|load| load.leaders.to_string()),
             change(&|load| format_size(load.size_bytes)),
             change(&|load| {
-                or_dash(
-                    it.disk_share(load)
-                        .map(|share| format!("{:.0}%", 100.0 * share)),
-                )
+                or_dash(it.disk_share(load).map(|share| format!("{:.0}%", 100.0 * share)))
             }),
             change(&|load| format_size(load.write_rate) + "/s"),
         ]
     };
-    let columns = [
-        "BROKER", "RACK", "STATE", "REPLICAS", "LEADERS", "SIZE", "DISK", "WRITES",
-    ];
-    table(
-        &columns,
-        &Vec::from_iter(status.brokers.iter().map(row)),
-        console,
-    )
+    let columns = ["BROKER", "RACK", "STATE", "REPLICAS", "LEADERS", "SIZE", "DISK", "WRITES"];
+    table(&columns, &Vec::from_iter(status.brokers.iter().map(row)), console)
 }
 
 pub(super) fn obstacles(status: &Status, console: &mut Console) -> Result<(), Failure> {
-    status
-        .obstacles
-        .iter()
-        .try_for_each(|it| console.paragraph(it))
+    status.obstacles.iter().try_for_each(|it| console.paragraph(it))
 }
 
 fn moves(status: &Status, console: &mut Console) -> Result<(), Failure> {
@@ -114,26 +92,14 @@ fn moves(status: &Status, console: &mut Console) -> Result<(), Failure> {
             state,
         ]
     };
-    let moving = status.moving.iter().map(|it| {
-        row(
-            &it.started,
-            format!("{} copied", format_size(it.copied_bytes)),
-        )
-    });
-    let rows: Vec<_> = moving
-        .chain(
-            status
-                .planned
-                .iter()
-                .map(|it| row(it, "planned".to_owned())),
-        )
-        .collect();
+    let moving = status
+        .moving
+        .iter()
+        .map(|it| row(&it.started, format!("{} copied", format_size(it.copied_bytes))));
+    let rows: Vec<_> =
+        moving.chain(status.planned.iter().map(|it| row(it, "planned".to_owned()))).collect();
     if !rows.is_empty() {
-        table(
-            &["PARTITION", "FROM", "TO", "REASON", "SIZE", "STATE"],
-            &rows,
-            console,
-        )?;
+        table(&["PARTITION", "FROM", "TO", "REASON", "SIZE", "STATE"], &rows, console)?;
     }
     match status.planned_count.saturating_sub(status.planned.len()) {
         0 => Ok(()),

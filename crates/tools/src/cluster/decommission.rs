@@ -36,25 +36,18 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             "Broker {id} takes replicas again. `sordini balance --execute` gives it its share."
         ));
     }
-    let mut status = client
-        .call_balancer(&Call::Decommission { id, ignores_racks })
-        .await?;
+    let mut status = client.call_balancer(&Call::Decommission { id, ignores_racks }).await?;
     let is_empty = |status: &Status| status.broker(id).is_none_or(|it| it.now.replicas == 0);
     if !is_empty(&status) {
-        console.line(&format!(
-            "Broker {id} is being emptied: {}.",
-            report::remaining(&status)
-        ))?;
+        console.line(&format!("Broker {id} is being emptied: {}.", report::remaining(&status)))?;
         if !options.connection.wait {
             return progress::advise(&status, console).and_then(|()| {
                 console.line("Repeat this command with --wait before you stop the broker.")
             });
         }
         let is_kept = |status: &Status| status.broker(id).is_some_and(|it| !it.is_decommissioned);
-        status = progress::until(&mut client, status, console, |it| {
-            is_empty(it) || is_kept(it)
-        })
-        .await?;
+        status =
+            progress::until(&mut client, status, console, |it| is_empty(it) || is_kept(it)).await?;
         if is_kept(&status) {
             return Err(Failure::Refused(format!(
                 "The decommission of broker {id} was cancelled."
@@ -70,9 +63,7 @@ async fn finish(
     id: i32,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    console.line(&format!(
-        "Broker {id} has no replicas, and gets no new ones."
-    ))?;
+    console.line(&format!("Broker {id} has no replicas, and gets no new ones."))?;
     client.begin_operation();
     match quorum::voters::remove_vote(client, id).await? {
         Vote::None => (),

@@ -32,10 +32,7 @@ impl FromArgMatches for EntityNames {
         let mut names = typed(NAME);
         names.extend(defaults);
         names.sort_unstable();
-        Ok(Self {
-            names: names.into_iter().map(|(_, name)| name).collect(),
-            has_default,
-        })
+        Ok(Self { names: names.into_iter().map(|(_, name)| name).collect(), has_default })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {

@@ -87,10 +87,7 @@ pub(super) fn subject(options: &Options) -> Result<Option<Subject>, Failure> {
         (Kind::Ip, &options.ip, options.ip_defaults),
     ] {
         let name = name.clone().or(is_default.then(String::new));
-        parts.extend(name.map(|name| Part {
-            kind,
-            name: Some(name),
-        }));
+        parts.extend(name.map(|name| Part { kind, name: Some(name) }));
     }
     if parts.is_empty() {
         return Ok(None);
@@ -140,9 +137,7 @@ pub(super) fn changes(subject: &Subject, options: &Options) -> Result<Changes, F
     check_keys(&subject.0, deleted.iter().copied(), "deleted")?;
     let limits = added.into_iter().map(|(key, value)| match value.parse() {
         Ok(limit) => Ok((key, limit)),
-        Err(_) => refuse(format!(
-            "Cannot parse quota configuration value for {key}: {value}"
-        )),
+        Err(_) => refuse(format!("Cannot parse quota configuration value for {key}: {value}")),
     });
     Ok(Changes {
         limits: limits.collect::<Result<_, _>>()?,
@@ -173,9 +168,7 @@ pub(super) async fn alter(
             .with_entity_type(part.kind.entity_type().into())
             .with_entity_name(name.map(Into::into))
     });
-    let entry = EntryData::default()
-        .with_entity(entity.collect())
-        .with_ops(ops);
+    let entry = EntryData::default().with_entity(entity.collect()).with_ops(ops);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     for entry in client.any(1, &request).await?.entries {
         refused(entry.error_code, entry.error_message.as_ref())?;
@@ -267,14 +260,9 @@ async fn describe(parts: &[Part], client: &mut Client) -> Result<Vec<Described>,
 
 fn line(entry: &Described) -> String {
     let parts = entry.entity.iter();
-    let parts: BTreeMap<&str, Option<&str>> = parts
-        .map(|part| (&*part.entity_type, part.entity_name.as_deref()))
-        .collect();
-    let titles = [
-        (USER, "user-principal"),
-        (CLIENT_ID, "client-id"),
-        (IP, "ip"),
-    ];
+    let parts: BTreeMap<&str, Option<&str>> =
+        parts.map(|part| (&*part.entity_type, part.entity_name.as_deref())).collect();
+    let titles = [(USER, "user-principal"), (CLIENT_ID, "client-id"), (IP, "ip")];
     let named = titles.iter().filter_map(|(kind, title)| {
         Some(match parts.get(kind)? {
             Some(name) => format!("{title} '{name}'"),

@@ -48,10 +48,7 @@ pub(super) fn changes(user: &str, options: &Options) -> Result<Option<Changes>, 
             "Cannot alter both quota and SCRAM credential configs simultaneously for 'users' using --bootstrap-server.",
         );
     }
-    let unknown: Vec<&str> = names
-        .into_iter()
-        .filter(|name| hash(name).is_none())
-        .collect();
+    let unknown: Vec<&str> = names.into_iter().filter(|name| hash(name).is_none()).collect();
     if !unknown.is_empty() {
         return refuse(format!(
             "Only quota and SCRAM credential configs can be added for 'users' using --bootstrap-server. Unexpected config names: {}",
@@ -110,9 +107,7 @@ pub(super) async fn alter(
         client.delete_password(&user, *hash).await?;
     }
     for (hash, iterations, password) in &new {
-        client
-            .set_password(&user, *hash, *iterations, password)
-            .await?;
+        client.set_password(&user, *hash, *iterations, password).await?;
     }
     // The change is made, so a failure to look for the other mechanism is not an error.
     for (name, hash) in client.scram_credentials().await.unwrap_or_default() {
@@ -168,15 +163,9 @@ mod tests {
         assert_eq!(parsed("password=a,b=c"), good(4096, "a,b=c"));
         assert_eq!(parsed("iterations=8192,password=a"), good(8192, "a"));
         assert_eq!(parsed("iterations=-1,password=a"), good(4096, "a"));
-        for (text, why) in [
-            ("geheim", "is expected"),
-            ("iterations=5,password=geheim", "4096"),
-        ] {
+        for (text, why) in [("geheim", "is expected"), ("iterations=5,password=geheim", "4096")] {
             let refused = parsed(text).expect_err(text);
-            assert!(
-                refused.contains(why) && !refused.contains("geheim"),
-                "{refused}"
-            );
+            assert!(refused.contains(why) && !refused.contains("geheim"), "{refused}");
         }
     }
 }

@@ -36,11 +36,7 @@ fn parts(text: &str) -> Vec<&str> {
         }
     }
     parts.push(&text[start..]);
-    parts
-        .into_iter()
-        .map(str::trim)
-        .filter(|part| !part.is_empty())
-        .collect()
+    parts.into_iter().map(str::trim).filter(|part| !part.is_empty()).collect()
 }
 
 #[cfg(test)]
@@ -62,10 +58,8 @@ mod tests {
     #[track_caller]
     fn check(text: &str, expected: &str) {
         let pairs = parse(text).expect(text);
-        let shown: Vec<String> = pairs
-            .iter()
-            .map(|(key, value)| format!("{key}={value}"))
-            .collect();
+        let shown: Vec<String> =
+            pairs.iter().map(|(key, value)| format!("{key}={value}")).collect();
         assert_eq!(shown.join("|"), expected);
     }
 }

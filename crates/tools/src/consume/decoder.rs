@@ -23,10 +23,7 @@ pub(super) struct Decoder {
 
 impl Decoder {
     pub(super) fn new(registry: Registry) -> Self {
-        Self {
-            registry,
-            schemas: HashMap::new(),
-        }
+        Self { registry, schemas: HashMap::new() }
     }
 
     /// `data` is that `part` of `record`. `None` if it has no schema id.
@@ -63,8 +60,7 @@ impl Decoder {
             let json = parts.and_then(|(indexes, payload)| schema.to_json(&indexes, payload));
             json.map_err(|err| err.to_string())
         });
-        json.map(Some)
-            .map_err(|why| undecodable(format!("schema {}: {why}", framed.id)))
+        json.map(Some).map_err(|why| undecodable(format!("schema {}: {why}", framed.id)))
     }
 
     async fn schema(

@@ -30,22 +30,15 @@ impl Deserializer {
     pub(super) fn text<'a>(self, bytes: &'a [u8]) -> Result<Cow<'a, [u8]>, String> {
         let number = match self {
             Self::Raw => return Ok(Cow::Borrowed(bytes)),
-            Self::Short => bytes
-                .try_into()
-                .map(|bytes| i16::from_be_bytes(bytes).to_string()),
-            Self::Integer => bytes
-                .try_into()
-                .map(|bytes| i32::from_be_bytes(bytes).to_string()),
-            Self::Long => bytes
-                .try_into()
-                .map(|bytes| i64::from_be_bytes(bytes).to_string()),
+            Self::Short => bytes.try_into().map(|bytes| i16::from_be_bytes(bytes).to_string()),
+            Self::Integer => bytes.try_into().map(|bytes| i32::from_be_bytes(bytes).to_string()),
+            Self::Long => bytes.try_into().map(|bytes| i64::from_be_bytes(bytes).to_string()),
         };
         match number {
             Ok(number) => Ok(Cow::Owned(number.into_bytes())),
-            Err(_) => Err(format!(
-                "Size of data received by {self:?}Deserializer is {}",
-                bytes.len()
-            )),
+            Err(_) => {
+                Err(format!("Size of data received by {self:?}Deserializer is {}", bytes.len()))
+            }
         }
     }
 }
@@ -60,10 +53,7 @@ mod tests {
         let long = long.expect("known");
         assert_eq!(&*long.text(&7i64.to_be_bytes()).expect("eight bytes"), b"7");
         assert!(long.text(b"one").is_err());
-        assert_eq!(
-            &*Deserializer::Raw.text(b"\xff").expect("anything"),
-            b"\xff"
-        );
+        assert_eq!(&*Deserializer::Raw.text(b"\xff").expect("anything"), b"\xff");
         assert!(Deserializer::named("my.Own").is_err());
     }
 }

@@ -228,10 +228,8 @@ fn commit(record: &Fetched) -> Option<String> {
         return None;
     };
     let text = |text: &str| json!(text);
-    let version = record
-        .value
-        .as_ref()
-        .and_then(|value| Some(i16::from_be_bytes(*value.first_chunk()?)));
+    let version =
+        record.value.as_ref().and_then(|value| Some(i16::from_be_bytes(*value.first_chunk()?)));
     let value = match value {
         None => "null".to_owned(),
         Some(value) => {
@@ -246,10 +244,7 @@ fn commit(record: &Fetched) -> Option<String> {
                 fields.push(format!("\"topicId\":\"{id}\""));
             }
             let version = version.unwrap_or_default();
-            format!(
-                "{{\"version\":{version},\"data\":{{{}}}}}",
-                fields.join(",")
-            )
+            format!("{{\"version\":{version},\"data\":{{{}}}}}", fields.join(","))
         }
     };
     Some(format!(

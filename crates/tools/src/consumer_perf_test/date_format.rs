@@ -48,11 +48,7 @@ impl DateFormat {
                 Part::Milliseconds(width) => (time.timestamp_subsec_millis().to_string(), *width),
             };
             // A write to a string does not fail.
-            let _ = write!(
-                text,
-                "{}{field}",
-                "0".repeat(width.saturating_sub(field.len()))
-            );
+            let _ = write!(text, "{}{field}", "0".repeat(width.saturating_sub(field.len())));
         }
         text
     }

@@ -80,10 +80,7 @@ mod tests {
     #[test]
     fn the_fetch_rates_leave_out_the_rebalance() {
         let row = totals(300, 3000, 2868, 1134).row_since(&Totals::default());
-        assert_eq!(
-            row,
-            "0.0029, 0.0010, 300, 104.6025, 1134, 1734, 0.0016, 173.0104"
-        );
+        assert_eq!(row, "0.0029, 0.0010, 300, 104.6025, 1134, 1734, 0.0016, 173.0104");
     }
 
     #[test]

@@ -49,12 +49,7 @@ impl<'a> Batches<'a> {
             Ok((file, size))
         });
         let (file, size) = opened.map_err(|err| unreadable(path, &err))?;
-        Ok(Self {
-            path,
-            file,
-            position: from,
-            end: size.min(from.saturating_add(size_max)),
-        })
+        Ok(Self { path, file, position: from, end: size.min(from.saturating_add(size_max)) })
     }
 
     /// `None` at the end, before which there may be the beginning of another.
@@ -82,20 +77,14 @@ impl<'a> Batches<'a> {
             Failure::Refused(format!("At position {position} of {path}: {why}"))
         };
         if magic < MAGIC {
-            return Err(damaged(format!(
-                "a message of format {magic}, which is not supported"
-            )));
+            return Err(damaged(format!("a message of format {magic}, which is not supported")));
         }
         let mut bytes =
             BytesMut::zeroed(usize::try_from(size).map_err(|err| damaged(err.to_string()))?);
         self.read(&mut bytes, position)?;
         let header = Header::parse(&bytes).map_err(|err| damaged(err.to_string()))?;
         self.position += size;
-        Ok(Some(Found {
-            position,
-            header,
-            bytes: bytes.freeze(),
-        }))
+        Ok(Some(Found { position, header, bytes: bytes.freeze() }))
     }
 
     fn read(&self, buffer: &mut [u8], position: u64) -> Result<(), Failure> {
@@ -141,10 +130,7 @@ pub(super) fn dump(
     while let Some(found) = batches.next()? {
         let damaged = |err: BatchError| {
             let position = found.position;
-            Failure::Refused(format!(
-                "At position {position} of {}: {err}",
-                path.display()
-            ))
+            Failure::Refused(format!("At position {position} of {}: {err}", path.display()))
         };
         let (batch, is_valid) = found.batch().map_err(damaged)?;
         console.line(&shown(&found, is_valid))?;
@@ -178,9 +164,7 @@ fn title(path: &Path) -> Result<String, Failure> {
         return Ok("KRaft bootstrap snapshot".to_owned());
     }
     let number = |text: &str| text.parse::<i64>().ok();
-    let id = id
-        .split_once('-')
-        .and_then(|(offset, epoch)| Some((number(offset)?, number(epoch)?)));
+    let id = id.split_once('-').and_then(|(offset, epoch)| Some((number(offset)?, number(epoch)?)));
     match id {
         Some((offset, epoch)) => Ok(format!("Snapshot end offset: {offset}, epoch: {epoch}")),
         None => Err(Failure::Refused(format!(
@@ -224,11 +208,7 @@ fn line(header: &Header, record: &Record, options: &Options) -> Result<Vec<u8>, 
         line.extend(metadata(header, record)?.into_bytes());
     }
     if options.prints_data() && !header.is_control() {
-        let mut prefix = if options.skip_record_metadata {
-            "| "
-        } else {
-            " "
-        };
+        let mut prefix = if options.skip_record_metadata { "| " } else { " " };
         let (key, value) = options.decoder().parse(record)?;
         for (name, text) in [("key: ", key), ("payload: ", value)] {
             if let Some(text) = text {
@@ -251,9 +231,8 @@ fn metadata(header: &Header, record: &Record) -> Result<String, Failure> {
         none => none,
     };
     let names = record.headers.iter();
-    let names: Vec<String> = names
-        .map(|(name, _)| String::from_utf8_lossy(&name).into_owned())
-        .collect();
+    let names: Vec<String> =
+        names.map(|(name, _)| String::from_utf8_lossy(&name).into_owned()).collect();
     let control = match header.is_control() {
         true => control(record)?,
         false => String::new(),
@@ -278,16 +257,10 @@ fn control(record: &Record) -> Result<String, Failure> {
         control.map_err(|err| Failure::Refused(format!("At offset {}: {err}", record.offset)))?;
     Ok(match &control {
         ControlRecord::Abort(marker) => {
-            format!(
-                " endTxnMarker: ABORT coordinatorEpoch: {}",
-                marker.coordinator_epoch
-            )
+            format!(" endTxnMarker: ABORT coordinatorEpoch: {}", marker.coordinator_epoch)
         }
         ControlRecord::Commit(marker) => {
-            format!(
-                " endTxnMarker: COMMIT coordinatorEpoch: {}",
-                marker.coordinator_epoch
-            )
+            format!(" endTxnMarker: COMMIT coordinatorEpoch: {}", marker.coordinator_epoch)
         }
         ControlRecord::LeaderChange(_) => format!(" LeaderChange: {}", control.json()),
         ControlRecord::SnapshotHeader(_) => format!(" SnapshotHeader {}", control.json()),

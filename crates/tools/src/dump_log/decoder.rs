@@ -72,30 +72,19 @@ fn coordinator(
     let version = version.map_or(0, |version| i16::from_be_bytes(*version));
     Ok(match decode(key, value, version) {
         Ok(Ok(parts)) => {
-            let key = Json::object([
-                ("type", Json::text(parts.number.to_string())),
-                ("data", parts.key),
-            ]);
+            let key =
+                Json::object([("type", Json::text(parts.number.to_string())), ("data", parts.key)]);
             let value = parts.value.map(|value| {
-                Json::object([
-                    ("version", Json::text(version.to_string())),
-                    ("data", value),
-                ])
-                .to_string()
+                Json::object([("version", Json::text(version.to_string())), ("data", value)])
+                    .to_string()
             });
-            (
-                Some(key.to_string()),
-                Some(value.unwrap_or_else(|| "<DELETE>".to_owned())),
-            )
+            (Some(key.to_string()), Some(value.unwrap_or_else(|| "<DELETE>".to_owned())))
         }
         Ok(Err(number)) => {
             let text = format!("Unknown record type {number} at offset {offset}, skipping.");
             (Some(text), None)
         }
-        Err(err) => (
-            Some(format!("Error at offset {offset}, skipping. {err}")),
-            None,
-        ),
+        Err(err) => (Some(format!("Error at offset {offset}, skipping. {err}")), None),
     })
 }
 
@@ -105,20 +94,12 @@ fn offsets(key: Bytes, value: Option<Bytes>, version: i16) -> Decoded {
         return Ok(Err(number));
     }
     let mut value = record.value_json(version);
-    if let (
-        GroupRecord::GroupMetadata {
-            value: Some(group), ..
-        },
-        Some(shown),
-    ) = (&record, &mut value)
+    if let (GroupRecord::GroupMetadata { value: Some(group), .. }, Some(shown)) =
+        (&record, &mut value)
     {
         group::explain_members(group, shown);
     }
-    Ok(Ok(Parts {
-        number: record.number(),
-        key: record.key_json(),
-        value,
-    }))
+    Ok(Ok(Parts { number: record.number(), key: record.key_json(), value }))
 }
 
 fn transactions(key: Bytes, value: Option<Bytes>, version: i16) -> Decoded {

@@ -149,11 +149,7 @@ fn compare_time(
         return Ok(());
     }
     let records = found.records().map_err(|err| {
-        Failure::Refused(format!(
-            "At position {} of {}: {err}",
-            found.position,
-            log.display()
-        ))
+        Failure::Refused(format!("At position {} of {}: {err}", found.position, log.display()))
     })?;
     let newest = records.iter().map(|record| record.timestamp).max();
     let newest = newest.unwrap_or(-1);

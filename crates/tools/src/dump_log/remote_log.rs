@@ -18,18 +18,12 @@ const SEGMENT_STATES: [&str; 4] = [
     "DELETE_SEGMENT_FINISHED",
 ];
 
-const PARTITION_STATES: [&str; 3] = [
-    "DELETE_PARTITION_MARKED",
-    "DELETE_PARTITION_STARTED",
-    "DELETE_PARTITION_FINISHED",
-];
+const PARTITION_STATES: [&str; 3] =
+    ["DELETE_PARTITION_MARKED", "DELETE_PARTITION_STARTED", "DELETE_PARTITION_FINISHED"];
 
 /// Where Kafka's tool prints the text of a Java exception, the reason is in other words.
 pub(super) fn show(record: &Record) -> String {
-    let value = record
-        .value
-        .clone()
-        .ok_or_else(|| "the record has no value".to_owned());
+    let value = record.value.clone().ok_or_else(|| "the record has no value".to_owned());
     value
         .and_then(|value| RemoteLogRecord::decode(value).map_err(|err| err.to_string()))
         .and_then(text)
@@ -97,14 +91,9 @@ fn partition(it: &TopicIdPartition) -> String {
 }
 
 fn epochs(epochs: &[SegmentLeaderEpoch]) -> String {
-    let sorted: BTreeMap<i32, i64> = epochs
-        .iter()
-        .map(|it| (it.leader_epoch, it.offset))
-        .collect();
-    let entries: Vec<String> = sorted
-        .iter()
-        .map(|(epoch, offset)| format!("{epoch}={offset}"))
-        .collect();
+    let sorted: BTreeMap<i32, i64> = epochs.iter().map(|it| (it.leader_epoch, it.offset)).collect();
+    let entries: Vec<String> =
+        sorted.iter().map(|(epoch, offset)| format!("{epoch}={offset}")).collect();
     format!("{{{}}}", entries.join(", "))
 }
 
@@ -116,8 +105,7 @@ fn custom_metadata(bytes: Option<Bytes>) -> String {
 
 fn state(names: &[&'static str], number: i8) -> Result<&'static str, String> {
     let name = usize::try_from(number).ok().and_then(|at| names.get(at));
-    name.copied()
-        .ok_or_else(|| format!("the state {number} is not known"))
+    name.copied().ok_or_else(|| format!("the state {number} is not known"))
 }
 
 #[cfg(test)]

@@ -20,15 +20,10 @@ const ALL: (i32, i32) = (0, i32::MAX);
 impl Patterns {
     pub(super) fn new(options: &Options) -> Result<Patterns, Failure> {
         if let Some(patterns) = &options.topic_partitions {
-            return Ok(Patterns(
-                patterns.split(',').map(pattern).collect::<Result<_, _>>()?,
-            ));
+            return Ok(Patterns(patterns.split(',').map(pattern).collect::<Result<_, _>>()?));
         }
-        let topic = options
-            .topic
-            .as_deref()
-            .map(|topic| TopicFilter::new(topic, false))
-            .transpose()?;
+        let topic =
+            options.topic.as_deref().map(|topic| TopicFilter::new(topic, false)).transpose()?;
         let ranges = match &options.partitions {
             None => vec![ALL],
             Some(list) => words(list)
@@ -43,15 +38,9 @@ impl Patterns {
 
     pub(super) fn matches(&self, topic: &str, index: i32) -> bool {
         self.0.iter().any(|pattern| {
-            let in_range = pattern
-                .ranges
-                .iter()
-                .any(|(first, end)| (*first..*end).contains(&index));
-            in_range
-                && pattern
-                    .topic
-                    .as_ref()
-                    .is_none_or(|filter| filter.matches(topic, false))
+            let in_range =
+                pattern.ranges.iter().any(|(first, end)| (*first..*end).contains(&index));
+            in_range && pattern.topic.as_ref().is_none_or(|filter| filter.matches(topic, false))
         })
     }
 }
@@ -75,17 +64,12 @@ fn pattern(text: &str) -> Result<Pattern, Failure> {
         true => None,
         false => Some(TopicFilter::new(topic, false)?),
     };
-    Ok(Pattern {
-        topic,
-        ranges: vec![range],
-    })
+    Ok(Pattern { topic, ranges: vec![range] })
 }
 
 fn number(text: &str, whole: &str) -> Result<i32, Failure> {
     text.parse().map_err(|_| {
-        Failure::Refused(format!(
-            "Invalid partition '{text}' in '{whole}': a number is expected"
-        ))
+        Failure::Refused(format!("Invalid partition '{text}' in '{whole}': a number is expected"))
     })
 }
 
@@ -105,17 +89,10 @@ mod tests {
         ] {
             let patterns = Patterns(vec![pattern(text).expect("a pattern")]);
             assert!(
-                matching
-                    .iter()
-                    .all(|(topic, index)| patterns.matches(topic, *index)),
+                matching.iter().all(|(topic, index)| patterns.matches(topic, *index)),
                 "{text}"
             );
-            assert!(
-                !other
-                    .iter()
-                    .any(|(topic, index)| patterns.matches(topic, *index)),
-                "{text}"
-            );
+            assert!(!other.iter().any(|(topic, index)| patterns.matches(topic, *index)), "{text}");
         }
         assert!(pattern("a:x").is_err());
     }

@@ -27,8 +27,7 @@ pub(super) fn line(names: &[&str], numbers: &[i64]) -> String {
 
 /// Is the name unsafe as it is, or could it be taken for a guarded one?
 fn needs_guard(name: &str) -> bool {
-    name.trim_start_matches(['\'', ' '])
-        .starts_with(FORMULA_STARTS)
+    name.trim_start_matches(['\'', ' ']).starts_with(FORMULA_STARTS)
         || name.contains(escape::is_special)
         || name.starts_with('\'') && name.contains('\\')
 }
@@ -85,9 +84,7 @@ pub(super) fn rows(text: &str) -> Vec<Row> {
         if !fields.is_empty() {
             rows.push(Row { line, fields });
         }
-        line += start[..start.len() - rest.len()]
-            .matches(is_line_end)
-            .count();
+        line += start[..start.len() - rest.len()].matches(is_line_end).count();
     }
     rows
 }
@@ -141,10 +138,7 @@ mod tests {
             (r"q\x", r#""q\x""#),
             (r"q\\x", r#""q\\x""#),
             ("123456789012345678901234", "123456789012345678901234"),
-            (
-                "1234567890123456789012345",
-                r#""1234567890123456789012345""#,
-            ),
+            ("1234567890123456789012345", r#""1234567890123456789012345""#),
         ] {
             let text = line(&[group, "t"], &[0, 5]);
             assert_eq!(text, format!("{written},t,0,5"));
@@ -199,7 +193,6 @@ mod tests {
 
     fn read(text: &str) -> Vec<String> {
         let rows = rows(text).into_iter();
-        rows.map(|row| format!("{}: {}", row.line, row.fields.join("|")))
-            .collect()
+        rows.map(|row| format!("{}: {}", row.line, row.fields.join("|"))).collect()
     }
 }

@@ -83,9 +83,7 @@ pub(super) async fn offsets(
     let request = OffsetDeleteRequest::default()
         .with_group_id(GroupId(group.to_owned().into()))
         .with_topics(topics);
-    let response = client
-        .in_group(group, 0, &request, |response| response.error_code)
-        .await?;
+    let response = client.in_group(group, 0, &request, |response| response.error_code).await?;
     let whole = refused(response.error_code, None).err();
     let mut partial = false;
     match &whole {
@@ -115,15 +113,11 @@ pub(super) async fn offsets(
         Some(refusal) => console.paragraph(&format!("Error: {refusal}")),
         None if partial => console
             .paragraph("Error: Encountered some partition-level error, see the follow-up details."),
-        None => console.line(&format!(
-            "Request succeeded for deleting offsets from group {group}."
-        )),
+        None => {
+            console.line(&format!("Request succeeded for deleting offsets from group {group}."))
+        }
     }?;
     rows.sort();
-    let columns = [
-        growing("TOPIC", 15),
-        fixed("PARTITION", 10),
-        fixed("STATUS", 15),
-    ];
+    let columns = [growing("TOPIC", 15), fixed("PARTITION", 10), fixed("STATUS", 15)];
     console.table_paragraph(&columns, &rows)
 }

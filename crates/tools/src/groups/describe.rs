@@ -21,10 +21,7 @@ pub(super) async fn run(
     console: &mut Console,
 ) -> Result<(), Failure> {
     for id in chosen(options, client).await? {
-        let group = client
-            .describe_group(&id)
-            .await
-            .map_err(Error::naming_exception)?;
+        let group = client.describe_group(&id).await.map_err(Error::naming_exception)?;
         tell_state(&group, console)?;
         let (columns, rows) = if options.members {
             members(&group, options.verbose)
@@ -59,16 +56,10 @@ fn tell_state(group: &Group, console: &mut Console) -> Result<(), Failure> {
 
 async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Table, Failure> {
     let committed = client.committed(&group.id).await?;
-    let assigned: BTreeSet<Partition> = group
-        .members
-        .iter()
-        .flat_map(|member| partitions(&member.assignment))
-        .collect();
-    let mut wanted: BTreeMap<Partition, i64> = committed
-        .keys()
-        .chain(&assigned)
-        .map(|partition| (partition.clone(), LATEST))
-        .collect();
+    let assigned: BTreeSet<Partition> =
+        group.members.iter().flat_map(|member| partitions(&member.assignment)).collect();
+    let mut wanted: BTreeMap<Partition, i64> =
+        committed.keys().chain(&assigned).map(|partition| (partition.clone(), LATEST)).collect();
     client.take_leaderless(&mut wanted).await?;
     let ends = client.list_offsets(&wanted).await?;
 
@@ -77,9 +68,7 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
         let committed = committed.get(partition);
         let end = ends.get(partition).and_then(|end| end.as_ref().ok());
         let lag = committed.zip(end).map(|(at, end)| end.offset - at.offset);
-        let epoch = committed
-            .map(|at| at.leader_epoch)
-            .filter(|&epoch| 0 <= epoch);
+        let epoch = committed.map(|at| at.leader_epoch).filter(|&epoch| 0 <= epoch);
         let mut row = vec![
             group.id.clone(),
             partition.0.clone(),
@@ -98,16 +87,10 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
             row(&partition, Some(member));
         }
     }
-    for partition in committed
-        .keys()
-        .filter(|partition| !assigned.contains(*partition))
-    {
+    for partition in committed.keys().filter(|partition| !assigned.contains(*partition)) {
         row(partition, None);
     }
-    for member in members
-        .into_iter()
-        .filter(|member| member.assignment.is_empty())
-    {
+    for member in members.into_iter().filter(|member| member.assignment.is_empty()) {
         let mut row = vec![group.id.clone()];
         row.extend(std::iter::repeat_n("-".to_owned(), 6));
         row.extend(member_cells(Some(member)));
@@ -130,10 +113,7 @@ async fn offsets(group: &Group, verbose: bool, client: &mut Client) -> Result<Ta
 }
 
 fn members(group: &Group, verbose: bool) -> Table {
-    let with_instances = group
-        .members
-        .iter()
-        .any(|member| member.instance_id.is_some());
+    let with_instances = group.members.iter().any(|member| member.instance_id.is_some());
     let columns = vec![
         growing("GROUP", 15),
         growing("CONSUMER-ID", 15),

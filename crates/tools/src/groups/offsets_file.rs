@@ -37,9 +37,7 @@ pub(super) async fn read(
     let mut partitions: BTreeMap<String, Vec<i32>> = BTreeMap::new();
     let mut offsets: BTreeMap<String, Offsets> = BTreeMap::new();
     for row in parse(&text, groups).map_err(wrong)? {
-        let Row {
-            line, topic, index, ..
-        } = row;
+        let Row { line, topic, index, .. } = row;
         let indexes = match partitions.entry(topic.clone()) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => match client.partitions(&topic).await {
@@ -81,9 +79,7 @@ fn parse(text: &str, groups: &[String]) -> Result<Vec<Row>, (usize, String)> {
                 (group, topic, index, offset)
             }
             (_, [_]) => {
-                return Err(malformed(
-                    "topic,partition,offset or group,topic,partition,offset",
-                ));
+                return Err(malformed("topic,partition,offset or group,topic,partition,offset"));
             }
             _ => return Err(malformed("group,topic,partition,offset")),
         };
@@ -99,12 +95,8 @@ fn parse(text: &str, groups: &[String]) -> Result<Vec<Row>, (usize, String)> {
             line,
             group: group.clone(),
             topic: topic.clone(),
-            index: index
-                .parse()
-                .map_err(|_| malformed("a partition in plain digits"))?,
-            offset: offset
-                .parse()
-                .map_err(|_| malformed("an offset in plain digits"))?,
+            index: index.parse().map_err(|_| malformed("a partition in plain digits"))?,
+            offset: offset.parse().map_err(|_| malformed("an offset in plain digits"))?,
         };
         let key = (group.clone(), topic.clone(), row.index);
         let (first_line, first_offset) = *seen.entry(key).or_insert((line, row.offset));
@@ -126,24 +118,15 @@ mod tests {
     #[test]
     fn headings_and_the_rows_of_other_groups_are_passed_over() {
         let text = "Group,Topic,Partition,Offset\nother,gone,0,1\ng,t,2,3\n";
-        let row = Row {
-            line: 3,
-            group: "g".to_owned(),
-            topic: "t".to_owned(),
-            index: 2,
-            offset: 3,
-        };
+        let row =
+            Row { line: 3, group: "g".to_owned(), topic: "t".to_owned(), index: 2, offset: 3 };
         assert_eq!(parse(text, &["g".to_owned()]), Ok(vec![row]));
     }
 
     #[test]
     fn a_row_that_could_be_misread_is_an_error() {
         for (text, line, why) in [
-            (
-                "topic,offset,partition\nt,1,0",
-                1,
-                "a partition in plain digits",
-            ),
+            ("topic,offset,partition\nt,1,0", 1, "a partition in plain digits"),
             ("t,0,5\nt,1,1.5E3", 2, "an offset in plain digits"),
             ("t,0,5\nt,1,1,500", 2, "the number of columns"),
         ] {

@@ -90,9 +90,7 @@ impl Plan {
             ("from-file", options.from_file.clone().map(Goal::File)),
             ("to-current", options.to_current.then_some(Goal::Current)),
         ];
-        let mut given = goals
-            .into_iter()
-            .filter_map(|(name, goal)| Some((name, goal?)));
+        let mut given = goals.into_iter().filter_map(|(name, goal)| Some((name, goal?)));
         let Some((name, goal)) = given.next() else {
             return usage(
                 "Option '[reset-offsets]' requires one of the following scenarios: [[from-file], [shift-by], [to-offset], \
@@ -198,10 +196,7 @@ pub(crate) async fn commit(
         return Ok(());
     }
     let moved = offsets.iter().map(|(partition, &offset)| {
-        let at = Committed {
-            offset,
-            leader_epoch: -1,
-        };
+        let at = Committed { offset, leader_epoch: -1 };
         (partition.clone(), at)
     });
     let committer = &Committer::NOBODY;
@@ -256,10 +251,7 @@ async fn new_offsets(
     let committed: Offsets = match (&plan.scopes, &plan.goal) {
         (None, _) | (_, Goal::Current | Goal::ShiftBy(_)) => {
             let committed = client.committed(group).await?;
-            committed
-                .into_iter()
-                .map(|(partition, at)| (partition, at.offset))
-                .collect()
+            committed.into_iter().map(|(partition, at)| (partition, at.offset)).collect()
         }
         _ => Offsets::new(),
     };

@@ -12,10 +12,7 @@ pub(crate) struct Scope {
 }
 
 pub(super) fn parse(arguments: &[String]) -> Result<Vec<Scope>, Failure> {
-    arguments
-        .iter()
-        .map(|argument| parse_one(argument))
-        .collect()
+    arguments.iter().map(|argument| parse_one(argument)).collect()
 }
 
 fn parse_one(argument: &str) -> Result<Scope, Failure> {
@@ -28,23 +25,15 @@ fn parse_one(argument: &str) -> Result<Scope, Failure> {
         })
     };
     let indexes = indexes.split(',').filter(|text| !text.is_empty());
-    Ok(Scope {
-        topic: topic.to_owned(),
-        partitions: indexes.map(index).collect::<Result<_, _>>()?,
-    })
+    Ok(Scope { topic: topic.to_owned(), partitions: indexes.map(index).collect::<Result<_, _>>()? })
 }
 
 impl Scope {
     /// The partitions themselves. All of them must exist.
     pub(super) async fn resolve(&self, client: &mut Client) -> Result<Vec<Partition>, Failure> {
         let there = client.partitions(&self.topic).await?;
-        let missing = self
-            .partitions
-            .iter()
-            .filter(|index| !there.contains(index));
-        let missing: Vec<String> = missing
-            .map(|index| format!("{}-{index}", self.topic))
-            .collect();
+        let missing = self.partitions.iter().filter(|index| !there.contains(index));
+        let missing: Vec<String> = missing.map(|index| format!("{}-{index}", self.topic)).collect();
         if !missing.is_empty() {
             return Err(Failure::Refused(format!(
                 "The partitions \"{}\" do not exist",
@@ -55,9 +44,6 @@ impl Scope {
             true => there,
             false => self.partitions.clone(),
         };
-        Ok(wanted
-            .into_iter()
-            .map(|index| (self.topic.clone(), index))
-            .collect())
+        Ok(wanted.into_iter().map(|index| (self.topic.clone(), index)).collect())
     }
 }

@@ -33,10 +33,7 @@ fn zone(clock: &str) -> Option<(&str, i64)> {
     let digits = zone[1..].replace(':', "");
     let (hours, minutes) = match digits.len() {
         2 => (number(&digits, 0..=18)?, 0),
-        4 => (
-            number(digits.get(..2)?, 0..=18)?,
-            number(&digits[2..], 0..=59)?,
-        ),
+        4 => (number(digits.get(..2)?, 0..=18)?, number(&digits[2..], 0..=59)?),
         _ => return None,
     };
     Some((clock, sign * (hours * 60 + minutes) * 60_000))
@@ -95,14 +92,8 @@ mod tests {
         assert_eq!(datetime("1970-01-01T00:00:00.000"), Ok(0));
         assert_eq!(datetime("2020-01-01T00:00:00.000"), Ok(1_577_836_800_000));
         assert_eq!(datetime("2020-01-01T00:00:00"), Ok(1_577_836_800_000));
-        assert_eq!(
-            datetime("2020-01-01T02:00:00.000+0200"),
-            Ok(1_577_836_800_000)
-        );
-        assert_eq!(
-            datetime("2019-12-31T23:00:00.000-01:00"),
-            Ok(1_577_836_800_000)
-        );
+        assert_eq!(datetime("2020-01-01T02:00:00.000+0200"), Ok(1_577_836_800_000));
+        assert_eq!(datetime("2019-12-31T23:00:00.000-01:00"), Ok(1_577_836_800_000));
         assert_eq!(datetime("2024-02-29T12:34:56.789Z"), Ok(1_709_210_096_789));
         assert_eq!(datetime("1969-12-31T23:59:59.999"), Ok(-1));
         for wrong in [
@@ -117,10 +108,6 @@ mod tests {
         ] {
             assert!(datetime(wrong).is_err(), "{wrong}");
         }
-        assert!(
-            datetime("soon")
-                .unwrap_err()
-                .contains("does not contain a 'T'")
-        );
+        assert!(datetime("soon").unwrap_err().contains("does not contain a 'T'"));
     }
 }

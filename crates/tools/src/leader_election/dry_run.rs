@@ -33,14 +33,8 @@ pub(super) fn print(
     let wanted = wanted.map(BTreeSet::from_iter);
     let mut by_reason: BTreeMap<String, BTreeMap<(&str, i32), Vec<Replica>>> = BTreeMap::new();
     for (topic, index, it) in Description::all_in(response) {
-        if wanted
-            .as_ref()
-            .is_none_or(|wanted| wanted.contains(&(topic.to_owned(), index)))
-        {
-            by_reason
-                .entry(it.waits_for)
-                .or_default()
-                .insert((topic, index), it.replicas);
+        if wanted.as_ref().is_none_or(|wanted| wanted.contains(&(topic.to_owned(), index))) {
+            by_reason.entry(it.waits_for).or_default().insert((topic, index), it.replicas);
         }
     }
     if by_reason.is_empty() {
@@ -51,9 +45,8 @@ pub(super) fn print(
             1 => format!("1 partition waits for {reason}."),
             count => format!("Each of {count} partitions waits for {reason}."),
         })?;
-        let rows = partitions
-            .iter()
-            .flat_map(|(name, replicas)| replicas.iter().map(|it| row(*name, it)));
+        let rows =
+            partitions.iter().flat_map(|(name, replicas)| replicas.iter().map(|it| row(*name, it)));
         console.table(&COLUMNS, &Vec::from_iter(rows))?;
         console.line("")?;
     }

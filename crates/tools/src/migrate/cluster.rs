@@ -68,14 +68,8 @@ impl Survey {
         let metadata = client.metadata(None).await?;
         let levels = client.versions().await?.finalized_features.iter();
         let cluster = Cluster {
-            id: metadata
-                .cluster_id
-                .as_deref()
-                .unwrap_or_default()
-                .to_owned(),
-            features: levels
-                .map(|it| (it.name.to_string(), it.max_version_level))
-                .collect(),
+            id: metadata.cluster_id.as_deref().unwrap_or_default().to_owned(),
+            features: levels.map(|it| (it.name.to_string(), it.max_version_level)).collect(),
             ..Cluster::default()
         };
         let mut survey = Survey { cluster, client };
@@ -104,10 +98,7 @@ impl Survey {
         let is_leaderless = cluster.leader.is_none();
         if is_leaderless {
             cluster.are_voters_unknown = true;
-            cluster.is_dynamic = cluster
-                .features
-                .get("kraft.version")
-                .is_some_and(|it| 0 < *it);
+            cluster.is_dynamic = cluster.features.get("kraft.version").is_some_and(|it| 0 < *it);
         }
         // Only a dynamic quorum has controllers that are no voters.
         let servers = match is_leaderless || cluster.is_dynamic {
@@ -147,12 +138,7 @@ impl Survey {
         let names: Vec<String> = self.cluster.topics.keys().cloned().collect();
         for names in names.chunks(TOPICS_PER_REQUEST) {
             let read = self.read_topic_settings(names).await;
-            self.note(
-                "the settings of topics",
-                None,
-                "DESCRIBE_CONFIGS on all topics",
-                read,
-            );
+            self.note("the settings of topics", None, "DESCRIBE_CONFIGS on all topics", read);
         }
     }
 
@@ -164,19 +150,12 @@ impl Survey {
         read: Result<(), Error>,
     ) {
         let Err(err) = read else { return };
-        let denials = [
-            ErrorCode::ClusterAuthorizationFailed,
-            ErrorCode::TopicAuthorizationFailed,
-        ];
+        let denials = [ErrorCode::ClusterAuthorizationFailed, ErrorCode::TopicAuthorizationFailed];
         let is_denied = matches!(&err, Error::Refused(it) if denials.contains(&it.code));
         self.cluster.unanswered.push(Unanswered {
             subject,
             node,
-            why: if is_denied {
-                "not authorized".to_owned()
-            } else {
-                err.to_string()
-            },
+            why: if is_denied { "not authorized".to_owned() } else { err.to_string() },
             acl: is_denied.then_some(acl),
         });
     }
@@ -208,17 +187,11 @@ impl Survey {
     fn note_partitions(&mut self, metadata: &MetadataResponse) {
         let cluster = &mut self.cluster;
         for topic in &metadata.topics {
-            let name = topic
-                .name
-                .as_ref()
-                .map(|it| it.to_string())
-                .unwrap_or_default();
+            let name = topic.name.as_ref().map(|it| it.to_string()).unwrap_or_default();
             for it in &topic.partitions {
                 let is_short = it.isr_nodes.len() < it.replica_nodes.len();
                 if is_short || it.leader_id.0 < 0 || !it.offline_replicas.is_empty() {
-                    cluster
-                        .under_replicated
-                        .push(format!("{name}-{}", it.partition_index));
+                    cluster.under_replicated.push(format!("{name}-{}", it.partition_index));
                 }
             }
             let counts = topic.partitions.iter().map(|it| it.replica_nodes.len());
@@ -230,10 +203,8 @@ impl Survey {
     /// Apache Kafka 3.9 does not list fenced brokers. They show as replicas on a broker that the metadata lacks.
     async fn read_fenced_brokers(&mut self, metadata: &MetadataResponse) -> Result<(), Error> {
         let partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
-        let mut ids: BTreeSet<i32> = partitions
-            .flat_map(|it| &it.replica_nodes)
-            .map(|id| id.0)
-            .collect();
+        let mut ids: BTreeSet<i32> =
+            partitions.flat_map(|it| &it.replica_nodes).map(|id| id.0).collect();
         if 2 <= self.client.version::<DescribeClusterRequest>(2).await? {
             let request = DescribeClusterRequest::default().with_include_fenced_brokers(true);
             let response = self.client.describe_cluster(&request).await?;
@@ -254,10 +225,7 @@ impl Survey {
         let mut unlisted = BTreeSet::new();
         for dir in &response.results {
             if dir.error_code != 0 {
-                self.cluster
-                    .node(id)
-                    .offline_dirs
-                    .push(dir.log_dir.to_string());
+                self.cluster.node(id).offline_dirs.push(dir.log_dir.to_string());
             }
             for topic in &dir.topics {
                 let name = topic.name.as_str();
@@ -307,10 +275,7 @@ impl Survey {
         };
         for state in quorum.observers.iter().chain(voters) {
             let progress = Progress {
-                lag: leader
-                    .log_end_offset
-                    .saturating_sub(state.log_end_offset)
-                    .max(0),
+                lag: leader.log_end_offset.saturating_sub(state.log_end_offset).max(0),
                 silent_ms: since(state.last_fetch_timestamp),
                 behind_ms: since(state.last_caught_up_timestamp),
             };
@@ -441,9 +406,7 @@ impl Survey {
         refused(response.error_code, response.error_message.as_ref())?;
         for topic in &response.topics {
             let indexes = topic.partitions.iter().map(|it| it.partition_index);
-            self.cluster
-                .moving
-                .extend(indexes.map(|it| format!("{}-{it}", topic.name.as_str())));
+            self.cluster.moving.extend(indexes.map(|it| format!("{}-{it}", topic.name.as_str())));
         }
         Ok(())
     }
@@ -451,10 +414,7 @@ impl Survey {
     async fn read_broker_settings(&mut self, id: i32) -> Result<(), Error> {
         let entries = self.describe_broker(id).await?;
         for it in entries.iter().flat_map(|entry| &entry.synonyms) {
-            let (key, value) = (
-                it.name.to_string(),
-                it.value.as_ref().map(|it| it.to_string()),
-            );
+            let (key, value) = (it.name.to_string(), it.value.as_ref().map(|it| it.to_string()));
             match (it.source, value) {
                 (OF_BROKER, value) => _ = self.cluster.node(id).dynamic.insert(key, value),
                 (OF_ALL_BROKERS, value) => _ = self.cluster.broker_defaults.insert(key, value),
@@ -463,14 +423,9 @@ impl Survey {
             }
         }
         let first = |keys: [&str; 2]| {
-            keys.map(|key| value(&entries, key))
-                .into_iter()
-                .find(|it| !it.is_empty())
+            keys.map(|key| value(&entries, key)).into_iter().find(|it| !it.is_empty())
         };
-        let name = first([
-            "inter.broker.listener.name",
-            "security.inter.broker.protocol",
-        ]);
+        let name = first(["inter.broker.listener.name", "security.inter.broker.protocol"]);
         let listeners = first(["advertised.listeners", "listeners"]).unwrap_or_default();
         let mut listeners = words(listeners).filter_map(|it| it.split_once("://"));
         let found = listeners.find(|it| name.is_some_and(|name| name.eq_ignore_ascii_case(it.0)));
@@ -492,12 +447,7 @@ impl Survey {
 
     async fn read_topic_settings(&mut self, names: &[String]) -> Result<(), Error> {
         let mut outcome = Ok(());
-        for result in self
-            .client
-            .any(4, &describe_request(Kind::Topic, names))
-            .await?
-            .results
-        {
+        for result in self.client.any(4, &describe_request(Kind::Topic, names)).await?.results {
             let name = result.resource_name.to_string();
             if result.error_code == ErrorCode::UnknownTopicOrPartition.code() {
                 self.cluster.topics.remove(&name);
@@ -509,10 +459,7 @@ impl Survey {
                         value(&entries, "min.insync.replicas").parse().unwrap_or(1);
                     let own = entries.iter().filter(|it| it.config_source == OF_TOPIC);
                     let pair = |it: &DescribeConfigsResourceResult| {
-                        (
-                            it.name.to_string(),
-                            it.value.as_deref().unwrap_or_default().to_owned(),
-                        )
+                        (it.name.to_string(), it.value.as_deref().unwrap_or_default().to_owned())
                     };
                     topic.overrides = own.map(pair).collect();
                 }
@@ -552,15 +499,11 @@ async fn registered_controllers(
     refused(response.error_code, response.error_message.as_ref())?;
     let all = response.brokers.iter();
     let own = all.filter(|_| *response.cluster_id == *cluster_id);
-    Ok(own
-        .map(|it| (it.broker_id.0, address(&it.host, it.port)))
-        .collect())
+    Ok(own.map(|it| (it.broker_id.0, address(&it.host, it.port))).collect())
 }
 
 async fn call<R: Request>(peer: &mut Peer, newest: i16, request: &R) -> Result<R::Response, Error> {
-    Ok(peer
-        .call(peer.version::<R>(newest)?, request, TIMEOUT)
-        .await?)
+    Ok(peer.call(peer.version::<R>(newest)?, request, TIMEOUT).await?)
 }
 
 fn entries(result: DescribeConfigsResult) -> Result<Vec<DescribeConfigsResourceResult>, Error> {

@@ -29,12 +29,8 @@ type AddressOf = fn(&Node) -> Option<String>;
 /// Reads a file as a node with only these variables would.
 pub(super) fn read(path: &Path, environment: &[(String, String)], cluster_id: &str) -> NodeFile {
     let (config, refusals) = load(path, environment);
-    let mut file = NodeFile {
-        path: path.to_owned(),
-        values: written(path),
-        refusals,
-        ..NodeFile::default()
-    };
+    let mut file =
+        NodeFile { path: path.to_owned(), values: written(path), refusals, ..NodeFile::default() };
     for (key, value, origin) in config.iter().flat_map(Config::effective) {
         if origin.is_some_and(|it| *it != Origin::BuiltIn) {
             file.values.insert(key.to_owned(), value);
@@ -44,17 +40,12 @@ pub(super) fn read(path: &Path, environment: &[(String, String)], cluster_id: &s
     let tiering = config.as_ref().and_then(|it| it.tiering.as_ref());
     file.missing_credentials = tiering.and_then(|it| it.bucket.missing_credentials(variable));
     file.config = config;
-    let first = |keys: [&str; 2]| {
-        keys.map(|key| file.value(key))
-            .into_iter()
-            .find(|it| !it.is_empty())
-    };
+    let first =
+        |keys: [&str; 2]| keys.map(|key| file.value(key)).into_iter().find(|it| !it.is_empty());
     let id = first(["node.id", "broker.id"]).and_then(|it| it.parse().ok());
     let log_dirs = first(["log.dirs", "log.dir"]).unwrap_or("/tmp/kafka-logs");
     let mut dirs: Vec<PathBuf> = words(log_dirs).map(PathBuf::from).collect();
-    let of_metadata = words(file.value("metadata.log.dir"))
-        .map(PathBuf::from)
-        .next();
+    let of_metadata = words(file.value("metadata.log.dir")).map(PathBuf::from).next();
     dirs.extend(of_metadata.filter(|it| !dirs.contains(it)));
     if let Some(id) = id {
         let look = |path: PathBuf| {
@@ -84,9 +75,7 @@ fn load(path: &Path, environment: &[(String, String)]) -> (Option<Config>, Vec<S
         Err(err) => return (None, vec![err.to_string()]),
     };
     // A reference to a config provider that fails ends the load early. Without providers it finds the other problems.
-    sources
-        .overrides
-        .push(("config.providers".to_owned(), String::new()));
+    sources.overrides.push(("config.providers".to_owned(), String::new()));
     if let Err(Error::Invalid(mut more)) = Config::load(&sources) {
         more.retain(|it| {
             !it.reason.contains("${") && problems.iter().all(|known| known.origin != it.origin)
@@ -139,10 +128,7 @@ fn begins_with_old_message(segment: &Path) -> io::Result<bool> {
         // A preallocated segment begins with zeros, which are no message.
         Ok(()) => Ok(prefix[16] < 2 && prefix[8..12] != [0; 4]),
         Err(err)
-            if matches!(
-                err.kind(),
-                io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof
-            ) =>
+            if matches!(err.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) =>
         {
             Ok(false)
         }
@@ -171,27 +157,16 @@ pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut Cluster) 
     };
     let mut failures = Vec::new();
     for listener in config.listeners.iter().chain(&config.controller_listeners) {
-        let opened = config
-            .tls
-            .get(&listener.name)
-            .cloned()
-            .map(tls::Server::open);
+        let opened = config.tls.get(&listener.name).cloned().map(tls::Server::open);
         if let Some(Err(err)) = opened {
             failures.push(format!("the listener {} has no TLS: {err}", listener.name));
         }
     }
-    let to_controllers = config
-        .controller_listener_name
-        .as_deref()
-        .unwrap_or_default();
+    let to_controllers = config.controller_listener_name.as_deref().unwrap_or_default();
     let to_brokers = &config.inter_broker_listener_name;
     let ways: [(_, _, AddressOf); 2] = [
-        (to_controllers, &config.controller_login, |it| {
-            it.controller_address.clone()
-        }),
-        (to_brokers, &config.inter_broker_login, |it| {
-            it.inter_broker_address.clone()
-        }),
+        (to_controllers, &config.controller_login, |it| it.controller_address.clone()),
+        (to_brokers, &config.inter_broker_login, |it| it.inter_broker_address.clone()),
     ];
     for (listener, login, address) in ways.into_iter().take(1 + usize::from(config.is_broker)) {
         let security = match security(config, listener, login.clone()) {
@@ -213,9 +188,9 @@ pub(super) async fn try_credentials(file: &mut NodeFile, cluster: &mut Cluster) 
                 }
                 // A node does not connect to itself, and needs no credentials if it is alone.
                 Err(_) if id == config.node_id => (),
-                Err(why) => failures.push(format!(
-                    "sordini does not reach node {id} on {listener}: {why}"
-                )),
+                Err(why) => {
+                    failures.push(format!("sordini does not reach node {id} on {listener}: {why}"))
+                }
             }
         }
     }
@@ -228,8 +203,5 @@ fn security(
     login: Option<Arc<Login>>,
 ) -> Result<Security, tls::Error> {
     let tls = config.tls.get(listener).cloned().map(tls::Client::open);
-    Ok(Security {
-        tls: tls.transpose()?.map(Arc::new),
-        login,
-    })
+    Ok(Security { tls: tls.transpose()?.map(Arc::new), login })
 }

@@ -32,12 +32,7 @@ impl Kind {
         fact: impl Into<String>,
         remedy: impl Into<String>,
     ) -> Finding {
-        Finding {
-            kind: self,
-            node,
-            fact: fact.into(),
-            remedy: remedy.into(),
-        }
+        Finding { kind: self, node, fact: fact.into(), remedy: remedy.into() }
     }
 }
 
@@ -68,9 +63,8 @@ pub(super) fn report(findings: &[Finding]) -> Vec<String> {
         (0, _) => "The check is incomplete.",
         _ => "The cluster cannot move yet.",
     };
-    lines.push(format!(
-        "{verdict} Obstacles: {obstacles}, unchecked: {unchecked}, notes: {notes}."
-    ));
+    lines
+        .push(format!("{verdict} Obstacles: {obstacles}, unchecked: {unchecked}, notes: {notes}."));
     lines
 }
 

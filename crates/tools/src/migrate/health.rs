@@ -23,20 +23,13 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
             None => "Run the command again when the cluster responds.".to_owned(),
         };
         let why = it.why.trim_end_matches('.');
-        found.push(Unchecked.of(
-            it.node,
-            format!("Cannot read {}: {why}.", it.subject),
-            remedy,
-        ));
+        found.push(Unchecked.of(it.node, format!("Cannot read {}: {why}.", it.subject), remedy));
     }
     found.extend(of_majority(cluster));
     for (id, node) in &cluster.nodes {
         found.extend(of_node(cluster, *id, node));
         if !node.offline_dirs.is_empty() {
-            let fact = format!(
-                "Log directories are offline: {}.",
-                listed(&node.offline_dirs)
-            );
+            let fact = format!("Log directories are offline: {}.", listed(&node.offline_dirs));
             let remedy = "Repair the disk or remove it from log.dirs, and restart the broker.";
             found.push(Obstacle.of(Some(*id), fact, remedy));
         }
@@ -47,10 +40,7 @@ pub(super) fn findings(cluster: &Cluster) -> Vec<Finding> {
         found.push(Obstacle.of(None, fact, "Wait until all replicas are in the ISR."));
     }
     if !cluster.moving.is_empty() {
-        let fact = format!(
-            "Partitions are being reassigned: {}.",
-            listed(&cluster.moving)
-        );
+        let fact = format!("Partitions are being reassigned: {}.", listed(&cluster.moving));
         let remedy =
             "Wait for the reassignment, or cancel it: sordini reassign-partitions --cancel.";
         found.push(Obstacle.of(None, fact, remedy));
@@ -76,11 +66,8 @@ pub(super) fn of_unknown_controllers(cluster: &Cluster) -> Vec<Finding> {
 /// The program that leads must run a majority of the voters. Otherwise the quorum is changing hands, or is stuck.
 fn of_majority(cluster: &Cluster) -> Option<Finding> {
     let count = |has: fn(&Node) -> bool| cluster.voters().filter(|(_, it)| has(it)).count();
-    let (all, kafka, sordini) = (
-        count(|_| true),
-        count(Node::runs_kafka),
-        count(Node::runs_sordini),
-    );
+    let (all, kafka, sordini) =
+        (count(|_| true), count(Node::runs_kafka), count(Node::runs_sordini));
     let is_changing_hands = match cluster.active_controller() {
         Some(active) if active.runs_kafka() => all < 2 * sordini,
         Some(active) if active.runs_sordini() => {
@@ -170,11 +157,7 @@ mod tests {
 
     fn behind(lag: i64, ms: i64) -> impl FnOnce(&mut Cluster) {
         move |cluster| {
-            cluster.node(3).progress = Some(Progress {
-                lag,
-                silent_ms: ms,
-                behind_ms: ms,
-            });
+            cluster.node(3).progress = Some(Progress { lag, silent_ms: ms, behind_ms: ms });
         }
     }
 
@@ -188,11 +171,7 @@ mod tests {
     #[test]
     fn a_voter_that_cannot_be_reached_is_down_only_if_it_does_not_fetch() {
         check("sc sc ?c", behind(0, 100), &[]);
-        check(
-            "sc sc ?c",
-            behind(0, 9000),
-            &[(Obstacle, "does not follow")],
-        );
+        check("sc sc ?c", behind(0, 9000), &[(Obstacle, "does not follow")]);
     }
 
     #[test]

@@ -68,10 +68,7 @@ fn apply(record: MetadataRecord, metadata: &mut Metadata) {
             metadata.is_leaving_zookeeper = LEAVING_ZOOKEEPER.contains(&it.zk_migration_state);
         }
         MetadataRecord::Config(it) if it.resource_type == BROKER_RESOURCE => {
-            let values = metadata
-                .broker_settings
-                .entry(it.resource_name)
-                .or_default();
+            let values = metadata.broker_settings.entry(it.resource_name).or_default();
             match it.value {
                 Some(value) => values.insert(it.name, value),
                 None => values.remove(&it.name),
@@ -104,11 +101,8 @@ mod tests {
                 batch.push(0, None, Some(value), &[]);
                 batch.build().unwrap().bytes().to_vec()
             };
-            fs::write(
-                log.join(name),
-                (0..).zip(values).flat_map(batch).collect::<Vec<u8>>(),
-            )
-            .unwrap();
+            fs::write(log.join(name), (0..).zip(values).flat_map(batch).collect::<Vec<u8>>())
+                .unwrap();
         };
         let set = |name: &str, value: Option<&str>| {
             let record = ConfigRecord {
@@ -119,14 +113,10 @@ mod tests {
             };
             MetadataRecord::Config(record).encode()
         };
-        let migrating = MetadataRecord::ZkMigrationState(ZkMigrationStateRecord {
-            zk_migration_state: 1,
-        });
+        let migrating =
+            MetadataRecord::ZkMigrationState(ZkMigrationStateRecord { zk_migration_state: 1 });
         let unknown = [1, 99, 0, 0];
-        write(
-            "00000000000000000000-0000000000.checkpoint",
-            &[&set("old", Some("1"))],
-        );
+        write("00000000000000000000-0000000000.checkpoint", &[&set("old", Some("1"))]);
         write(
             "00000000000000000001-0000000001.checkpoint",
             &[&set("a", Some("1")), &set("b", Some("2"))],
@@ -137,10 +127,7 @@ mod tests {
         );
 
         let metadata = read(dir.path()).unwrap().unwrap();
-        assert_eq!(
-            metadata.broker_settings["1"],
-            [("b".to_owned(), "2".to_owned())].into()
-        );
+        assert_eq!(metadata.broker_settings["1"], [("b".to_owned(), "2".to_owned())].into());
         assert!(metadata.is_leaving_zookeeper);
         assert!(metadata.unknown_record.unwrap().starts_with("offset 2 of"));
     }

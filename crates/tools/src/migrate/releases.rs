@@ -15,10 +15,7 @@ pub(super) struct Release {
 }
 
 const fn release(name: &'static str, metadata_version: i16) -> Release {
-    Release {
-        metadata_version,
-        name,
-    }
+    Release { metadata_version, name }
 }
 
 pub(super) const OLDEST: Release = release("3.9", 21);
@@ -26,14 +23,7 @@ const V4_0: Release = release("4.0", 25);
 const V4_1: Release = release("4.1", 27);
 pub(super) const NEWEST: Release = release("4.4", 33);
 
-const ALL: [Release; 6] = [
-    OLDEST,
-    V4_0,
-    V4_1,
-    release("4.2", 29),
-    release("4.3", 30),
-    NEWEST,
-];
+const ALL: [Release; 6] = [OLDEST, V4_0, V4_1, release("4.2", 29), release("4.3", 30), NEWEST];
 
 /// A feature, a level, and the first release that supports the levels up to it.
 const FEATURES: [(&str, i16, Release); 7] = [
@@ -74,9 +64,7 @@ impl Release {
                 .any(|(known, max, since)| *known == name && level <= *max && *since <= self),
         };
         let lacking = levels.iter().filter(|(name, it)| !is_supported(name, **it));
-        lacking
-            .map(|(name, level)| format!("{name}={}", level_text(name, *level)))
-            .collect()
+        lacking.map(|(name, level)| format!("{name}={}", level_text(name, *level))).collect()
     }
 }
 

@@ -75,27 +75,18 @@ pub(super) fn run(file: &Path, release: Release, console: &mut Console) -> Resul
         console.error(&format!(
             "Apache Kafka {release} would not start as node {id}. Nothing has been changed."
         ));
-        obstacles
-            .iter()
-            .for_each(|it| console.error(&format!("  - {it}")));
+        obstacles.iter().for_each(|it| console.error(&format!("  - {it}")));
         return Err(Failure::Said(1));
     }
 
-    let identity = Identity {
-        cluster_id,
-        node_id: id,
-    };
+    let identity = Identity { cluster_id, node_id: id };
     for dir in dirs.iter().filter(|it| directory::has_journal(&*disk, it)) {
         replay_journal(dir, &identity).map_err(Failure::refused)?;
         console.line(&format!("Replayed the journal in {}.", dir.display()))?;
     }
     let outcome = if config.is_controller {
-        let reverted = revert::revert(
-            disk,
-            &config.metadata_log_dir,
-            &identity,
-            release.metadata_version,
-        );
+        let reverted =
+            revert::revert(disk, &config.metadata_log_dir, &identity, release.metadata_version);
         match reverted.map_err(Failure::refused)? {
             Reverted::Unchanged => {
                 format!("The metadata of node {id} is ready for Apache Kafka already.")
@@ -132,15 +123,11 @@ fn of_settings(config: &Config) -> Vec<String> {
         &["process.roles"],
         &["node.id"],
         &["controller.listener.names"],
-        &[
-            "controller.quorum.voters",
-            "controller.quorum.bootstrap.servers",
-        ],
+        &["controller.quorum.voters", "controller.quorum.bootstrap.servers"],
     ];
     let missing = needed.into_iter().filter(|keys| !keys.iter().any(is_set));
-    let mut obstacles: Vec<String> = missing
-        .map(|keys| format!("Set {} in the file.", keys.join(" or ")))
-        .collect();
+    let mut obstacles: Vec<String> =
+        missing.map(|keys| format!("Set {} in the file.", keys.join(" or "))).collect();
     if config.is_controller && config.controller_listeners.is_empty() {
         obstacles.push("Add the controller's listener to listeners.".to_owned());
     }
@@ -149,31 +136,21 @@ fn of_settings(config: &Config) -> Vec<String> {
 
 fn of_directory(dir: &Path, config: &Config) -> Result<Vec<String>, String> {
     let names = names(dir).map_err(|err| format!("cannot list {}: {err}", dir.display()))?;
-    let foreign = names
-        .iter()
-        .filter(|it| !is_kafkas_folder(it) && dir.join(it).is_dir());
+    let foreign = names.iter().filter(|it| !is_kafkas_folder(it) && dir.join(it).is_dir());
     let mut obstacles: Vec<String> = foreign
         .map(|it| {
-            format!(
-                "{} is not the folder of a partition. Move it away.",
-                dir.join(it).display()
-            )
+            format!("{} is not the folder of a partition. Move it away.", dir.join(it).display())
         })
         .collect();
     // sordini goes on with metadata that it finds in any of `log.dirs`. Apache Kafka would begin an empty log.
     let home = &config.metadata_log_dir;
     if config.is_controller
         && dir != home
-        && matches!(
-            opening(&*disk::real(), dir),
-            Ok(Opening::Ours | Opening::Kafkas)
-        )
+        && matches!(opening(&*disk::real(), dir), Ok(Opening::Ours | Opening::Kafkas))
     {
         let (log, dir) = (dir.join(LOG_NAME), dir.display());
-        obstacles.push(format!(
-            "The metadata is in {}. Set metadata.log.dir={dir}.",
-            log.display()
-        ));
+        obstacles
+            .push(format!("The metadata is in {}. Set metadata.log.dir={dir}.", log.display()));
     }
     Ok(obstacles)
 }
@@ -188,12 +165,8 @@ fn is_kafkas_folder(name: &str) -> bool {
 /// Finds what a run as root, of the node or of this command, has left.
 fn file_of_another_user(dir: &Path) -> Option<PathBuf> {
     let owner = |path: &Path| fs::metadata(path).ok().map(|it| it.uid());
-    let inside = |dir: PathBuf| {
-        names(&dir)
-            .unwrap_or_default()
-            .into_iter()
-            .map(move |it| dir.join(it))
-    };
+    let inside =
+        |dir: PathBuf| names(&dir).unwrap_or_default().into_iter().map(move |it| dir.join(it));
     let expected = owner(dir)?;
     let mut paths = inside(dir.to_owned()).flat_map(|it| inside(it.clone()).chain([it]));
     paths.find(|it| owner(it).is_some_and(|it| it != expected))
@@ -205,13 +178,9 @@ mod tests {
 
     #[test]
     fn only_the_folders_of_logs_are_kafkas() {
-        for name in [
-            "a-b-0",
-            LOG_NAME,
-            "a-0.0123-delete",
-            "a-0.0123-stray",
-            "remote-log-index-cache",
-        ] {
+        for name in
+            ["a-b-0", LOG_NAME, "a-0.0123-delete", "a-0.0123-stray", "remote-log-index-cache"]
+        {
             assert!(is_kafkas_folder(name), "{name}");
         }
         for name in ["lost+found", "backup-old", "-1"] {

@@ -66,11 +66,7 @@ fn of_versions(cluster: &Cluster) -> Vec<Finding> {
         };
         let id = Some(*id);
         let jmx = "sordini has no JMX. Dashboards, alerts and agents that read it get nothing from a swapped node.";
-        found.push(Note.of(
-            None,
-            jmx,
-            "Scrape /metrics on port 9404: see docs/monitoring.md.",
-        ));
+        found.push(Note.of(None, jmx, "Scrape /metrics on port 9404: see docs/monitoring.md."));
         if level < oldest.metadata_version {
             let fact = format!("The node runs a release older than Apache Kafka {oldest}.");
             found.push(Obstacle.of(id, fact, format!("Upgrade it to {oldest} or later.")));
@@ -185,10 +181,8 @@ fn of_quorum(cluster: &Cluster, file: &NodeFile) -> Option<Finding> {
             "Add it to the quorum with add-controller, or stop it until the move is complete.",
         ));
     }
-    let (named, servers) = (
-        file.value("controller.quorum.voters"),
-        file.value("controller.quorum.bootstrap.servers"),
-    );
+    let (named, servers) =
+        (file.value("controller.quorum.voters"), file.value("controller.quorum.bootstrap.servers"));
     let voters: BTreeSet<i32> = cluster.voters().map(|(id, _)| id).collect();
     let ids = words(named).filter_map(|it| it.split_once('@')?.0.parse().ok());
     let ids: BTreeSet<i32> = ids.collect();
@@ -242,11 +236,7 @@ fn of_directories(file: &NodeFile) -> Vec<Finding> {
     for failure in &file.connection_failures {
         let remedy =
             "Check the node's stores and credentials: see docs/tls.md and docs/authentication.md.";
-        found.push(Obstacle.of(
-            file.id,
-            format!("With this node's file, {failure}."),
-            remedy,
-        ));
+        found.push(Obstacle.of(file.id, format!("With this node's file, {failure}."), remedy));
     }
     for (path, dir) in &file.dirs {
         let path = path.display();
@@ -283,11 +273,7 @@ fn of_contents(id: Option<i32>, contents: &Contents) -> Vec<Finding> {
             "Let retention or `sordini delete-records` remove them, or copy the records to a new topic. Compaction does not convert them.",
         ));
     }
-    if let Some(why) = contents
-        .metadata
-        .as_ref()
-        .and_then(|it| it.unknown_record.as_ref())
-    {
+    if let Some(why) = contents.metadata.as_ref().and_then(|it| it.unknown_record.as_ref()) {
         found.push(Obstacle.of(
             id,
             format!("The metadata log has a record that sordini cannot read, at {why}."),
@@ -341,10 +327,8 @@ mod tests {
             set(&mut file, "controller.quorum.voters", "1@a:1, 2@b:1, 3@c:1");
             file
         };
-        let (mut cluster, mut files) = (
-            Cluster::sample("kbc kbc kbc"),
-            vec![file(1), file(2), file(3)],
-        );
+        let (mut cluster, mut files) =
+            (Cluster::sample("kbc kbc kbc"), vec![file(1), file(2), file(3)]);
         change(&mut cluster, &mut files);
         let mut found = findings(&cluster, &files);
         found.retain(|it| !it.fact.contains("JMX"));
@@ -356,10 +340,7 @@ mod tests {
     }
 
     fn local(change: impl FnOnce(&mut Contents)) -> Dir {
-        let mut contents = Contents {
-            version: "1".to_owned(),
-            ..Contents::default()
-        };
+        let mut contents = Contents { version: "1".to_owned(), ..Contents::default() };
         change(&mut contents);
         Dir::Local(contents)
     }
@@ -373,10 +354,7 @@ mod tests {
         check(release(20), &[(Obstacle, "older than")]);
         check(release(34), &[(Obstacle, "newer than")]);
         check(release(21), &[(Note, "clients older"), (Note, "default")]);
-        check(
-            |it, _| it.features.clear(),
-            &[(Obstacle, "not run on KRaft")],
-        );
+        check(|it, _| it.features.clear(), &[(Obstacle, "not run on KRaft")]);
         check(
             |it, _| _ = it.features.insert("vendor.version".to_owned(), 1),
             &[(Obstacle, "vendor.version is 1")],
@@ -387,18 +365,9 @@ mod tests {
     fn every_node_needs_exactly_one_file() {
         let missing = (Unchecked, "not given");
         check(|_, files| _ = files.pop(), &[missing]);
-        check(
-            |_, files| files[0].id = None,
-            &[missing, (Unchecked, "no node.id")],
-        );
-        check(
-            |_, files| files[0].id = Some(2),
-            &[missing, (Unchecked, "Several")],
-        );
-        check(
-            |_, files| files[0].id = Some(9),
-            &[missing, (Unchecked, "does not know")],
-        );
+        check(|_, files| files[0].id = None, &[missing, (Unchecked, "no node.id")]);
+        check(|_, files| files[0].id = Some(2), &[missing, (Unchecked, "Several")]);
+        check(|_, files| files[0].id = Some(9), &[missing, (Unchecked, "does not know")]);
     }
 
     #[test]
@@ -406,24 +375,12 @@ mod tests {
         let key = "zookeeper.metadata.migration.enable";
         check(|_, it| set(&mut it[0], key, "TRUE "), &[(Obstacle, key)]);
         check(|_, it| set(&mut it[0], key, "false"), &[]);
-        check(
-            |_, it| set(&mut it[0], "process.roles", ""),
-            &[(Obstacle, "no process.roles")],
-        );
+        check(|_, it| set(&mut it[0], "process.roles", ""), &[(Obstacle, "no process.roles")]);
         let old = local(|it| it.version = "0".to_owned());
-        check(
-            |_, it| it[0].dirs[0].1 = old,
-            &[(Obstacle, "meta.properties")],
-        );
-        let metadata = Metadata {
-            is_leaving_zookeeper: true,
-            ..Metadata::default()
-        };
+        check(|_, it| it[0].dirs[0].1 = old, &[(Obstacle, "meta.properties")]);
+        let metadata = Metadata { is_leaving_zookeeper: true, ..Metadata::default() };
         let leaving = local(|it| it.metadata = Some(metadata));
-        check(
-            |_, it| it[0].dirs[0].1 = leaving,
-            &[(Obstacle, "not finalized")],
-        );
+        check(|_, it| it[0].dirs[0].1 = leaving, &[(Obstacle, "not finalized")]);
     }
 
     #[test]
@@ -436,11 +393,7 @@ mod tests {
             move |cluster: &mut Cluster, files: &mut Vec<NodeFile>| {
                 cluster.is_dynamic = true;
                 set(&mut files[0], "controller.quorum.voters", "1@a:1");
-                set(
-                    &mut files[0],
-                    "controller.quorum.bootstrap.servers",
-                    servers,
-                );
+                set(&mut files[0], "controller.quorum.bootstrap.servers", servers);
             }
         };
         check(dynamic("a:1,b:1,c:1"), &[]);
@@ -451,10 +404,7 @@ mod tests {
     fn a_controller_that_does_not_vote_may_be_a_change_of_voters() {
         let mut cluster = Cluster::sample("kc kc");
         cluster.node(2).is_voter = false;
-        let mut file = NodeFile {
-            id: Some(2),
-            ..NodeFile::default()
-        };
+        let mut file = NodeFile { id: Some(2), ..NodeFile::default() };
         set(&mut file, "process.roles", "controller");
         let found = Vec::from_iter(of_quorum(&cluster, &file));
         assert_findings(&found, &[(Obstacle, "not a voter")]);
@@ -478,46 +428,30 @@ mod tests {
         };
         check(runs_with("process.roles", "broker, controller"), &[]);
         check(runs_with("log.dirs", "/other"), &[(Obstacle, "log.dirs")]);
-        check(
-            runs_with("num.partitions", "3"),
-            &[(Note, "num.partitions")],
-        );
+        check(runs_with("num.partitions", "3"), &[(Note, "num.partitions")]);
     }
 
     #[test]
     fn directories_are_judged_where_they_are_and_named_where_they_are_not() {
-        check(
-            |_, it| it[0].dirs[0].1 = Dir::Remote,
-            &[(Note, "Not looked at")],
-        );
+        check(|_, it| it[0].dirs[0].1 = Dir::Remote, &[(Note, "Not looked at")]);
         check(
             |_, it| it[0].dirs.push(("/more".into(), Dir::Remote)),
             &[(Obstacle, "/more is missing")],
         );
         let denied = Dir::Unreadable("denied".to_owned());
-        check(
-            |_, it| it[0].dirs[0].1 = denied,
-            &[(Unchecked, "/data: denied")],
-        );
+        check(|_, it| it[0].dirs[0].1 = denied, &[(Unchecked, "/data: denied")]);
         let bad = local(|it| {
             it.old_logs.push("a-0".to_owned());
             it.metadata.get_or_insert_default().unknown_record = Some("offset 7".to_owned());
         });
-        check(
-            |_, it| it[0].dirs[0].1 = bad,
-            &[(Obstacle, "a-0"), (Obstacle, "offset 7")],
-        );
+        check(|_, it| it[0].dirs[0].1 = bad, &[(Obstacle, "a-0"), (Obstacle, "offset 7")]);
     }
 
     #[test]
     fn a_topic_without_a_spare_replica_is_noted() {
         let add = |replica_count, min_insync_replicas| {
             move |it: &mut Cluster, _: &mut _| {
-                let topic = Topic {
-                    replica_count,
-                    min_insync_replicas,
-                    ..Topic::default()
-                };
+                let topic = Topic { replica_count, min_insync_replicas, ..Topic::default() };
                 it.topics.insert("a".to_owned(), topic);
             }
         };

@@ -24,20 +24,12 @@ const NO_METRICS: &str = "Scrape /metrics instead. `sordini balance` takes the p
 
 /// The keys of Java classes with which a node starts all the same. They may have the prefix of a listener.
 const PLUG_INS: [(&str, Kind, &str); 14] = [
-    (
-        "group.consumer.assignors",
-        Obstacle,
-        "Name only uniform and range.",
-    ),
+    ("group.consumer.assignors", Obstacle, "Name only uniform and range."),
     ("group.share.assignors", Obstacle, IGNORED),
     ("group.share.dlq.manager.class.name", Obstacle, IGNORED),
     ("group.share.persister.class.name", Obstacle, IGNORED),
     ("group.streams.assignors", Obstacle, IGNORED),
-    (
-        "group.streams.topology.description.plugin.class",
-        Note,
-        "Topologies are not described.",
-    ),
+    ("group.streams.topology.description.plugin.class", Note, "Topologies are not described."),
     ("kafka.metrics.reporters", Note, NO_METRICS),
     ("metric.reporters", Note, NO_METRICS),
     (
@@ -59,11 +51,7 @@ const CHANGED_DEFAULTS: [(&str, &str, &str); 2] = [
         "9223372036854775807",
         "records with a timestamp more than an hour ahead are refused",
     ),
-    (
-        "num.recovery.threads.per.data.dir",
-        "1",
-        "two threads open the logs of a directory",
-    ),
+    ("num.recovery.threads.per.data.dir", "1", "two threads open the logs of a directory"),
 ];
 
 pub(super) fn findings(cluster: &Cluster, files: &[NodeFile]) -> Vec<Finding> {
@@ -91,12 +79,7 @@ fn of_file(file: &NodeFile) -> Vec<Finding> {
         };
         found.push(Obstacle.of(file.id, format!("{refusal}."), remedy));
     }
-    found.extend(of_plug_ins(
-        file.id,
-        &file.values,
-        "the file",
-        &file.refusals,
-    ));
+    found.extend(of_plug_ins(file.id, &file.values, "the file", &file.refusals));
     let is_of_strimzi = |(key, value): (&String, &String)| {
         key.starts_with("config.providers.strimzi") || value.trim().starts_with("io.strimzi.")
     };
@@ -147,13 +130,8 @@ fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec
 
     let mut found = Vec::new();
     // Most values are valid or not whatever the file says, so a single node stands in for a file that is missing or refused.
-    let (config, single) = (
-        file.and_then(|it| it.config.as_ref()),
-        Config::single_node(&[]).ok(),
-    );
-    let ignored = config
-        .or(single.as_ref())
-        .map(|it| it.following(&all, &own).1);
+    let (config, single) = (file.and_then(|it| it.config.as_ref()), Config::single_node(&[]).ok());
+    let ignored = config.or(single.as_ref()).map(|it| it.following(&all, &own).1);
     let can_judge_listeners = config.is_some() && hidden.is_empty();
     for it in ignored.unwrap_or_default() {
         if can_judge_listeners || !it.is_of_listeners() {
@@ -165,12 +143,7 @@ fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec
             ));
         }
     }
-    found.extend(of_plug_ins(
-        None,
-        &all,
-        "the dynamic settings of all brokers",
-        &[],
-    ));
+    found.extend(of_plug_ins(None, &all, "the dynamic settings of all brokers", &[]));
     found.extend(of_plug_ins(Some(id), &own, "the dynamic settings", &[]));
     if !hidden.is_empty() {
         found.push(Note.of(
@@ -185,21 +158,13 @@ fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec
         layers.into_iter().flatten().any(|it| it.contains_key(key))
     };
     let unset = CHANGED_DEFAULTS.iter().filter(|(key, ..)| !is_set(key));
-    let changed: Vec<_> = unset
-        .filter(|_| node.release() == Some(releases::OLDEST))
-        .collect();
+    let changed: Vec<_> = unset.filter(|_| node.release() == Some(releases::OLDEST)).collect();
     if !changed.is_empty() {
         let effects: Vec<&str> = changed.iter().map(|it| it.2).collect();
-        let lines: Vec<String> = changed
-            .iter()
-            .map(|it| format!("{}={}", it.0, it.1))
-            .collect();
+        let lines: Vec<String> = changed.iter().map(|it| format!("{}={}", it.0, it.1)).collect();
         found.push(Note.of(
             Some(id),
-            format!(
-                "sordini has the defaults of Apache Kafka 4: {}.",
-                effects.join(", and ")
-            ),
+            format!("sordini has the defaults of Apache Kafka 4: {}.", effects.join(", and ")),
             format!("To keep those of 3.9, add to the file: {}.", listed(&lines)),
         ));
     }
@@ -210,9 +175,7 @@ fn of_broker(cluster: &Cluster, id: i32, node: &Node, files: &[NodeFile]) -> Vec
 ///
 /// A controller's log has the values as they are stored: with secrets, and with references to config providers unresolved.
 fn revealed(dynamic: &Dynamic, broker: &str, files: &[NodeFile]) -> (Values, Vec<String>) {
-    let controllers = files
-        .iter()
-        .filter(|it| it.value("process.roles").contains("controller"));
+    let controllers = files.iter().filter(|it| it.value("process.roles").contains("controller"));
     let mut logs = controllers.flat_map(NodeFile::contents);
     let stored = logs.find_map(|it| it.metadata.as_ref()?.broker_settings.get(broker));
     let (mut values, mut hidden) = (Values::new(), Vec::new());
@@ -267,8 +230,7 @@ fn principal(config: &Config) -> Option<Principal> {
         return is_named.then(|| Principal::user(login.user()));
     }
     let tls = config.tls.get(config.controller_listener_name.as_ref()?);
-    tls.is_none_or(|it| it.client_auth == ClientAuth::None)
-        .then(Principal::anonymous)
+    tls.is_none_or(|it| it.client_auth == ClientAuth::None).then(Principal::anonymous)
 }
 
 /// Overrides that sordini would ignore. Topics with the same one share a finding.
@@ -278,25 +240,19 @@ fn of_topics(cluster: &Cluster) -> Vec<Finding> {
         for (key, value) in &topic.overrides {
             let fact = match Config::key(ResourceKind::Topic, key).map(|it| it.parse(value)) {
                 Some(Ok(_)) => continue,
-                Some(Err(why)) => (
-                    Obstacle,
-                    format!("{why}. sordini would use the broker's value"),
-                ),
-                None => (
-                    Note,
-                    format!("sordini does not know the topic setting {key}, and ignores it"),
-                ),
+                Some(Err(why)) => {
+                    (Obstacle, format!("{why}. sordini would use the broker's value"))
+                }
+                None => {
+                    (Note, format!("sordini does not know the topic setting {key}, and ignores it"))
+                }
             };
             by_fact.entry(fact).or_default().push(name);
         }
     }
     let finding = |((kind, fact), names): ((Kind, String), Vec<&str>)| {
         let fact = format!("{fact} for {}.", listed(&names));
-        kind.of(
-            None,
-            fact,
-            "Change or delete it with `sordini configs --alter --topic`.",
-        )
+        kind.of(None, fact, "Change or delete it with `sordini configs --alter --topic`.")
     };
     by_fact.into_iter().map(finding).collect()
 }
@@ -313,9 +269,7 @@ mod tests {
 
     fn values(lines: &str) -> Values {
         let pairs = lines.split(' ').filter_map(|it| it.split_once('='));
-        pairs
-            .map(|(key, value)| (key.into(), value.into()))
-            .collect()
+        pairs.map(|(key, value)| (key.into(), value.into())).collect()
     }
 
     /// `?` is a hidden value.
@@ -325,11 +279,7 @@ mod tests {
     }
 
     fn file(lines: &str) -> NodeFile {
-        NodeFile {
-            id: Some(1),
-            values: values(lines),
-            ..NodeFile::default()
-        }
+        NodeFile { id: Some(1), values: values(lines), ..NodeFile::default() }
     }
 
     #[test]
@@ -339,10 +289,7 @@ mod tests {
             "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector",
             &[],
         );
-        check(
-            "replica.selector.class=com.acme.Near",
-            &[(Obstacle, "com.acme.Near")],
-        );
+        check("replica.selector.class=com.acme.Near", &[(Obstacle, "com.acme.Near")]);
         check(
             "listener.name.a.plain.sasl.login.class=com.acme.Login",
             &[(Obstacle, "com.acme.Login")],
@@ -352,14 +299,8 @@ mod tests {
             "group.consumer.assignors=org.apache.kafka.RangeAssignor",
             &[(Obstacle, "RangeAssignor")],
         );
-        check(
-            "kafka.metrics.reporters=com.acme.Reporter",
-            &[(Note, "com.acme.Reporter")],
-        );
-        check(
-            "config.providers.strimzienv.class=x",
-            &[(Obstacle, "Strimzi")],
-        );
+        check("kafka.metrics.reporters=com.acme.Reporter", &[(Note, "com.acme.Reporter")]);
+        check("config.providers.strimzienv.class=x", &[(Obstacle, "Strimzi")]);
     }
 
     #[test]
@@ -381,10 +322,7 @@ mod tests {
             (Obstacle, "log.segment.bytes, set for all"),
             (Obstacle, "principal.builder.class"),
             (Note, "a.B"),
-            (
-                Note,
-                "hides their dynamic values: listener.name.a.ssl.key.password",
-            ),
+            (Note, "hides their dynamic values: listener.name.a.ssl.key.password"),
         ];
         assert_findings(&findings(&cluster, &[]), &wanted);
     }
@@ -395,10 +333,7 @@ mod tests {
             broker_settings: [("1".to_owned(), values("a=secret b=${x:y} c=old gone=1"))].into(),
             ..Metadata::default()
         };
-        let contents = Contents {
-            metadata: Some(metadata),
-            ..Contents::default()
-        };
+        let contents = Contents { metadata: Some(metadata), ..Contents::default() };
         let mut file = file("process.roles=controller");
         file.dirs.push(("/data".into(), Dir::Local(contents)));
         assert_eq!(
@@ -411,10 +346,7 @@ mod tests {
     fn a_changed_default_is_noted_until_the_key_is_set() {
         let mut cluster = Cluster::sample("3b");
         let files = [file("num.recovery.threads.per.data.dir=1")];
-        assert_findings(
-            &findings(&cluster, &files),
-            &[(Note, "an hour ahead are refused.")],
-        );
+        assert_findings(&findings(&cluster, &files), &[(Note, "an hour ahead are refused.")]);
         cluster.broker_defaults = dynamic("log.message.timestamp.after.max.ms=5");
         assert_findings(&findings(&cluster, &files), &[]);
     }
@@ -441,10 +373,7 @@ mod tests {
                     ),
                     ("super.users", users),
                 ]);
-                NodeFile {
-                    config: Some(config.unwrap()),
-                    ..NodeFile::default()
-                }
+                NodeFile { config: Some(config.unwrap()), ..NodeFile::default() }
             };
             let files = [node("1", users), node("2", "User:c;User:ANONYMOUS")];
             assert_findings(&of_super_users(&files), wanted);
@@ -452,11 +381,7 @@ mod tests {
         check("PLAINTEXT", "User:ANONYMOUS", &[]);
         check("PLAINTEXT", "User:c", &[(Obstacle, "lacks User:ANONYMOUS")]);
         check("SASL_PLAINTEXT", "User:c", &[]);
-        check(
-            "SASL_PLAINTEXT",
-            "User:admin",
-            &[(Obstacle, "lacks User:c")],
-        );
+        check("SASL_PLAINTEXT", "User:admin", &[(Obstacle, "lacks User:c")]);
     }
 
     #[test]
@@ -469,10 +394,7 @@ mod tests {
         ] {
             cluster.topics.entry(name.to_owned()).or_default().overrides = values(lines);
         }
-        let wanted = [
-            (Obstacle, "the broker's value for a, b."),
-            (Note, "message.format.version"),
-        ];
+        let wanted = [(Obstacle, "the broker's value for a, b."), (Note, "message.format.version")];
         assert_findings(&findings(&cluster, &[]), &wanted);
     }
 }

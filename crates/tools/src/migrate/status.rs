@@ -48,10 +48,7 @@ impl Status {
         let left = left(cluster, direction);
         let mut reasons = health::findings(cluster);
         // Only the swap of a controller depends on the programs of the other controllers.
-        if left
-            .first()
-            .is_none_or(|id| cluster.nodes[id].is_controller)
-        {
+        if left.first().is_none_or(|id| cluster.nodes[id].is_controller) {
             reasons.extend(health::of_unknown_controllers(cluster));
         }
         if direction == Direction::Forward {
@@ -64,10 +61,9 @@ impl Status {
         let mut lines = table::lines(&COLUMNS, &rows.collect::<Vec<_>>());
         lines.push(String::new());
         lines.push(match cluster.leader.zip(cluster.active_controller()) {
-            Some(((id, epoch), node)) => format!(
-                "Node {id} ({}) is the active controller, in epoch {epoch}.",
-                program(node)
-            ),
+            Some(((id, epoch), node)) => {
+                format!("Node {id} ({}) is the active controller, in epoch {epoch}.", program(node))
+            }
             None => "No active controller is known.".to_owned(),
         });
         let (from, to) = match direction {
@@ -75,10 +71,7 @@ impl Status {
             Direction::Back => (SORDINI, KAFKA),
         };
         if !left.is_empty() {
-            lines.push(format!(
-                "Left on {from}, in the order to swap: {}.",
-                nodes(&left)
-            ));
+            lines.push(format!("Left on {from}, in the order to swap: {}.", nodes(&left)));
         }
         lines.push(match left.first() {
             _ if !reasons.is_empty() => "Do not stop a node now:".to_owned(),
@@ -91,10 +84,7 @@ impl Status {
             lines.push(line.trim_end().to_owned());
         }
         lines.push(way_back.unwrap_or_else(|closed| closed));
-        Status {
-            lines,
-            is_ready: reasons.is_empty(),
-        }
+        Status { lines, is_ready: reasons.is_empty() }
     }
 }
 
@@ -132,9 +122,9 @@ fn way_back(cluster: &Cluster, release: Option<Release>) -> Result<String, Strin
     const KEEP: &str = "It stays open while no feature level is raised.";
     let Some(release) = release else {
         return match Release::oldest_for(&cluster.features) {
-            Some(oldest) => Ok(format!(
-                "The way back is open to {KAFKA} {oldest} and later. {KEEP}"
-            )),
+            Some(oldest) => {
+                Ok(format!("The way back is open to {KAFKA} {oldest} and later. {KEEP}"))
+            }
             None => Err(format!(
                 "The way back is closed: no known release of {KAFKA} supports the feature levels."
             )),
@@ -152,10 +142,7 @@ fn way_back(cluster: &Cluster, release: Option<Release>) -> Result<String, Strin
 }
 
 fn row(cluster: &Cluster, id: i32, node: &Node) -> Vec<String> {
-    let roles = [
-        (node.is_broker, "broker"),
-        (node.is_controller, "controller"),
-    ];
+    let roles = [(node.is_broker, "broker"), (node.is_controller, "controller")];
     let roles = roles.into_iter().filter(|it| it.0).map(|it| it.1);
     let version = match &node.software {
         Some(Software::Sordini { version, .. }) if !version.is_empty() => Some(version.clone()),
@@ -196,10 +183,7 @@ mod tests {
     fn check(nodes: &str, direction: Direction, is_ready: bool, wanted: &str) {
         let status = Status::of(&Cluster::sample(nodes), direction, None);
         let text = status.lines.join("\n");
-        assert!(
-            text.contains(wanted) && status.is_ready == is_ready,
-            "{text}"
-        );
+        assert!(text.contains(wanted) && status.is_ready == is_ready, "{text}");
     }
 
     #[test]
@@ -239,23 +223,14 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
     fn no_node_is_called_an_observer_that_may_be_a_voter() {
         let mut cluster = Cluster::sample("kbc kb kb sb ?c");
         (cluster.leader, cluster.are_voters_unknown) = (None, true);
-        cluster
-            .nodes
-            .values_mut()
-            .for_each(|it| it.is_voter = false);
+        cluster.nodes.values_mut().for_each(|it| it.is_voter = false);
         cluster.node(3).is_only_broker = true;
-        let parts = cluster
-            .nodes
-            .iter()
-            .map(|(id, it)| row(&cluster, *id, it).remove(4));
+        let parts = cluster.nodes.iter().map(|(id, it)| row(&cluster, *id, it).remove(4));
         let wanted = ["unknown", "unknown", "observer", "observer", "unknown"];
         assert_eq!(parts.collect::<Vec<_>>(), wanted);
         let status = Status::of(&cluster, Forward, None);
         let text = status.lines.join("\n");
-        assert!(
-            !status.is_ready && text.contains("Of the 2 known controllers"),
-            "{text}"
-        );
+        assert!(!status.is_ready && text.contains("Of the 2 known controllers"), "{text}");
     }
 
     #[test]
@@ -273,10 +248,7 @@ The way back to Apache Kafka 3.9 is open. It stays open while no feature level i
             (status.is_ready, status.lines.join("\n"))
         };
         let (is_ready, text) = status(Back, "3.9");
-        assert!(
-            !is_ready && text.ends_with("support group.version=1."),
-            "{text}"
-        );
+        assert!(!is_ready && text.ends_with("support group.version=1."), "{text}");
         assert!(status(Forward, "3.9").0);
         assert!(status(Back, "4.0").0);
         assert!(status(Back, "").1.contains("Apache Kafka 4.0 and later"));

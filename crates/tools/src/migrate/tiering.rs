@@ -87,27 +87,15 @@ fn of_file(file: &NodeFile, tiered: &[&String]) -> Vec<Finding> {
 fn of_metadata_topic(cluster: &Cluster, files: &[NodeFile]) -> Option<Finding> {
     let overrides = &cluster.topics.get(TOPIC)?.overrides;
     let defaults = cluster.broker_defaults.iter();
-    let defaults: Values = defaults
-        .filter_map(|(key, value)| Some((key.clone(), value.clone()?)))
-        .collect();
+    let defaults: Values =
+        defaults.filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
     let single = Config::single_node(&[]).ok();
     let mut configs = files.iter().filter_map(|file| file.config.as_ref());
     let config = configs.find(|it| it.is_broker).or(single.as_ref())?;
-    let log = config
-        .following(&defaults, &Values::new())
-        .0
-        .topic(overrides)
-        .log;
-    let limits = [
-        ("retention.ms", log.retention_ms),
-        ("retention.bytes", log.retention_bytes),
-    ];
-    let finite = limits
-        .into_iter()
-        .filter(|(_, limit)| log.delete && 0 <= *limit);
-    let finite: Vec<String> = finite
-        .map(|(key, limit)| format!("{key}={limit}"))
-        .collect();
+    let log = config.following(&defaults, &Values::new()).0.topic(overrides).log;
+    let limits = [("retention.ms", log.retention_ms), ("retention.bytes", log.retention_bytes)];
+    let finite = limits.into_iter().filter(|(_, limit)| log.delete && 0 <= *limit);
+    let finite: Vec<String> = finite.map(|(key, limit)| format!("{key}={limit}")).collect();
     (!finite.is_empty()).then(|| {
         Note.of(
             None,
@@ -118,9 +106,7 @@ fn of_metadata_topic(cluster: &Cluster, files: &[NodeFile]) -> Option<Finding> {
 }
 
 fn is_on(values: &Values, key: &str) -> bool {
-    values
-        .get(key)
-        .is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+    values.get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 #[cfg(test)]
@@ -136,10 +122,8 @@ mod tests {
         remote.log.storage.manager.class.name=io.aiven.kafka.tieredstorage.RemoteStorageManager
         rsm.config.storage.backend.class=io.aiven.kafka.tieredstorage.storage.s3.S3Storage
         rsm.config.storage.s3.bucket.name=b\nrsm.config.storage.s3.endpoint.url=http://127.0.0.1:1\n";
-    const KEYS: [(&str, &str); 2] = [
-        ("AWS_ACCESS_KEY_ID", "test"),
-        ("AWS_SECRET_ACCESS_KEY", "testtest"),
-    ];
+    const KEYS: [(&str, &str); 2] =
+        [("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "testtest")];
 
     #[test]
     fn a_cluster_with_aivens_plug_in_can_move_with_its_credentials_and_the_feature() {
@@ -152,10 +136,7 @@ mod tests {
         } else {
             let found = check(&KEYS);
             assert_findings(&found, &[(Obstacle, "built without tiered storage")]);
-            assert!(
-                found[0].remedy.contains("with a build that has"),
-                "{found:?}"
-            );
+            assert!(found[0].remedy.contains("with a build that has"), "{found:?}");
         }
     }
 
@@ -163,18 +144,9 @@ mod tests {
     #[test]
     fn segments_that_cannot_be_read_are_an_obstacle_whose_setting_must_stay() {
         for (line, fact) in [
-            (
-                "remote.log.storage.manager.class.name=com.acme.Store",
-                "com.acme.Store",
-            ),
-            (
-                "remote.log.metadata.manager.class.name=com.acme.Index",
-                "com.acme.Index",
-            ),
-            (
-                "rsm.config.storage.backend.class=com.acme.Tape",
-                "com.acme.Tape",
-            ),
+            ("remote.log.storage.manager.class.name=com.acme.Store", "com.acme.Store"),
+            ("remote.log.metadata.manager.class.name=com.acme.Index", "com.acme.Index"),
+            ("rsm.config.storage.backend.class=com.acme.Tape", "com.acme.Tape"),
             ("rsm.config.encryption.enabled=true", "encryption"),
             ("rsm.config.segment.format=iceberg", "Iceberg"),
         ] {
@@ -194,15 +166,9 @@ mod tests {
     #[test]
     fn a_broker_needs_tiered_storage_for_tiered_topics_and_a_controller_does_not() {
         let check = |text, wanted: &[_]| {
-            assert_findings(
-                &findings(&cluster("retention.ms=-1"), &[file(text, &[])]),
-                wanted,
-            )
+            assert_findings(&findings(&cluster("retention.ms=-1"), &[file(text, &[])]), wanted)
         };
-        check(
-            "node.id=1",
-            &[(Obstacle, "would not serve the tiered topics: t.")],
-        );
+        check("node.id=1", &[(Obstacle, "would not serve the tiered topics: t.")]);
         check("node.id=1\nprocess.roles=controller", &[]);
     }
 
@@ -213,13 +179,8 @@ mod tests {
             &[(Note, "has retention.ms=5.")],
         );
         let mut cluster = cluster("retention.ms=-1");
-        cluster
-            .broker_defaults
-            .insert("log.retention.bytes".to_owned(), Some("7".to_owned()));
-        assert_findings(
-            &findings(&cluster, &[]),
-            &[(Note, "has retention.bytes=7.")],
-        );
+        cluster.broker_defaults.insert("log.retention.bytes".to_owned(), Some("7".to_owned()));
+        assert_findings(&findings(&cluster, &[]), &[(Note, "has retention.bytes=7.")]);
     }
 
     /// A cluster with the tiered topic `t`, and this override of the metadata topic.
@@ -237,9 +198,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("server.properties");
         fs::write(&path, format!("log.dirs={}\n{text}", dir.path().display())).unwrap();
-        let variables = variables
-            .iter()
-            .map(|(name, value)| (name.to_string(), value.to_string()));
+        let variables = variables.iter().map(|(name, value)| (name.to_string(), value.to_string()));
         files::read(&path, &variables.collect::<Vec<_>>(), "id")
     }
 }

@@ -143,11 +143,7 @@ impl Serializer {
                 Failure::Refused(format!("Schema {id} has no Protobuf message {name}"))
             })?,
         };
-        Ok(Self {
-            id,
-            schema,
-            indexes,
-        })
+        Ok(Self { id, schema, indexes })
     }
 
     fn encode(&self, json: &[u8]) -> Result<Bytes, String> {
@@ -168,11 +164,7 @@ mod tests {
     #[test]
     fn a_line_is_json_however_it_was_saved() {
         let schema = Schema::parse(Format::Avro, r#""int""#, &[]).expect("a schema");
-        let value = Serializer {
-            id: 7,
-            schema,
-            indexes: Vec::new(),
-        };
+        let value = Serializer { id: 7, schema, indexes: Vec::new() };
         let encoder = Encoder { key: None, value };
         let mut format = lines::Format::default();
         format.set("null.marker", "NULL").expect("a marker");

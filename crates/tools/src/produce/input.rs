@@ -21,11 +21,7 @@ pub(super) struct Input<R> {
 
 impl<R: BufRead> Input<R> {
     pub(super) fn new(bytes: R, size_max: usize) -> Input<R> {
-        Input {
-            bytes,
-            size_max,
-            after_cr: false,
-        }
+        Input { bytes, size_max, after_cr: false }
     }
 
     /// The next line without its end; `None` when there is no more.
@@ -77,9 +73,8 @@ mod tests {
         for buffer_size in [1, 2, 3, 100] {
             let mut input = Input::new(BufReader::with_capacity(buffer_size, text.as_bytes()), 5);
             let lines = std::iter::from_fn(|| input.line().expect("text"));
-            let lines: Vec<String> = lines
-                .map(|line| String::from_utf8(line).expect("text"))
-                .collect();
+            let lines: Vec<String> =
+                lines.map(|line| String::from_utf8(line).expect("text")).collect();
             assert_eq!(lines, ["one", "two", "three", "", "five", "", "six"]);
         }
     }

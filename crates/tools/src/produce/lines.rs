@@ -105,33 +105,18 @@ impl Format {
         let mut rest = line;
         let mut headers = Vec::new();
         if self.parse_headers
-            && let Some(text) = self.take(
-                &mut rest,
-                &self.headers_delimiter,
-                "headers delimiter",
-                line,
-                number,
-            )?
+            && let Some(text) =
+                self.take(&mut rest, &self.headers_delimiter, "headers delimiter", line, number)?
             && !self.is_null(text)
         {
             headers = self.headers(text, line, number)?;
         }
         let key = match self.parse_key {
             false => None,
-            true => self.take(
-                &mut rest,
-                &self.key_separator,
-                "key separator",
-                line,
-                number,
-            )?,
+            true => self.take(&mut rest, &self.key_separator, "key separator", line, number)?,
         };
         let bytes = |part: &[u8]| (!self.is_null(part)).then(|| Bytes::copy_from_slice(part));
-        Ok(Record {
-            key: key.and_then(bytes),
-            value: bytes(rest),
-            headers,
-        })
+        Ok(Record { key: key.and_then(bytes), value: bytes(rest), headers })
     }
 
     /// Takes the bytes before a separator off the front. `None` if there is no separator and that is no error.
@@ -168,10 +153,7 @@ impl Format {
         while let Some(text) = rest {
             let end = find(text, self.headers_separator.as_bytes());
             let (mut pair, next) = match end {
-                Some(at) => (
-                    &text[..at],
-                    Some(&text[at + self.headers_separator.len()..]),
-                ),
+                Some(at) => (&text[..at], Some(&text[at + self.headers_separator.len()..])),
                 None => (text, None),
             };
             rest = next;
@@ -197,9 +179,7 @@ impl Format {
     }
 
     pub(super) fn is_null(&self, part: &[u8]) -> bool {
-        self.null_marker
-            .as_ref()
-            .is_some_and(|marker| marker.as_bytes() == part)
+        self.null_marker.as_ref().is_some_and(|marker| marker.as_bytes() == part)
     }
 }
 
@@ -207,8 +187,7 @@ fn find(text: &[u8], separator: &[u8]) -> Option<usize> {
     if separator.is_empty() {
         return None;
     }
-    text.windows(separator.len())
-        .position(|window| window == separator)
+    text.windows(separator.len()).position(|window| window == separator)
 }
 
 #[cfg(test)]
@@ -219,32 +198,12 @@ mod tests {
     fn a_line_is_a_value_unless_more_parsing_is_configured() {
         check(&[], "a\tb", "- a\tb []");
         check(&[("parse.key", "true")], "k\tv\tw", "k v\tw []");
-        check(
-            &[("parse.key", "true"), ("key.separator", ":")],
-            "k:",
-            "k  []",
-        );
+        check(&[("parse.key", "true"), ("key.separator", ":")], "k:", "k  []");
         check(&[("parse.headers", "true")], "a:1,b:2\tv", "- v [a=1 b=2]");
-        check(
-            &[("parse.headers", "true"), ("parse.key", "true")],
-            "a:1\tk\tv",
-            "k v [a=1]",
-        );
-        check(
-            &[("parse.key", "true"), ("null.marker", "NULL")],
-            "k\tNULL",
-            "k - []",
-        );
-        check(
-            &[("parse.headers", "true"), ("null.marker", "N")],
-            "a:N\tv",
-            "- v [a=-]",
-        );
-        check(
-            &[("parse.headers", "true"), ("null.marker", "N")],
-            "N\tv",
-            "- v []",
-        );
+        check(&[("parse.headers", "true"), ("parse.key", "true")], "a:1\tk\tv", "k v [a=1]");
+        check(&[("parse.key", "true"), ("null.marker", "NULL")], "k\tNULL", "k - []");
+        check(&[("parse.headers", "true"), ("null.marker", "N")], "a:N\tv", "- v [a=-]");
+        check(&[("parse.headers", "true"), ("null.marker", "N")], "N\tv", "- v []");
     }
 
     #[test]
@@ -282,12 +241,7 @@ mod tests {
                     format!("{}={}", String::from_utf8_lossy(key), text(value))
                 };
                 let headers: Vec<String> = record.headers.iter().map(header).collect();
-                format!(
-                    "{} {} [{}]",
-                    text(&record.key),
-                    text(&record.value),
-                    headers.join(" ")
-                )
+                format!("{} {} [{}]", text(&record.key), text(&record.value), headers.join(" "))
             }
         };
         assert_eq!(got, expected);

@@ -13,17 +13,9 @@ const PERIOD_MAX: usize = 64 << 20;
 pub(super) enum Payloads {
     /// Random letters from A to Z. The values are consecutive parts of a ring that is longer than a batch, so they compress no
     /// better than letters that are drawn anew.
-    Letters {
-        ring: Vec<u8>,
-        size: usize,
-        at: usize,
-    },
+    Letters { ring: Vec<u8>, size: usize, at: usize },
     /// Parts of a file, drawn at random.
-    Parts {
-        text: String,
-        parts: Vec<Range<usize>>,
-        random: SmallRng,
-    },
+    Parts { text: String, parts: Vec<Range<usize>>, random: SmallRng },
     /// The index of the record, in decimal.
     Monotonic(Vec<u8>),
 }
@@ -34,11 +26,7 @@ impl Payloads {
         let period = batch_size.saturating_mul(4).clamp(PERIOD_MIN, PERIOD_MAX);
         let mut random = SmallRng::seed_from_u64(0);
         let letters = (0..period + size).map(|_| random.random_range(b'A'..=b'Z'));
-        Self::Letters {
-            ring: letters.collect(),
-            size,
-            at: 0,
-        }
+        Self::Letters { ring: letters.collect(), size, at: 0 }
     }
 
     /// The parts of `text` between delimiters, as Java's `Scanner` finds them: a delimiter at either end makes no empty part.
@@ -55,11 +43,7 @@ impl Payloads {
             parts.push(start..text.len());
         }
         let random = SmallRng::seed_from_u64(0);
-        (!parts.is_empty()).then_some(Self::Parts {
-            text,
-            parts,
-            random,
-        })
+        (!parts.is_empty()).then_some(Self::Parts { text, parts, random })
     }
 
     /// The sizes of the values in bytes, of which the largest is a bound for all.
@@ -81,11 +65,9 @@ impl Payloads {
                 *at += *size;
                 &ring[*at - *size..*at]
             }
-            Self::Parts {
-                text,
-                parts,
-                random,
-            } => &text.as_bytes()[parts[random.random_range(0..parts.len())].clone()],
+            Self::Parts { text, parts, random } => {
+                &text.as_bytes()[parts[random.random_range(0..parts.len())].clone()]
+            }
             Self::Monotonic(digits) => {
                 digits.clear();
                 // A write to a vector does not fail.

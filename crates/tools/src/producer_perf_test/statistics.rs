@@ -146,10 +146,7 @@ impl Summary {
 
 impl Sums {
     fn since(since: Duration) -> Self {
-        Self {
-            since,
-            ..Self::default()
-        }
+        Self { since, ..Self::default() }
     }
 
     fn add(&mut self, sent: &Sent, latency: Duration) {
@@ -181,12 +178,7 @@ mod tests {
     }
 
     fn sent(at: u64, count: u64, is_steady: bool) -> Sent {
-        Sent {
-            at: ms(at),
-            count,
-            size: count << 10,
-            is_steady,
-        }
+        Sent { at: ms(at), count, size: count << 10, is_steady }
     }
 
     #[test]

@@ -14,9 +14,9 @@ pub(super) struct Throttle {
 impl Throttle {
     /// A negative `throughput` is no limit. `None` for 0, at which no record is ever due, and for what is no finite number.
     pub(super) fn new(throughput: f64) -> Option<Self> {
-        throughput.is_normal().then_some(Self {
-            records_per_second: (0.0 < throughput).then_some(throughput),
-        })
+        throughput
+            .is_normal()
+            .then_some(Self { records_per_second: (0.0 < throughput).then_some(throughput) })
     }
 
     /// How many records are due `elapsed` after the start.

@@ -27,12 +27,7 @@ pub(super) struct Removal {
     #[arg(short = 'i', long, value_name = "id", allow_negative_numbers = true)]
     controller_id: i32,
     /// The controller's directory id, as `describe` prints it
-    #[arg(
-        short = 'd',
-        long,
-        value_name = "directory",
-        allow_hyphen_values = true
-    )]
+    #[arg(short = 'd', long, value_name = "directory", allow_hyphen_values = true)]
     controller_directory_id: String,
     /// Also forget the controller's registration, as `sordini cluster unregister-controller` does
     #[arg(long)]
@@ -65,23 +60,14 @@ pub(super) async fn add(
             .with_voter_id(config.node_id)
             .with_voter_directory_id(directory)
             .with_listeners(listeners.collect());
-        let added = send(&mut client, &request, |it| {
-            refused(it.error_code, it.error_message.as_ref())
-        });
-        added
-            .await?
-            .map_err(|refusal| Failure::Refused(explained(&refusal)))?;
+        let added =
+            send(&mut client, &request, |it| refused(it.error_code, it.error_message.as_ref()));
+        added.await?.map_err(|refusal| Failure::Refused(explained(&refusal)))?;
     }
-    let endpoints = endpoints
-        .iter()
-        .map(|it| endpoint_text(&it.name, &it.host, it.port));
+    let endpoints = endpoints.iter().map(|it| endpoint_text(&it.name, &it.host, it.port));
     console.line(&format!(
         "{} controller {} with directory id {} and endpoints: {}",
-        if dry_run {
-            "DRY RUN of adding"
-        } else {
-            "Added"
-        },
+        if dry_run { "DRY RUN of adding" } else { "Added" },
         config.node_id,
         encode_uuid(directory),
         joined(endpoints, ", ")
@@ -95,9 +81,7 @@ pub(super) async fn remove(
 ) -> Result<(), Failure> {
     let (id, text) = (removal.controller_id, &removal.controller_directory_id);
     if id < 0 {
-        return Err(Failure::Refused(format!(
-            "Invalid negative --controller-id: {id}"
-        )));
+        return Err(Failure::Refused(format!("Invalid negative --controller-id: {id}")));
     }
     let directory = decode_uuid(text).ok_or_else(|| {
         Failure::Refused(format!(
@@ -118,9 +102,8 @@ pub(super) async fn remove(
         .with_cluster_id(None)
         .with_voter_id(id)
         .with_voter_directory_id(directory);
-    let removed = send(&mut client, &request, |it| {
-        refused(it.error_code, it.error_message.as_ref())
-    });
+    let removed =
+        send(&mut client, &request, |it| refused(it.error_code, it.error_message.as_ref()));
     let later = format!(
         "To unregister the controller from the cluster, run `sordini cluster unregister-controller --id {id}`."
     );
@@ -150,10 +133,7 @@ pub(super) async fn remove(
 fn controller_config(connection: &EitherConnection) -> Result<Config, Failure> {
     let file = &connection.common.command_config;
     let config = load(file.clone())?;
-    let why = if config
-        .origin("node.id")
-        .is_none_or(|it| it == Origin::BuiltIn)
-    {
+    let why = if config.origin("node.id").is_none_or(|it| it == Origin::BuiltIn) {
         match file {
             Some(_) => format!("node.id not found in configuration file. {INVALID_FILE}"),
             None => "You must supply the configuration file of the controller you are adding when using add-controller. \
@@ -199,11 +179,7 @@ pub(crate) enum Vote {
 /// Removes node `id` from the voters, if it is one and that is possible.
 pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<Vote, Failure> {
     let (quorum, _) = super::state(client).await?;
-    let directory = match quorum
-        .current_voters
-        .iter()
-        .find(|it| it.replica_id.0 == id)
-    {
+    let directory = match quorum.current_voters.iter().find(|it| it.replica_id.0 == id) {
         None => return Ok(Vote::None),
         Some(_) if quorum.current_voters.len() == 1 => return Ok(Vote::Last),
         Some(voter) if voter.replica_directory_id.is_nil() => return Ok(Vote::Static),
@@ -213,17 +189,12 @@ pub(crate) async fn remove_vote(client: &mut Client, id: i32) -> Result<Vote, Fa
         .with_cluster_id(None)
         .with_voter_id(id)
         .with_voter_directory_id(directory);
-    match send(client, &request, |it| {
-        refused(it.error_code, it.error_message.as_ref())
-    })
-    .await?
-    {
+    match send(client, &request, |it| refused(it.error_code, it.error_message.as_ref())).await? {
         Ok(()) => Ok(Vote::Removed),
         Err(refusal) if refusal.code == ErrorCode::UnsupportedVersion => Ok(Vote::Static),
-        Err(refusal) => Err(Failure::Refused(format!(
-            "Node {id} is still a voter: {}",
-            explained(&refusal)
-        ))),
+        Err(refusal) => {
+            Err(Failure::Refused(format!("Node {id} is still a voter: {}", explained(&refusal))))
+        }
     }
 }
 

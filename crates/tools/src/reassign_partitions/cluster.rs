@@ -43,9 +43,8 @@ pub(crate) async fn underway(
     timeout_ms: i32,
     client: &mut Client,
 ) -> Result<BTreeMap<Partition, Underway>, Error> {
-    let request = ListPartitionReassignmentsRequest::default()
-        .with_topics(None)
-        .with_timeout_ms(timeout_ms);
+    let request =
+        ListPartitionReassignmentsRequest::default().with_topics(None).with_timeout_ms(timeout_ms);
     let response = client.any(0, &request).await?;
     refused(response.error_code, response.error_message.as_ref())?;
     let ids = |ids: Vec<BrokerId>| ids.into_iter().map(|id| id.0).collect();
@@ -117,9 +116,7 @@ pub(super) async fn racks(
 ) -> Result<BTreeMap<i32, Option<String>>, Failure> {
     let there = client.metadata(Some(&[])).await?.brokers.into_iter();
     let there = there.filter(|broker| brokers.contains(&broker.node_id.0));
-    Ok(there
-        .map(|it| (it.node_id.0, it.rack.map(|rack| rack.to_string())))
-        .collect())
+    Ok(there.map(|it| (it.node_id.0, it.rack.map(|rack| rack.to_string()))).collect())
 }
 
 /// In which directories replicas are. Those whose brokers are down, or do not have them, are left out.
@@ -154,10 +151,7 @@ pub(super) async fn homes(
                         futures.push((replica, path));
                         continue;
                     }
-                    let home = Home {
-                        current: path,
-                        future: None,
-                    };
+                    let home = Home { current: path, future: None };
                     homes.insert(replica, home);
                 }
             }
@@ -179,15 +173,12 @@ pub(super) async fn reassign(
 ) -> Result<BTreeMap<Partition, Refusal>, Failure> {
     let partitions = wanted.into_iter().map(|((topic, index), replicas)| {
         let replicas = replicas.map(|ids| ids.iter().copied().map(BrokerId).collect());
-        let partition = ReassignablePartition::default()
-            .with_partition_index(*index)
-            .with_replicas(replicas);
+        let partition =
+            ReassignablePartition::default().with_partition_index(*index).with_replicas(replicas);
         (topic, partition)
     });
     let topics = by_topic(partitions, |name, partitions| {
-        ReassignableTopic::default()
-            .with_name(name)
-            .with_partitions(partitions)
+        ReassignableTopic::default().with_name(name).with_partitions(partitions)
     });
     let request = AlterPartitionReassignmentsRequest::default()
         .with_topics(topics)
@@ -216,9 +207,8 @@ pub(super) async fn move_to_directories(
         let topic = AlterReplicaLogDirTopic::default()
             .with_name(topic_name(topic))
             .with_partitions(vec![*index]);
-        let dir = AlterReplicaLogDir::default()
-            .with_path(dir.clone().into())
-            .with_topics(vec![topic]);
+        let dir =
+            AlterReplicaLogDir::default().with_path(dir.clone().into()).with_topics(vec![topic]);
         brokers.entry(*broker).or_default().push(dir);
     }
     let mut responses = Vec::new();
@@ -255,10 +245,8 @@ pub(super) async fn limit_moves(
         ];
         alter(Kind::Topic, topic, changes, client).await?;
     }
-    let brokers: BTreeSet<i32> = moves
-        .values()
-        .flat_map(|it| it.from.union(&it.to).copied())
-        .collect();
+    let brokers: BTreeSet<i32> =
+        moves.values().flat_map(|it| it.from.union(&it.to).copied()).collect();
     for broker in brokers {
         let rate = Some(rate.to_string());
         let changes = [(LEADER_RATE, rate.clone()), (FOLLOWER_RATE, rate)];
@@ -332,8 +320,5 @@ async fn alter<const N: usize>(
 
 /// A broker that is down is a common reason to move its partitions.
 fn is_down(err: &Error) -> bool {
-    matches!(
-        err,
-        Error::NoBroker(_) | Error::Advertised { .. } | Error::Unreachable { .. }
-    )
+    matches!(err, Error::NoBroker(_) | Error::Advertised { .. } | Error::Unreachable { .. })
 }

@@ -77,10 +77,7 @@ impl Plan {
                     repeated.join(",")
                 ));
             }
-            if targets
-                .insert((topic.clone(), *index), replicas.clone())
-                .is_some()
-            {
+            if targets.insert((topic.clone(), *index), replicas.clone()).is_some() {
                 twice.insert(format!("{topic}-{index}"));
             }
         }
@@ -119,17 +116,14 @@ pub(super) fn topics(text: &str) -> Result<BTreeSet<String>, String> {
 /// The brokers that `--broker-list` names.
 pub(super) fn brokers(text: &str) -> Result<BTreeSet<i32>, String> {
     let words = text.split(',').map(str::trim);
-    let ids = words.map(|word| {
-        word.parse::<i32>()
-            .map_err(|_| format!("For input string: \"{word}\""))
-    });
+    let ids =
+        words.map(|word| word.parse::<i32>().map_err(|_| format!("For input string: \"{word}\"")));
     let ids = ids.collect::<Result<Vec<i32>, String>>()?;
     match duplicates(ids.iter().map(i32::to_string)) {
         repeated if repeated.is_empty() => Ok(ids.into_iter().collect()),
-        repeated => Err(format!(
-            "Broker list contains duplicate entries: [{}]",
-            repeated.join(", ")
-        )),
+        repeated => {
+            Err(format!("Broker list contains duplicate entries: [{}]", repeated.join(", ")))
+        }
     }
 }
 
@@ -166,9 +160,7 @@ pub(super) fn propose(
     for partitions in topics.into_values() {
         let factor = partitions.first().map_or(0, |(_, factor)| *factor);
         let places = placement::propose(racks, seed, partitions.len(), factor)?;
-        let partitions = partitions
-            .into_iter()
-            .map(|(partition, _)| partition.clone());
+        let partitions = partitions.into_iter().map(|(partition, _)| partition.clone());
         proposed.extend(partitions.zip(places));
     }
     Ok(proposed)
@@ -198,10 +190,7 @@ pub(crate) fn to_json(assignment: &Assignment, homes: &BTreeMap<Replica, Home>) 
         )
     });
     let partitions: Vec<String> = partitions.collect();
-    format!(
-        "{{\"version\":1,\"partitions\":[{}]}}",
-        partitions.join(",")
-    )
+    format!("{{\"version\":1,\"partitions\":[{}]}}", partitions.join(","))
 }
 
 /// From which brokers a partition's records come, and to which they go.
@@ -241,9 +230,8 @@ pub(super) fn moves(
 
 /// The value of a topic's `*.replication.throttled.replicas`: `partition:broker,...`
 pub(super) fn throttled(replicas: impl Iterator<Item = (i32, i32)>) -> String {
-    let names: BTreeSet<String> = replicas
-        .map(|(index, broker)| format!("{index}:{broker}"))
-        .collect();
+    let names: BTreeSet<String> =
+        replicas.map(|(index, broker)| format!("{index}:{broker}")).collect();
     names.into_iter().collect::<Vec<_>>().join(",")
 }
 
@@ -283,21 +271,14 @@ mod tests {
     #[test]
     fn a_partition_that_is_moving_already_comes_from_its_original_replicas() {
         let partition = |index| ("t".to_owned(), index);
-        let underway = Underway {
-            replicas: vec![1, 3, 2],
-            adding: vec![3],
-            removing: vec![2],
-        };
+        let underway = Underway { replicas: vec![1, 3, 2], adding: vec![3], removing: vec![2] };
         let underway = BTreeMap::from([(partition(0), underway)]);
         let current = Assignment::from([(partition(0), vec![1, 3, 2]), (partition(1), vec![1])]);
         let targets = Assignment::from([(partition(0), vec![1, 4]), (partition(1), vec![2])]);
         let moves = moves(&underway, &current, &targets);
         let ids = |index| {
             let it: &Move = &moves[&partition(index)];
-            (
-                it.from.iter().copied().collect(),
-                it.to.iter().copied().collect(),
-            )
+            (it.from.iter().copied().collect(), it.to.iter().copied().collect())
         };
         assert_eq!(ids(0), (vec![1, 2], vec![4]));
         assert_eq!(ids(1), (vec![1], vec![2]));

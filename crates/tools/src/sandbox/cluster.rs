@@ -54,40 +54,25 @@ impl Cluster {
         if let Some(count) = (1..).take_while(|id| dir_of(*id).exists()).last()
             && count != options.nodes
         {
-            return refuse(format!(
-                "{} has a sandbox that needs --nodes {count}",
-                dir.display()
-            ));
+            return refuse(format!("{} has a sandbox that needs --nodes {count}", dir.display()));
         }
         let overrides = Overrides::read(options)?;
         let password = uuid::Uuid::new_v4().to_string();
         let (mut nodes, mut port) = (Vec::new(), options.port);
         for id in 1..=options.nodes {
             let mut node = Node::new(id, dir_of(id), port.take().unwrap_or(0))?;
-            node.registry = options
-                .schema_registry
-                .then(|| Port::reserve(0))
-                .transpose()?;
+            node.registry = options.schema_registry.then(|| Port::reserve(0)).transpose()?;
             if overrides.ask_for_security() {
                 node.internal = Some((Port::reserve(0)?, password.clone()));
             }
             nodes.push(node);
         }
-        let voters = joined(
-            nodes
-                .iter()
-                .map(|it| format!("{}@{}", it.id, it.controller.address)),
-            ",",
-        );
+        let voters =
+            joined(nodes.iter().map(|it| format!("{}@{}", it.id, it.controller.address)), ",");
         for node in &mut nodes {
             node.settings = settings::of_node(node, &voters, options.nodes, &overrides)?;
         }
-        Ok(Self {
-            nodes,
-            dir,
-            _temporary: temporary,
-            warnings: None,
-        })
+        Ok(Self { nodes, dir, _temporary: temporary, warnings: None })
     }
 
     pub(super) fn bootstrap_servers(&self) -> String {
@@ -109,10 +94,7 @@ impl Cluster {
     }
 
     pub(super) fn describe(&self) -> Value {
-        let nodes = self
-            .nodes
-            .iter()
-            .map(|it| json!({"id": it.id, "address": it.broker.address}));
+        let nodes = self.nodes.iter().map(|it| json!({"id": it.id, "address": it.broker.address}));
         let urls = self.schema_registry_urls();
         json!({
             "bootstrap_servers": self.bootstrap_servers(),
@@ -130,13 +112,10 @@ impl Cluster {
         console: &mut Console,
     ) -> Result<(), Failure> {
         self.nodes.iter_mut().try_for_each(Node::start)?;
-        self.until(async |it| ready::brokers(&it.running()).await)
-            .await?;
-        self.until(async |it| ready::create_topics(&it.nodes[0], topics).await)
-            .await?;
+        self.until(async |it| ready::brokers(&it.running()).await).await?;
+        self.until(async |it| ready::create_topics(&it.nodes[0], topics).await).await?;
         for at in 0..self.nodes.len() {
-            self.until(async |it| ready::services(&it.nodes[at], topics).await)
-                .await?;
+            self.until(async |it| ready::services(&it.nodes[at], topics).await).await?;
         }
         self.settle().await?;
         let warnings = self.nodes.iter().flat_map(Node::warnings).collect();
@@ -173,18 +152,14 @@ impl Cluster {
         let node = self.node(id)?;
         signals.iter().try_for_each(|it| node.signal(*it))?;
         self.until(async |it| {
-            let has_effect = it
-                .nodes
-                .iter()
-                .any(|it| (it.id, it.state()) == (id, effect));
+            let has_effect = it.nodes.iter().any(|it| (it.id, it.state()) == (id, effect));
             ready::require(has_effect, "the node has not reacted to the signal")
         })
         .await
     }
 
     pub(super) async fn leader(&mut self, topic: &str, partition: i32) -> Result<i32, Failure> {
-        self.until(async |it| ready::leader(&it.running(), topic, partition).await)
-            .await
+        self.until(async |it| ready::leader(&it.running(), topic, partition).await).await
     }
 
     /// Fails if a node has exited by itself since the last check.
@@ -199,10 +174,7 @@ impl Cluster {
     }
 
     fn running(&self) -> Vec<&Node> {
-        self.nodes
-            .iter()
-            .filter(|it| it.state() == State::Running)
-            .collect()
+        self.nodes.iter().filter(|it| it.state() == State::Running).collect()
     }
 
     async fn until<T>(

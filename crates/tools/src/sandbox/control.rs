@@ -81,27 +81,14 @@ async fn respond(cluster: &mut Cluster, line: &str) -> Value {
 }
 
 async fn execute(cluster: &mut Cluster, line: &str) -> Result<Value, Failure> {
-    let number = |word: &str| {
-        word.parse()
-            .or_else(|_| refuse(format!("{word} is not a number")))
-    };
+    let number = |word: &str| word.parse().or_else(|_| refuse(format!("{word} is not a number")));
     match Vec::from_iter(line.split_whitespace())[..] {
         ["kill", id] => cluster.signal(number(id)?, &[SIGKILL], State::Down).await?,
         // The node may be frozen.
-        ["stop", id] => {
-            cluster
-                .signal(number(id)?, &[SIGTERM, SIGCONT], State::Down)
-                .await?
-        }
-        ["freeze", id] => {
-            cluster
-                .signal(number(id)?, &[SIGSTOP], State::Frozen)
-                .await?
-        }
+        ["stop", id] => cluster.signal(number(id)?, &[SIGTERM, SIGCONT], State::Down).await?,
+        ["freeze", id] => cluster.signal(number(id)?, &[SIGSTOP], State::Frozen).await?,
         ["thaw", id] => {
-            cluster
-                .signal(number(id)?, &[SIGCONT], State::Running)
-                .await?;
+            cluster.signal(number(id)?, &[SIGCONT], State::Running).await?;
             cluster.settle().await?
         }
         ["start", id] => cluster.start(number(id)?).await?,
@@ -128,11 +115,7 @@ fn read_input() -> (mpsc::Receiver<Vec<u8>>, oneshot::Receiver<()>) {
         }
         drop(sender);
         // Errors and hangups are reported although no event is requested.
-        let mut output = libc::pollfd {
-            fd: libc::STDOUT_FILENO,
-            events: 0,
-            revents: 0,
-        };
+        let mut output = libc::pollfd { fd: libc::STDOUT_FILENO, events: 0, revents: 0 };
         // SAFETY: the kernel reads and writes one `pollfd` during the call.
         while Errno::result(unsafe { libc::poll(&raw mut output, 1, -1) }) == Err(Errno::EINTR) {}
         drop(caller);

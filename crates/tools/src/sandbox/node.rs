@@ -108,10 +108,7 @@ impl Node {
 
     /// Where the sandbox sends its own requests.
     pub(super) fn admin_address(&self) -> SocketAddr {
-        self.internal
-            .as_ref()
-            .map_or(&self.broker, |(port, _)| port)
-            .address
+        self.internal.as_ref().map_or(&self.broker, |(port, _)| port).address
     }
 
     pub(super) fn start(&mut self) -> Result<(), Failure> {
@@ -180,26 +177,15 @@ impl Node {
     }
 
     fn spawn(&self) -> io::Result<Pid> {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.dir)?;
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.dir)?;
         // Other users could read the passwords in arguments.
         let mut settings = File::options();
         settings.create(true).write(true).truncate(true).mode(0o600);
-        settings
-            .open(self.dir.join(SETTINGS_FILE))?
-            .write_all(self.settings.as_bytes())?;
-        let log = File::options()
-            .create(true)
-            .append(true)
-            .open(self.dir.join(LOG_FILE))?;
+        settings.open(self.dir.join(SETTINGS_FILE))?.write_all(self.settings.as_bytes())?;
+        let log = File::options().create(true).append(true).open(self.dir.join(LOG_FILE))?;
         let mut command = Command::new(&self.program);
         for (name, _) in env::vars_os() {
-            if FOREIGN_VARIABLES
-                .iter()
-                .any(|it| name.to_string_lossy().starts_with(it))
-            {
+            if FOREIGN_VARIABLES.iter().any(|it| name.to_string_lossy().starts_with(it)) {
                 command.env_remove(name);
             }
         }
@@ -240,10 +226,7 @@ impl Port {
             let socket = TcpSocket::new_v4()?;
             socket.set_reuseaddr(true)?;
             socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
-            io::Result::Ok(Self {
-                address: socket.local_addr()?,
-                _socket: socket,
-            })
+            io::Result::Ok(Self { address: socket.local_addr()?, _socket: socket })
         };
         bind().or_else(|err| refuse(format!("cannot bind 127.0.0.1:{port}: {err}")))
     }

@@ -17,11 +17,8 @@ use serde_json::Value;
 use super::{node::Node, settings::jaas};
 
 /// A key type and a key for the group, the transaction and the share coordinator.
-const COORDINATORS: [(i8, &str); 3] = [
-    (0, "sandbox"),
-    (1, "sandbox"),
-    (2, "sandbox:AAAAAAAAAAAAAAAAAAAAAg:0"),
-];
+const COORDINATORS: [(i8, &str); 3] =
+    [(0, "sandbox"), (1, "sandbox"), (2, "sandbox:AAAAAAAAAAAAAAAAAAAAAg:0")];
 
 pub(super) enum NotReady {
     Retriable(String),
@@ -55,15 +52,11 @@ pub(super) async fn for_fault(nodes: &[&Node]) -> Result<(), NotReady> {
         let request = DescribeClusterRequest::default()
             .with_unknown_tagged_field(tag::CALL_BACK, "{}".into());
         let fields = client.any(2, &request).await?.unknown_tagged_fields;
-        let state = fields
-            .get(&tag::CALL_BACK)
-            .and_then(|it| serde_json::from_slice::<Value>(it).ok());
+        let state =
+            fields.get(&tag::CALL_BACK).and_then(|it| serde_json::from_slice::<Value>(it).ok());
         let state = state.unwrap_or_default();
         require(state["has_vote"] == true, "a controller has no vote yet")?;
-        require(
-            state["is_witness"] == true,
-            "a broker does not probe its neighbours yet",
-        )?;
+        require(state["is_witness"] == true, "a broker does not probe its neighbours yet")?;
     }
     Ok(())
 }
@@ -94,26 +87,11 @@ pub(super) async fn services(node: &Node, topics: &[(String, i32)]) -> Result<()
     let names = Vec::from_iter(topics.iter().map(|it| it.0.as_str()));
     for topic in client.metadata(Some(&names)).await?.topics {
         refused(topic.error_code, None)?;
-        topic
-            .partitions
-            .iter()
-            .try_for_each(|it| refused(it.error_code, None))?;
+        topic.partitions.iter().try_for_each(|it| refused(it.error_code, None))?;
     }
     find_coordinators(&mut client).await?;
-    refused(
-        client
-            .any(0, &ListGroupsRequest::default())
-            .await?
-            .error_code,
-        None,
-    )?;
-    refused(
-        client
-            .any(0, &ListTransactionsRequest::default())
-            .await?
-            .error_code,
-        None,
-    )?;
+    refused(client.any(0, &ListGroupsRequest::default()).await?.error_code, None)?;
+    refused(client.any(0, &ListTransactionsRequest::default()).await?.error_code, None)?;
     if let Some(port) = &node.registry {
         let mut registry = Registry::new(&format!("http://{}", port.address), &[], false)?;
         match registry.subjects(false).await.map_err(client::Error::from) {
@@ -133,28 +111,20 @@ pub(super) async fn leader(nodes: &[&Node], topic: &str, partition: i32) -> Resu
     let mut leaders = BTreeSet::new();
     for node in nodes {
         let topics = connect(node).await?.metadata(Some(&[topic])).await?.topics;
-        let found = topics
-            .iter()
-            .flat_map(|it| &it.partitions)
-            .find(|it| it.partition_index == partition);
+        let found =
+            topics.iter().flat_map(|it| &it.partitions).find(|it| it.partition_index == partition);
         leaders.insert(found.map(|it| it.leader_id.0));
     }
     match Vec::from_iter(leaders)[..] {
         [] => Err(NotReady::Fatal("no node is running".to_owned())),
-        [None] => Err(NotReady::Fatal(format!(
-            "there is no partition {topic}-{partition}"
-        ))),
+        [None] => Err(NotReady::Fatal(format!("there is no partition {topic}-{partition}"))),
         [Some(id)] if nodes.iter().any(|it| it.id == id) => Ok(id),
-        _ => Err(NotReady::Retriable(format!(
-            "{topic}-{partition} has no running leader"
-        ))),
+        _ => Err(NotReady::Retriable(format!("{topic}-{partition} has no running leader"))),
     }
 }
 
 pub(super) fn require(condition: bool, otherwise: &str) -> Result<(), NotReady> {
-    condition
-        .then_some(())
-        .ok_or_else(|| NotReady::Retriable(otherwise.to_owned()))
+    condition.then_some(()).ok_or_else(|| NotReady::Retriable(otherwise.to_owned()))
 }
 
 /// The first request for a coordinator creates its topic, so all are sent before one counts as failed.
@@ -166,9 +136,7 @@ async fn find_coordinators(client: &mut Client) -> Result<(), NotReady> {
             .with_coordinator_keys(vec![key.into()]);
         found.extend(client.any(6, &request).await?.coordinators);
     }
-    Ok(found
-        .iter()
-        .try_for_each(|it| refused(it.error_code, it.error_message.as_ref()))?)
+    Ok(found.iter().try_for_each(|it| refused(it.error_code, it.error_message.as_ref()))?)
 }
 
 async fn connect(node: &Node) -> Result<Client, client::Error> {

@@ -73,10 +73,7 @@ pub(super) fn of_node(
         advertised += &format!(",SANDBOX://{}", port.address);
         secure(&mut all, password);
         let has_console = !all["sordini.console.listener"].is_empty();
-        let services = [
-            ("console", has_console),
-            ("registry", node.registry.is_some()),
-        ];
+        let services = [("console", has_console), ("registry", node.registry.is_some())];
         for (name, _) in services.iter().filter(|(_, is_served)| *is_served) {
             let key = format!("sordini.{name}.security.listener");
             all.entry(key).or_insert_with(|| "PLAINTEXT".to_owned());
@@ -88,10 +85,7 @@ pub(super) fn of_node(
         ("node.id", &node.id.to_string()),
         ("controller.quorum.voters", voters),
         ("controller.listener.names", "CONTROLLER"),
-        (
-            "listeners",
-            &format!("{advertised},CONTROLLER://{}", node.controller.address),
-        ),
+        ("listeners", &format!("{advertised},CONTROLLER://{}", node.controller.address)),
         ("advertised.listeners", &advertised),
         ("sordini.registry.listener", &registry.unwrap_or_default()),
         ("log.dirs", "data"),
@@ -141,9 +135,7 @@ fn defaults(count: i32) -> Settings {
 fn secure(all: &mut Settings, password: &str) {
     all.remove("security.inter.broker.protocol");
     let map = all.remove(PROTOCOLS).unwrap_or_default().to_uppercase();
-    let mut protocols = map
-        .split(',')
-        .filter_map(|it| it.trim().strip_prefix("PLAINTEXT:"));
+    let mut protocols = map.split(',').filter_map(|it| it.trim().strip_prefix("PLAINTEXT:"));
     let protocol = protocols.next().unwrap_or("PLAINTEXT");
     let others = all.remove("super.users").map(|it| format!(";{it}"));
     let has_authorizer = all.contains_key("authorizer.class.name");
@@ -156,20 +148,11 @@ fn secure(all: &mut Settings, password: &str) {
     set("sasl.mechanism.inter.broker.protocol", "PLAIN");
     set("sasl.mechanism.controller.protocol", "PLAIN");
     for listener in ["sandbox", "controller"] {
-        set(
-            &format!("listener.name.{listener}.sasl.enabled.mechanisms"),
-            "PLAIN",
-        );
-        set(
-            &format!("listener.name.{listener}.plain.sasl.jaas.config"),
-            &jaas(password),
-        );
+        set(&format!("listener.name.{listener}.sasl.enabled.mechanisms"), "PLAIN");
+        set(&format!("listener.name.{listener}.plain.sasl.jaas.config"), &jaas(password));
     }
     if has_authorizer || others.is_some() {
-        set(
-            "super.users",
-            &format!("User:{USER}{}", others.unwrap_or_default()),
-        );
+        set("super.users", &format!("User:{USER}{}", others.unwrap_or_default()));
     }
 }
 

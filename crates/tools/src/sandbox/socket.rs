@@ -73,9 +73,7 @@ pub(super) async fn call(line: &str, console: &mut Console) -> Result<(), Failur
         let (mut stream, mut response) = (UnixStream::connect(&path).await?, Vec::new());
         stream.write_all(line.replace('\n', " ").as_bytes()).await?;
         stream.write_all(b"\n").await?;
-        BufReader::new(stream)
-            .read_until(b'\n', &mut response)
-            .await?;
+        BufReader::new(stream).read_until(b'\n', &mut response).await?;
         io::Result::Ok(serde_json::from_slice::<Value>(&response)?)
     };
     let response = exchange

@@ -27,11 +27,7 @@ pub(super) async fn run(
     let offsets =
         offset(&mut client, topic, EARLIEST).await?..offset(&mut client, topic, LATEST).await?;
     config.start = offsets.start;
-    let consumer = Consumer::new(
-        client,
-        Subscription::Partition((topic.to_owned(), 0)),
-        config,
-    );
+    let consumer = Consumer::new(client, Subscription::Partition((topic.to_owned(), 0)), config);
     let state = replay(consumer, offsets, timeout, &mut findings, console).await?;
     findings.extend(audit::findings(&state).iter().map(ToString::to_string));
 
@@ -45,10 +41,7 @@ pub(super) async fn run(
         "The topic {topic} has {} subjects, {} live versions and {} ids. {verdict}",
         counts.subjects, counts.versions, counts.ids
     );
-    let printed = findings
-        .iter()
-        .chain([&summary])
-        .try_for_each(|it| console.line(it));
+    let printed = findings.iter().chain([&summary]).try_for_each(|it| console.line(it));
     // A closed output must not turn the verdict into success.
     match findings.is_empty() {
         true => printed,

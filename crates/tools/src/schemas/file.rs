@@ -27,9 +27,7 @@ pub(super) fn format(path: &Path, text: &str) -> Result<Format, Failure> {
         Some("json") => "A .json file stands for JSON Schema, but this one looks like Avro",
         _ => "Only the extensions .avsc, .proto and .json tell the format",
     };
-    Err(Failure::Usage(format!(
-        "{why}: add --type AVRO, PROTOBUF or JSON"
-    )))
+    Err(Failure::Usage(format!("{why}: add --type AVRO, PROTOBUF or JSON")))
 }
 
 /// Whether the text begins as only an Avro schema does.
@@ -57,11 +55,7 @@ mod tests {
             ("a.txt", "", None),
             ("-", "", None),
         ] {
-            assert_eq!(
-                format(Path::new(name), text).ok(),
-                expected,
-                "{name} {text}"
-            );
+            assert_eq!(format(Path::new(name), text).ok(), expected, "{name} {text}");
         }
     }
 

@@ -79,9 +79,8 @@ fn members(group: &DescribedGroup, verbose: bool, console: &mut Console) -> Resu
     let row = |member: &Member| {
         let topics = &member.assignment.topic_partitions;
         let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
-        let topics = topics
-            .iter()
-            .map(|it| format!("{}:{}", *it.topic_name, joined(&it.partitions, ",")));
+        let topics =
+            topics.iter().map(|it| format!("{}:{}", *it.topic_name, joined(&it.partitions, ",")));
         let assignment = joined(topics, ";");
         vec![
             id.clone(),

@@ -29,9 +29,7 @@ pub(super) async fn run(
     }
     match client.describe_share_group(group).await {
         Ok(described) if !described.members.is_empty() => {
-            return Err(Failure::Refused(format!(
-                "Share group '{group}' is not empty."
-            )));
+            return Err(Failure::Refused(format!("Share group '{group}' is not empty.")));
         }
         // A group may be given offsets before it exists.
         Err(Error::Refused(refusal)) if refusal.code == ErrorCode::GroupIdNotFound => (),
@@ -66,10 +64,7 @@ pub(super) async fn run(
 /// The time of the record to go on at, or one with a meaning.
 fn goal(options: &Options) -> Result<i64, Failure> {
     let datetime = options.to_datetime.as_deref();
-    not_together(
-        ("to-earliest", options.to_earliest),
-        ("to-latest", options.to_latest),
-    )?;
+    not_together(("to-earliest", options.to_earliest), ("to-latest", options.to_latest))?;
     not_together(
         ("to-datetime", datetime.is_some()),
         ("to-latest", options.to_latest || options.to_earliest),

@@ -19,9 +19,7 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
         .split_once('=')
         .ok_or("--add-scram needs the form SCRAM-SHA-256=[name=...,password=...]")?;
     let Some(Mechanism::Scram(hash)) = Mechanism::parse(mechanism) else {
-        return Err(format!(
-            "The add-scram mechanism {mechanism} is not supported."
-        ));
+        return Err(format!("The add-scram mechanism {mechanism} is not supported."));
     };
     let fields = fields.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
     let fields = fields.ok_or("the fields of --add-scram stand between [ and ]")?;
@@ -35,14 +33,14 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
     }
     let iterations = match values.remove("iterations") {
         None => *ITERATIONS.start(),
-        Some(text) => text
-            .parse()
-            .ok()
-            .filter(|iterations| ITERATIONS.contains(iterations))
-            .ok_or_else(|| {
-                let (min, max) = (ITERATIONS.start(), ITERATIONS.end());
-                format!("iterations of --add-scram are a number of {min} to {max}")
-            })?,
+        Some(text) => {
+            text.parse().ok().filter(|iterations| ITERATIONS.contains(iterations)).ok_or_else(
+                || {
+                    let (min, max) = (ITERATIONS.start(), ITERATIONS.end());
+                    format!("iterations of --add-scram are a number of {min} to {max}")
+                },
+            )?
+        }
     };
     let name = values.remove("name").filter(|name| !name.is_empty());
     let name = name.ok_or("--add-scram needs a name")?;
@@ -54,18 +52,15 @@ pub(super) fn user(text: &str) -> Result<UserScramCredentialRecord, String> {
         decoded.transpose()
     };
     let credential = match (password, bytes("saltedpassword")?, bytes("salt")?) {
-        (Some(password), None, salt) => Credential::new(
-            hash,
-            &Secret::new(password),
-            salt.unwrap_or_else(new_salt),
-            iterations,
-        ),
+        (Some(password), None, salt) => {
+            Credential::new(hash, &Secret::new(password), salt.unwrap_or_else(new_salt), iterations)
+        }
         (None, Some(salted), Some(salt)) => {
             Credential::of_salted_password(hash, &salted, salt, iterations)
         }
         _ => {
             return Err(
-                "--add-scram needs a password, or a saltedpassword with its salt".to_owned(),
+                "--add-scram needs a password, or a saltedpassword with its salt".to_owned()
             );
         }
     };
@@ -87,46 +82,29 @@ mod tests {
     #[test]
     fn a_password_may_be_salted_already() {
         let with = |field| {
-            user(&format!(
-                "SCRAM-SHA-256=[name=user,salt=W22ZaJ0SNY7soEsUEjb6gQ==,{field}]"
-            ))
+            user(&format!("SCRAM-SHA-256=[name=user,salt=W22ZaJ0SNY7soEsUEjb6gQ==,{field}]"))
         };
         let salted = with("saltedpassword=xKSVEDI6tPlSysH6mUQZOeeOp01r6B3fcJbodRPcYV0=");
-        assert_eq!(
-            salted.expect("a user"),
-            with("password=pencil").expect("a user")
-        );
+        assert_eq!(salted.expect("a user"), with("password=pencil").expect("a user"));
     }
 
     #[test]
     fn a_user_has_a_name_and_a_password() {
         let record =
             user("SCRAM-SHA-512=[name=alice,password=\"x=y\",iterations=5000]").expect("a user");
-        assert_eq!(
-            (record.name.as_str(), record.mechanism, record.iterations),
-            ("alice", 2, 5000)
-        );
+        assert_eq!((record.name.as_str(), record.mechanism, record.iterations), ("alice", 2, 5000));
         for (text, why) in [
             ("PLAIN=[name=a,password=geheim]", "not supported"),
             ("SCRAM-SHA-256=name=a,password=geheim", "between"),
             ("SCRAM-SHA-256=[name=a,password=ge,heim]", "commas"),
             ("SCRAM-SHA-256=[password=geheim]", "name"),
             ("SCRAM-SHA-256=[name=a]", "password"),
-            (
-                "SCRAM-SHA-256=[name=a,password=geheim,iterations=1]",
-                "4096",
-            ),
-            (
-                "SCRAM-SHA-256=[name=a,password=geheim,geheim=y]",
-                "only the fields",
-            ),
+            ("SCRAM-SHA-256=[name=a,password=geheim,iterations=1]", "4096"),
+            ("SCRAM-SHA-256=[name=a,password=geheim,geheim=y]", "only the fields"),
             ("SCRAM-SHA-256=[name=a,saltedpassword=geheim==]", "salt"),
         ] {
             let refused = user(text).expect_err(text);
-            assert!(
-                refused.contains(why) && !refused.contains("geheim"),
-                "{refused}"
-            );
+            assert!(refused.contains(why) && !refused.contains("geheim"), "{refused}");
         }
     }
 }

@@ -103,11 +103,7 @@ fn members(id: &str, group: &DescribedGroup, verbose: bool) -> Table {
         fixed("ASSIGNMENTS", 0),
     ];
     let rows = group.members.iter().map(|member| {
-        let protocol = if member.is_classic {
-            "classic"
-        } else {
-            "streams"
-        };
+        let protocol = if member.is_classic { "classic" } else { "streams" };
         vec![
             id.to_owned(),
             group.assignment_epoch.to_string(),
@@ -155,13 +151,8 @@ async fn state(
 /// `ACTIVE: 0:[0,1]; STANDBY: 1:[2]; `
 fn shown(assignment: &Assignment) -> String {
     let tasks = |role: &str, tasks: &[TaskIds]| {
-        let task = |ids: &TaskIds| {
-            format!(
-                "{}:[{}]; ",
-                ids.subtopology_id,
-                joined(&ids.partitions, ",")
-            )
-        };
+        let task =
+            |ids: &TaskIds| format!("{}:[{}]; ", ids.subtopology_id, joined(&ids.partitions, ","));
         let tasks: String = tasks.iter().map(task).collect();
         match tasks.is_empty() {
             true => tasks,

@@ -16,10 +16,8 @@ const ENDINGS: [&str; 4] = [
 ];
 
 /// Such topics of joins on foreign keys have a number in their names.
-const NUMBERED: [&str; 2] = [
-    "-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-",
-    "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-",
-];
+const NUMBERED: [&str; 2] =
+    ["-KTABLE-FK-JOIN-SUBSCRIPTION-REGISTRATION-", "-KTABLE-FK-JOIN-SUBSCRIPTION-RESPONSE-"];
 
 /// The topics of the group's application, if there is such a group.
 pub(super) async fn of(
@@ -33,9 +31,8 @@ pub(super) async fn of(
         Err(Error::Refused(_)) => return Ok(Vec::new()),
         Err(err) => return Err(err.into()),
     };
-    let (own, others): (Vec<String>, Vec<String>) = named(&group)
-        .into_iter()
-        .partition(|topic| is_own(topic, id));
+    let (own, others): (Vec<String>, Vec<String>) =
+        named(&group).into_iter().partition(|topic| is_own(topic, id));
     for topic in others {
         console.paragraph(&format!(
             "Error: The internal topic '{topic}' is not inferred as internal and thus will not be deleted with the group '{id}'."
@@ -121,12 +118,7 @@ mod tests {
         ] {
             assert!(is_own(own, "words"), "{own}");
         }
-        for other in [
-            "counts-changelog",
-            "wordsmith-a-changelog",
-            "words-lines",
-            "words",
-        ] {
+        for other in ["counts-changelog", "wordsmith-a-changelog", "words-lines", "words"] {
             assert!(!is_own(other, "words"), "{other}");
         }
     }

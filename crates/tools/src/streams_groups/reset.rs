@@ -61,16 +61,12 @@ pub(super) async fn run(
         if all {
             let sources = internal::sources(&group);
             let mut scopes: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
-            for (topic, index) in committed
-                .keys()
-                .filter(|(topic, _)| sources.contains(topic))
-            {
+            for (topic, index) in committed.keys().filter(|(topic, _)| sources.contains(topic)) {
                 scopes.entry(topic).or_default().push(*index);
             }
-            let scopes = scopes.into_iter().map(|(topic, partitions)| Scope {
-                topic: topic.to_owned(),
-                partitions,
-            });
+            let scopes = scopes
+                .into_iter()
+                .map(|(topic, partitions)| Scope { topic: topic.to_owned(), partitions });
             plan.scopes = Some(scopes.collect());
         }
         let offsets = plan.offsets(&id, file.as_ref(), client, console).await?;
@@ -102,11 +98,7 @@ pub(super) async fn run(
         let single = options.group.len() == 1 && !options.all_groups;
         return reset::export(&planned, single, console);
     }
-    let columns = [
-        fixed("GROUP", 30),
-        fixed("TOPIC", 30),
-        fixed("PARTITION", 10),
-        fixed("NEW-OFFSET", 0),
-    ];
+    let columns =
+        [fixed("GROUP", 30), fixed("TOPIC", 30), fixed("PARTITION", 10), fixed("NEW-OFFSET", 0)];
     console.table_paragraph(&columns, &reset::rows(&planned))
 }

@@ -83,24 +83,21 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     for candidate in &candidates {
         match judge.verdict(candidate) {
             Verdict::Delete(why) => {
-                session
-                    .progress
-                    .line(&format!("DELETE {candidate}: {why}"))?;
+                session.progress.line(&format!("DELETE {candidate}: {why}"))?;
                 doomed.push(candidate);
             }
             Verdict::Keep(line) => drop(kept.insert(line)),
             Verdict::Ignore => {}
         }
     }
-    kept.iter()
-        .try_for_each(|it| session.progress.line(&format!("KEEP {it}")))?;
+    kept.iter().try_for_each(|it| session.progress.line(&format!("KEEP {it}")))?;
     let count = counted(doomed.len(), "segment");
     let record_count = verdict::record_count(&doomed, &evidence.histories);
     if !named.is_empty() && !doomed.is_empty() {
         let records = counted(record_count, "record");
-        session.progress.line(&format!(
-            "The named objects have {records}, and may be their only copy."
-        ))?;
+        session
+            .progress
+            .line(&format!("The named objects have {records}, and may be their only copy."))?;
         if options.max_records.is_some_and(|max| max < record_count) {
             return Err(Failure::Refused("That is more than --max-records allows: a cluster may still write there. Nothing was changed.".to_owned()));
         }
@@ -120,16 +117,11 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
 
     let mut deleted_count = 0;
     for round in doomed.chunks(ROUND_SIZE) {
-        session
-            .cluster
-            .refresh(topic_names(&listed), &mut session.progress)
-            .await?;
+        session.cluster.refresh(topic_names(&listed), &mut session.progress).await?;
         let names: BTreeSet<String> = round.iter().map(|it| it.topic().to_owned()).collect();
         session.cluster.confirm(&names).await?;
-        let (judge, mut round) = (
-            Judge::new(&session.cluster.survey, &evidence, named),
-            round.to_vec(),
-        );
+        let (judge, mut round) =
+            (Judge::new(&session.cluster.survey, &evidence, named), round.to_vec());
         round.retain(|it| matches!(judge.verdict(it), Verdict::Delete(_)));
         let action = match doomed.len() <= ROUND_SIZE {
             true => "Deleting".to_owned(),
@@ -138,9 +130,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         delete(&mut session, &round, &action).await?;
         deleted_count += round.len();
     }
-    session
-        .progress
-        .line(&format!("Deleted {}.", counted(deleted_count, "segment")))?;
+    session.progress.line(&format!("Deleted {}.", counted(deleted_count, "segment")))?;
     let changed_count = doomed.len() - deleted_count;
     if 0 < changed_count {
         session.progress.line(&format!(
@@ -163,12 +153,7 @@ async fn candidates<'a>(
     histories: &Histories,
     named: &Named,
 ) -> Result<Vec<Candidate<'a>>, Failure> {
-    let Session {
-        cluster,
-        bucket,
-        progress,
-        ..
-    } = session;
+    let Session { cluster, bucket, progress, .. } = session;
     let survey = &cluster.survey;
     let is_meant = |it: &&Listed| {
         histories.unrecorded.contains_key(&it.id())
@@ -187,9 +172,8 @@ async fn candidates<'a>(
         };
         Ok(Some(Candidate::Objects(it, described.ok())))
     };
-    let objects = progress
-        .each("Looking at objects without metadata", &unrecorded, describe)
-        .await?;
+    let objects =
+        progress.each("Looking at objects without metadata", &unrecorded, describe).await?;
     let mut recorded = survey.segments();
     recorded.retain(|it| !survey.is_tiered(it) || histories.other_of(it.id).is_some());
     let recorded = recorded.into_iter().cloned().map(Candidate::Recorded);
@@ -204,11 +188,7 @@ async fn check_names(
 ) -> Result<(), Failure> {
     let refused =
         |id: &Uuid, why: &str| Err(Failure::Refused(format!("{} {why}", encode_uuid(*id))));
-    if let Some(id) = named
-        .history
-        .iter()
-        .find(|id| histories.other_of(**id).is_none())
-    {
+    if let Some(id) = named.history.iter().find(|id| histories.other_of(**id).is_none()) {
         return refused(
             id,
             "is no history that the cluster's logs lack. `sordini tiered verify` names those.",
@@ -220,16 +200,11 @@ async fn check_names(
             .any(|it| matches!(it, Candidate::Objects(listed, _) if listed.id() == *id))
     };
     if let Some(id) = named.segment.iter().find(|id| !is_unrecorded(id)) {
-        return refused(
-            id,
-            "is no segment without metadata under one of the cluster's topics.",
-        );
+        return refused(id, "is no segment without metadata under one of the cluster's topics.");
     }
     let survey = &session.cluster.survey;
-    if let Some((name, topic)) = survey
-        .topics
-        .iter()
-        .find(|(_, it)| it.is_tiered && named.topic_id.contains(&it.id))
+    if let Some((name, topic)) =
+        survey.topics.iter().find(|(_, it)| it.is_tiered && named.topic_id.contains(&it.id))
     {
         return refused(
             &topic.id,
@@ -238,11 +213,7 @@ async fn check_names(
             ),
         );
     }
-    match survey
-        .deleted
-        .iter()
-        .find(|(id, _)| named.topic_id.contains(id))
-    {
+    match survey.deleted.iter().find(|(id, _)| named.topic_id.contains(id)) {
         Some((id, name)) => refused(
             id,
             &format!(
@@ -260,37 +231,19 @@ async fn evidence(
 ) -> Result<Evidence, Failure> {
     let is_own = |it: &&Segment| histories.other_of(it.id).is_none();
     let mut same = Vec::new();
-    for segment in candidates
-        .iter()
-        .filter_map(Candidate::segment)
-        .filter(is_own)
-    {
+    for segment in candidates.iter().filter_map(Candidate::segment).filter(is_own) {
         if session.cluster.survey.is_tiered(segment) && fit(session, segment).await? == Fit::Same {
             same.push(segment);
         }
     }
-    let Session {
-        cluster,
-        bucket,
-        progress,
-        ..
-    } = session;
+    let Session { cluster, bucket, progress, .. } = session;
     let copies = Copies::new(cluster.survey.segments_in_use().into_iter().filter(is_own));
-    let needed = same
-        .iter()
-        .flat_map(|it| copies.overlapping(it.partition, &offsets_of(it)));
+    let needed = same.iter().flat_map(|it| copies.overlapping(it.partition, &offsets_of(it)));
     let needed: HashMap<Uuid, &Segment> = needed.map(|it| (it.id, it)).collect();
-    let check = async |it: &&Segment| {
-        Ok(or_damage(bucket.check_contents(it).await)?
-            .ok()
-            .map(|()| it.id))
-    };
+    let check =
+        async |it: &&Segment| Ok(or_damage(bucket.check_contents(it).await)?.ok().map(|()| it.id));
     let whole = progress
-        .each(
-            "Checking other copies",
-            &Vec::from_iter(needed.into_values()),
-            check,
-        )
+        .each("Checking other copies", &Vec::from_iter(needed.into_values()), check)
         .await?;
     Ok(Evidence {
         same: same.iter().map(|it| it.id).collect(),
@@ -304,12 +257,7 @@ async fn delete(
     doomed: &[&Candidate<'_>],
     action: &str,
 ) -> Result<(), Failure> {
-    let Session {
-        cluster,
-        bucket,
-        progress,
-        ..
-    } = session;
+    let Session { cluster, bucket, progress, .. } = session;
     let recorded = doomed.iter().filter_map(|it| match it {
         Candidate::Recorded(segment) => Some(segment),
         Candidate::Objects(..) => None,

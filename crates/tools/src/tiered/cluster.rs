@@ -60,10 +60,7 @@ impl Cluster {
     pub(super) fn new(client: Client, only: Option<&str>) -> Self {
         Self {
             client,
-            survey: Survey {
-                only: only.map(str::to_owned),
-                ..Survey::default()
-            },
+            survey: Survey { only: only.map(str::to_owned), ..Survey::default() },
             metadata_topic: None,
             positions: HashMap::new(),
         }
@@ -100,14 +97,7 @@ impl Cluster {
         let starts = self.offsets(&topics, EARLIEST).await?;
         let bounds = starts.into_iter().filter_map(|(id, start)| {
             let (local_start, end) = (*local_starts.get(&id)?, *ends.get(&id)?);
-            Some((
-                id,
-                Bounds {
-                    start,
-                    local_start,
-                    end,
-                },
-            ))
+            Some((id, Bounds { start, local_start, end }))
         });
         self.survey.bounds = bounds.collect();
         Ok(())
@@ -116,30 +106,18 @@ impl Cluster {
     /// Asks for the topics that can be undeleted, if any segment has a topic id that the cluster lacks.
     pub(super) async fn find_deleted_topics(&mut self, listed: &[Listed]) -> Result<(), Failure> {
         let survey = &self.survey;
-        let recorded = survey
-            .catalog
-            .segments()
-            .map(|it| (it.topic.as_str(), it.partition));
-        let mut all = listed
-            .iter()
-            .map(|it| (it.topic(), it.partition()))
-            .chain(recorded);
+        let recorded = survey.catalog.segments().map(|it| (it.topic.as_str(), it.partition));
+        let mut all = listed.iter().map(|it| (it.topic(), it.partition())).chain(recorded);
         if all.all(|(name, partition)| survey.topic(name, partition).is_some()) {
             return Ok(());
         }
         drop(all);
-        self.survey.deleted = match self
-            .retry(async |client| client.deleted_topics().await)
-            .await
-        {
+        self.survey.deleted = match self.retry(async |client| client.deleted_topics().await).await {
             // Apache Kafka keeps none.
             Err(Error::Refused(refusal)) if refusal.code == ErrorCode::UnsupportedVersion => {
                 HashMap::new()
             }
-            deleted => deleted?
-                .into_iter()
-                .map(|it| (it.topic_id, it.name))
-                .collect(),
+            deleted => deleted?.into_iter().map(|it| (it.topic_id, it.name)).collect(),
         };
         Ok(())
     }
@@ -267,9 +245,7 @@ impl Cluster {
                 }
                 let Some(batch) = builder.build() else { break };
                 // A repeated record changes nothing, so a batch may be sent twice.
-                let written = self
-                    .retry(async |client| produce(client, index, &batch).await)
-                    .await;
+                let written = self.retry(async |client| produce(client, index, &batch).await).await;
                 written.map_err(|err| metadata_failure("write to", index, &err))?;
                 on_written(count);
             }
@@ -282,14 +258,9 @@ impl Cluster {
         let topic = self.metadata_topic().await?;
         let mut bounds = Vec::new();
         for time in [EARLIEST, LATEST] {
-            let wanted = topic
-                .partitions()
-                .map(|it| ((TOPIC.to_owned(), it.index), time))
-                .collect();
-            bounds.push(
-                self.retry(async |client| client.list_offsets(&wanted).await)
-                    .await?,
-            );
+            let wanted =
+                topic.partitions().map(|it| ((TOPIC.to_owned(), it.index), time)).collect();
+            bounds.push(self.retry(async |client| client.list_offsets(&wanted).await).await?);
         }
         for (((_, index), start), end) in bounds[0].iter().zip(bounds[1].values()) {
             let failed = |err: Error| metadata_failure("read", *index, &err);
@@ -306,8 +277,7 @@ impl Cluster {
                     .await;
                 for batch in batches.map_err(failed)? {
                     offset = batch.header().next_offset();
-                    self.apply(&batch)
-                        .map_err(|err| metadata_failure("read", *index, &err))?;
+                    self.apply(&batch).map_err(|err| metadata_failure("read", *index, &err))?;
                 }
                 progress.tell(|| format!("Reading {TOPIC}-{index}: offset {offset} of {end}"));
             }
@@ -348,9 +318,7 @@ impl Cluster {
         broker: Option<i32>,
         names: &BTreeSet<String>,
     ) -> Result<BTreeMap<String, Topic>, Failure> {
-        Ok(self
-            .retry(async |client| topics(client, broker, names).await)
-            .await?)
+        Ok(self.retry(async |client| topics(client, broker, names).await).await?)
     }
 
     /// The offsets of the partitions whose leaders respond.
@@ -360,9 +328,7 @@ impl Cluster {
         time: i64,
     ) -> Result<HashMap<PartitionId, i64>, Failure> {
         let partitions = topics.iter().flat_map(|(name, topic)| {
-            topic
-                .partitions()
-                .map(|it| ((name.clone(), it.index), time))
+            topic.partitions().map(|it| ((name.clone(), it.index), time))
         });
         let wanted: BTreeMap<_, _> = partitions.collect();
         let list = async |client: &mut Client| {
@@ -370,17 +336,10 @@ impl Cluster {
             client.take_leaderless(&mut wanted).await?;
             client.list_offsets(&wanted).await
         };
-        let offsets = self
-            .retry(list)
-            .await?
-            .into_iter()
-            .filter_map(|((name, index), listed)| {
-                let topic_id = topics.get(&name)?.id;
-                Some((
-                    PartitionId { topic_id, index },
-                    listed.ok().filter(|it| 0 <= it.offset)?.offset,
-                ))
-            });
+        let offsets = self.retry(list).await?.into_iter().filter_map(|((name, index), listed)| {
+            let topic_id = topics.get(&name)?.id;
+            Some((PartitionId { topic_id, index }, listed.ok().filter(|it| 0 <= it.offset)?.offset))
+        });
         Ok(offsets.collect())
     }
 
@@ -472,9 +431,8 @@ async fn fetch(
         .with_partition(index)
         .with_fetch_offset(offset)
         .with_partition_max_bytes(max_bytes);
-    let topic = FetchTopic::default()
-        .with_topic(topic_name(topic))
-        .with_partitions(vec![partition]);
+    let topic =
+        FetchTopic::default().with_topic(topic_name(topic)).with_partitions(vec![partition]);
     let request = FetchRequest::default()
         .with_max_bytes(max_bytes)
         .with_min_bytes(1)
@@ -482,20 +440,13 @@ async fn fetch(
         .with_topics(vec![topic]);
     let response = client.at(leader, 12, &request).await?;
     refused(response.error_code, None)?;
-    let data = response
-        .responses
-        .into_iter()
-        .flat_map(|it| it.partitions)
-        .next();
+    let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
     let data = data.ok_or_else(unknown_partition)?;
     refused(data.error_code, None)?;
     let batches = Batch::whole(data.records.unwrap_or_default());
     let batches =
         batches.map_err(|err| Refusal::new(ErrorCode::CorruptMessage, err.to_string()))?;
-    match batches
-        .last()
-        .is_some_and(|it| offset <= it.header().last_offset())
-    {
+    match batches.last().is_some_and(|it| offset <= it.header().last_offset()) {
         true => Ok(batches),
         false => Err(Refusal::new(
             ErrorCode::OffsetNotAvailable,
@@ -506,9 +457,8 @@ async fn fetch(
 }
 
 async fn produce(client: &mut Client, index: i32, batch: &Batch) -> Result<(), Error> {
-    let partition = PartitionProduceData::default()
-        .with_index(index)
-        .with_records(Some(batch.bytes().clone()));
+    let partition =
+        PartitionProduceData::default().with_index(index).with_records(Some(batch.bytes().clone()));
     let topic = TopicProduceData::default()
         .with_name(topic_name(TOPIC))
         .with_partition_data(vec![partition]);
@@ -518,11 +468,7 @@ async fn produce(client: &mut Client, index: i32, batch: &Batch) -> Result<(), E
         .with_topic_data(vec![topic]);
     let leader = leader(client, TOPIC, index).await?;
     let response = client.at(leader, 12, &request).await?;
-    let outcome = response
-        .responses
-        .iter()
-        .flat_map(|it| &it.partition_responses)
-        .next();
+    let outcome = response.responses.iter().flat_map(|it| &it.partition_responses).next();
     let outcome = outcome.ok_or_else(unknown_partition)?;
     Ok(refused(outcome.error_code, outcome.error_message.as_ref())?)
 }
@@ -534,10 +480,7 @@ async fn leader(client: &mut Client, topic: &str, index: i32) -> Result<i32, Err
 }
 
 fn naming(topic: &str, refusal: &Refusal) -> Refusal {
-    Refusal::new(
-        refusal.code,
-        format!("Cannot describe the topic {topic}: {refusal}"),
-    )
+    Refusal::new(refusal.code, format!("Cannot describe the topic {topic}: {refusal}"))
 }
 
 fn metadata_failure(action: &str, index: i32, err: &dyn std::fmt::Display) -> Failure {

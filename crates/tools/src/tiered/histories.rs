@@ -54,12 +54,7 @@ impl Histories {
         session: &mut Session<'_>,
         listed: &[Listed],
     ) -> Result<Self, Failure> {
-        let Session {
-            cluster,
-            bucket,
-            progress,
-            ..
-        } = session;
+        let Session { cluster, bucket, progress, .. } = session;
         let survey = &cluster.survey;
         let is_unrecorded = |it: &&Listed| {
             survey.topic(it.topic(), it.partition()).is_some()
@@ -67,19 +62,12 @@ impl Histories {
         };
         let unrecorded: Vec<&Listed> = listed.iter().filter(is_unrecorded).collect();
         let describe = async |it: &&Listed| Ok((it.id(), or_damage(bucket.describe(it).await)?));
-        let unrecorded = progress
-            .each("Reading manifests", &unrecorded, describe)
-            .await?;
-        let mut histories = Self {
-            unrecorded: unrecorded.into_iter().collect(),
-            ..Self::default()
-        };
+        let unrecorded = progress.each("Reading manifests", &unrecorded, describe).await?;
+        let mut histories =
+            Self { unrecorded: unrecorded.into_iter().collect(), ..Self::default() };
 
-        let complete: HashSet<Uuid> = listed
-            .iter()
-            .filter(|it| it.is_complete())
-            .map(Listed::id)
-            .collect();
+        let complete: HashSet<Uuid> =
+            listed.iter().filter(|it| it.is_complete()).map(Listed::id).collect();
         let recorded = survey.segments().into_iter();
         let recorded =
             recorded.filter(|it| it.state == State::CopyFinished || complete.contains(&it.id));
@@ -90,10 +78,7 @@ impl Histories {
                 .is_some_and(|it| it.is_tiered && !it.is_being_restored)
                 && survey.bounds.contains_key(&segment.partition);
             if is_served && !survey.catalog.is_deleted(segment.id) {
-                let finished = Segment {
-                    state: State::CopyFinished,
-                    ..segment.clone()
-                };
+                let finished = Segment { state: State::CopyFinished, ..segment.clone() };
                 partitions
                     .entry((segment.topic.clone(), segment.partition))
                     .or_default()
@@ -101,19 +86,11 @@ impl Histories {
             }
         }
         for ((name, id), segments) in partitions {
-            session
-                .progress
-                .tell(|| format!("Comparing {name}-{} with its segments", id.index));
-            let all = session
-                .bucket
-                .histories(&segments)
-                .await
-                .map_err(store_failure)?;
+            session.progress.tell(|| format!("Comparing {name}-{} with its segments", id.index));
+            let all = session.bucket.histories(&segments).await.map_err(store_failure)?;
             for other in others(session, &all).await? {
                 let at = histories.others.len();
-                histories
-                    .foreign
-                    .extend(other.segments.iter().map(|it| (it.id, at)));
+                histories.foreign.extend(other.segments.iter().map(|it| (it.id, at)));
                 histories.others.push(other);
             }
         }
@@ -158,27 +135,18 @@ async fn others(session: &mut Session<'_>, all: &[History]) -> Result<Vec<Other>
 
     let survey = &session.cluster.survey;
     let mut taken: HashSet<Uuid> = own.iter().map(|it| it.id).collect();
-    let is_in_use = |it: &Segment| {
-        survey
-            .catalog
-            .segment(it.id)
-            .is_some_and(|it| survey.is_in_use(it))
-    };
+    let is_in_use =
+        |it: &Segment| survey.catalog.segment(it.id).is_some_and(|it| survey.is_in_use(it));
     let is_unrecorded_before_start = |it: &&Segment| {
         survey.catalog.segment(it.id).is_none()
             && it.end_offset < survey.bounds[&it.partition].start
     };
-    let mut others = Vec::from_iter(Other::of(
-        own.iter().copied().filter(is_unrecorded_before_start),
-        true,
-    ));
+    let mut others =
+        Vec::from_iter(Other::of(own.iter().copied().filter(is_unrecorded_before_start), true));
     for (_, shared, segments) in &compared {
         let (shared, differing) = segments.split_at(*shared);
         let foreign = shared.iter().filter(|it| !is_in_use(it)).chain(differing);
-        others.extend(Other::of(
-            foreign.copied().filter(|it| taken.insert(it.id)),
-            false,
-        ));
+        others.extend(Other::of(foreign.copied().filter(|it| taken.insert(it.id)), false));
     }
     Ok(others)
 }
@@ -186,10 +154,8 @@ async fn others(session: &mut Session<'_>, all: &[History]) -> Result<Vec<Other>
 pub(super) async fn fit(session: &mut Session<'_>, segment: &Segment) -> Result<Fit, Failure> {
     let (survey, offset) = (&session.cluster.survey, segment.end_offset);
     // An empty log goes on after any history that gets metadata.
-    let Some(bounds) = survey
-        .bounds
-        .get(&segment.partition)
-        .filter(|it| 0 < it.end && it.start <= offset)
+    let Some(bounds) =
+        survey.bounds.get(&segment.partition).filter(|it| 0 < it.end && it.start <= offset)
     else {
         return Ok(Fit::Unknown);
     };
@@ -198,10 +164,7 @@ pub(super) async fn fit(session: &mut Session<'_>, segment: &Segment) -> Result<
     }
     let is_local = bounds.local_start <= offset;
     let is_recorded = survey.catalog.segment(segment.id).is_some();
-    let own = match session
-        .cluster
-        .batch_at(&segment.topic, segment.partition.index, offset)
-        .await
+    let own = match session.cluster.batch_at(&segment.topic, segment.partition.index, offset).await
     {
         Ok(own) => own,
         // Without the log's batch, the objects of another history would pass for its own.
@@ -213,11 +176,7 @@ pub(super) async fn fit(session: &mut Session<'_>, segment: &Segment) -> Result<
         }
         Err(_) => None,
     };
-    let theirs = session
-        .bucket
-        .batch_at(segment, offset)
-        .await
-        .map_err(store_failure)?;
+    let theirs = session.bucket.batch_at(segment, offset).await.map_err(store_failure)?;
     let is_of_other_leader = own.is_some_and(|it| {
         it.base_offset <= offset
             && 0 <= it.leader_epoch
@@ -234,10 +193,7 @@ impl Other {
     fn of<'a>(segments: impl Iterator<Item = &'a Segment>, is_before_start: bool) -> Option<Self> {
         let mut segments: Vec<Segment> = segments.cloned().collect();
         segments.sort_by_key(|it| it.start_offset);
-        (!segments.is_empty()).then_some(Self {
-            segments,
-            is_before_start,
-        })
+        (!segments.is_empty()).then_some(Self { segments, is_before_start })
     }
 
     pub(super) fn id(&self) -> String {
@@ -268,10 +224,8 @@ impl fmt::Display for Extent<'_> {
         let start = self.0.first().map_or(0, |it| it.start_offset);
         let end = self.0.iter().map(Segment::next_offset).max().unwrap_or(0);
         let uploaded_at = self.0.iter().map(|it| it.event_timestamp_ms).max();
-        let (records, segments) = (
-            counted(record_count(self.0), "record"),
-            counted(self.0.len(), "segment"),
-        );
+        let (records, segments) =
+            (counted(record_count(self.0), "record"), counted(self.0.len(), "segment"));
         write!(
             f,
             "{}, {records} in {segments}, uploaded until {}",

@@ -19,11 +19,7 @@ pub(super) struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     pub(super) fn new(console: &'a mut Console, concurrency: usize) -> Self {
-        Self {
-            console,
-            concurrency,
-            printed_at: Instant::now(),
-        }
+        Self { console, concurrency, printed_at: Instant::now() }
     }
 
     /// Prints a line of the result. A closed standard output, as after `head`, must not end the work with exit code 0.

@@ -37,22 +37,14 @@ pub(super) struct Options {
 pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), Failure> {
     let topic = options.topic.as_deref();
     let mut session = options.common.open(topic, console).await?;
-    let listed = session
-        .survey_bucket(options.key_prefix.as_deref(), topic)
-        .await?;
+    let listed = session.survey_bucket(options.key_prefix.as_deref(), topic).await?;
     let histories = Histories::find(&mut session, &listed).await?;
-    let Session {
-        mut cluster,
-        bucket,
-        mut progress,
-        ..
-    } = session;
+    let Session { mut cluster, bucket, mut progress, .. } = session;
 
     let (lost, mut problems) = without_metadata(&cluster.survey, &listed);
     let mut segments = Vec::new();
-    for (listed, described) in lost
-        .iter()
-        .filter_map(|it| Some((it, histories.unrecorded.get(&it.id())?)))
+    for (listed, described) in
+        lost.iter().filter_map(|it| Some((it, histories.unrecorded.get(&it.id())?)))
     {
         match described {
             Ok(segment) => segments.push(segment.clone()),
@@ -66,25 +58,19 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     // No broker has vouched for these objects, so all of their bytes are checked.
     let unfinished = needed_unfinished(&cluster.survey, &listed);
     let check = async |it: &&Segment| or_damage(bucket.check_contents(it).await);
-    let checked = progress
-        .each("Checking unfinished copies", &unfinished, check)
-        .await?;
+    let checked = progress.each("Checking unfinished copies", &unfinished, check).await?;
     for (segment, checked) in unfinished.into_iter().zip(checked) {
         match checked {
             Ok(()) => segments.push(segment.clone()),
-            Err(why) => problems.push(format!(
-                "SKIPPED {}-{}: {why}",
-                segment.topic, segment.partition.index
-            )),
+            Err(why) => problems
+                .push(format!("SKIPPED {}-{}: {why}", segment.topic, segment.partition.index)),
         }
     }
 
     cluster.refresh(topic_names(&listed), &mut progress).await?;
     let bounds = &cluster.survey.bounds;
     let is_expired = |it: &&Segment| {
-        bounds
-            .get(&it.partition)
-            .is_some_and(|bounds| it.end_offset < bounds.start)
+        bounds.get(&it.partition).is_some_and(|bounds| it.end_offset < bounds.start)
     };
     let expired_count = segments.iter().filter(is_expired).count();
     if 0 < expired_count {
@@ -110,9 +96,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     if segments.is_empty() {
         progress.line("There is no metadata to write.")?;
     } else if options.execute {
-        cluster
-            .record_finished(segments.iter().collect(), &mut progress)
-            .await?;
+        cluster.record_finished(segments.iter().collect(), &mut progress).await?;
         progress.line(&format!("Wrote the metadata of {count}."))?;
     } else {
         progress.line(&format!(
@@ -142,11 +126,7 @@ fn without_metadata<'a>(survey: &Survey, listed: &'a [Listed]) -> (Vec<&'a Liste
             lost.push(it);
             continue;
         };
-        problems.push(format!(
-            "SKIPPED {}-{}: {why}",
-            it.topic(),
-            it.partition().index
-        ));
+        problems.push(format!("SKIPPED {}-{}: {why}", it.topic(), it.partition().index));
     }
     problems.dedup();
     (lost, problems)
@@ -154,11 +134,8 @@ fn without_metadata<'a>(survey: &Survey, listed: &'a [Listed]) -> (Vec<&'a Liste
 
 /// The unfinished copies with offsets that neither the leader's disk nor a finished segment has.
 fn needed_unfinished<'a>(survey: &'a Survey, listed: &[Listed]) -> Vec<&'a Segment> {
-    let complete: HashSet<_> = listed
-        .iter()
-        .filter(|it| it.is_complete())
-        .map(Listed::id)
-        .collect();
+    let complete: HashSet<_> =
+        listed.iter().filter(|it| it.is_complete()).map(Listed::id).collect();
     let finished = survey.segments_in_use().into_iter();
     // Custom metadata may name objects outside of the listing.
     let copies = Copies::new(
@@ -166,10 +143,8 @@ fn needed_unfinished<'a>(survey: &'a Survey, listed: &[Listed]) -> Vec<&'a Segme
     );
     let mut segments = survey.segments();
     segments.retain(|it| {
-        let not_local = survey
-            .bounds
-            .get(&it.partition)
-            .map(|bounds| bounds.not_local(&offsets_of(it)));
+        let not_local =
+            survey.bounds.get(&it.partition).map(|bounds| bounds.not_local(&offsets_of(it)));
         let mut not_local = not_local.into_iter().flatten();
         it.state == State::CopyStarted
             && is_wanted(survey, it)
@@ -179,10 +154,8 @@ fn needed_unfinished<'a>(survey: &'a Survey, listed: &[Listed]) -> Vec<&'a Segme
 }
 
 fn is_wanted(survey: &Survey, segment: &Segment) -> bool {
-    let (known, bounds) = (
-        survey.catalog.segment(segment.id),
-        survey.bounds.get(&segment.partition),
-    );
+    let (known, bounds) =
+        (survey.catalog.segment(segment.id), survey.bounds.get(&segment.partition));
     survey.is_tiered(segment)
         && known.is_none_or(|it| it.state == State::CopyStarted)
         && !survey.catalog.is_deleted(segment.id)
@@ -194,16 +167,9 @@ fn summary(segments: &[Segment]) -> Vec<String> {
     let line = |all: &[Segment]| {
         let start = all.iter().map(|it| it.start_offset).min().unwrap_or(0);
         let end = all.iter().map(Segment::next_offset).max().unwrap_or(0);
-        let (name, index, count) = (
-            &all[0].topic,
-            all[0].partition.index,
-            counted(all.len(), "segment"),
-        );
-        match all
-            .iter()
-            .filter(|it| it.state == State::CopyStarted)
-            .count()
-        {
+        let (name, index, count) =
+            (&all[0].topic, all[0].partition.index, counted(all.len(), "segment"));
+        match all.iter().filter(|it| it.state == State::CopyStarted).count() {
             0 => format!("{name}-{index}: {count}, {}", offsets(&(start..end))),
             unfinished => format!(
                 "{name}-{index}: {count}, {}; the copy of {unfinished} was not finished",
@@ -211,8 +177,5 @@ fn summary(segments: &[Segment]) -> Vec<String> {
             ),
         }
     };
-    segments
-        .chunk_by(|a, b| a.partition == b.partition)
-        .map(line)
-        .collect()
+    segments.chunk_by(|a, b| a.partition == b.partition).map(line).collect()
 }

@@ -112,10 +112,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let name = options.new_name.as_deref().unwrap_or(&options.topic);
     let mut session = options.common.open(Some(name), console).await?;
     let source = options.source(&session).await?;
-    let listed = session
-        .progress
-        .list(&source, None, Some(&options.topic))
-        .await?;
+    let listed = session.progress.list(&source, None, Some(&options.topic)).await?;
     refresh(&mut session).await?;
     let existing = session.cluster.survey.topics.get(name).map(|it| it.id);
     let listed = source::of_one_topic(listed, &options, existing)?;
@@ -125,9 +122,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         Stage::NoTopic => None,
         Stage::Copying(topic) | Stage::Recording(topic) => Some(topic),
         Stage::Complete => {
-            return session
-                .progress
-                .line(&format!("The topic {name} is restored already."));
+            return session.progress.line(&format!("The topic {name} is restored already."));
         }
     };
     let plan = Plan::read(&source, &listed, &options, &mut session.progress).await?;
@@ -150,10 +145,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
         Stage::Recording(topic) => (topic, copied_segments(&mut session, name, topic).await?),
         _ => {
             let topic = until_empty_and_closed(&mut session, name).await?;
-            (
-                topic,
-                copy_all(&mut session, &source, &plan, name, topic).await?,
-            )
+            (topic, copy_all(&mut session, &source, &plan, name, topic).await?)
         }
     };
     record(&mut session, name, topic, &segments).await?;
@@ -186,16 +178,12 @@ fn stage(survey: &Survey, name: &str, source: &[Listed], named: &[Uuid]) -> Resu
     };
     let mut segments = survey.segments();
     segments.retain(|it| it.partition.topic_id == topic.id);
-    let origins: HashSet<u64> = segments
-        .iter()
-        .map(|it| restoring::origin(it.id, topic.id))
-        .collect();
+    let origins: HashSet<u64> =
+        segments.iter().map(|it| restoring::origin(it.id, topic.id)).collect();
     let is_copied = |id: Uuid| origins.contains(&restoring::origin(id, Uuid::nil()));
     let has_copies =
         source.iter().map(Listed::id).any(is_copied) && named.iter().copied().all(is_copied);
-    let is_empty = topic
-        .partitions()
-        .all(|id| survey.bounds.get(&id).is_none_or(|it| it.end == 0));
+    let is_empty = topic.partitions().all(|id| survey.bounds.get(&id).is_none_or(|it| it.end == 0));
     match (topic.is_being_restored, has_copies) {
         (true, true) => Ok(Stage::Recording(topic)),
         (true, false) if is_empty && segments.is_empty() => Ok(Stage::Copying(topic)),
@@ -211,10 +199,7 @@ fn exists(name: &str) -> Failure {
 }
 
 async fn refresh(session: &mut Session<'_>) -> Result<(), Failure> {
-    session
-        .cluster
-        .refresh(std::iter::empty(), &mut session.progress)
-        .await
+    session.cluster.refresh(std::iter::empty(), &mut session.progress).await
 }
 
 /// Without `--execute`, the cluster only validates the request.
@@ -225,9 +210,7 @@ async fn create(
     options: &Options,
 ) -> Result<(), Failure> {
     let configs = CONFIGS.map(|(key, value)| {
-        CreatableTopicConfig::default()
-            .with_name(key.into())
-            .with_value(Some(value.into()))
+        CreatableTopicConfig::default().with_name(key.into()).with_value(Some(value.into()))
     });
     let topic = CreatableTopic::default()
         .with_name(topic_name(name))
@@ -254,10 +237,8 @@ async fn until_empty_and_closed(session: &mut Session<'_>, name: &str) -> Result
         refresh(session).await?;
         let survey = &session.cluster.survey;
         if let Some(&topic) = survey.topics.get(name)
-            && let Some(bounds) = topic
-                .partitions()
-                .map(|id| survey.bounds.get(&id))
-                .collect::<Option<Vec<_>>>()
+            && let Some(bounds) =
+                topic.partitions().map(|id| survey.bounds.get(&id)).collect::<Option<Vec<_>>>()
         {
             return match topic.is_being_restored && bounds.iter().all(|it| it.end == 0) {
                 true => Ok(topic),
@@ -269,9 +250,7 @@ async fn until_empty_and_closed(session: &mut Session<'_>, name: &str) -> Result
                 "A partition of {name} has no leader. Repeat the command when it has one."
             )));
         }
-        session
-            .progress
-            .tell(|| format!("Waiting for the leaders of {name}"));
+        session.progress.tell(|| format!("Waiting for the leaders of {name}"));
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -284,26 +263,16 @@ async fn copy_all(
     name: &str,
     topic: Topic,
 ) -> Result<Vec<Segment>, Failure> {
-    let target = Target {
-        topic: name,
-        topic_id: topic.id,
-    };
-    let mut wanted: Vec<Restored<'_>> = plan
-        .chains
-        .values()
-        .flat_map(|it| restoring::restored(it, target))
-        .collect();
+    let target = Target { topic: name, topic_id: topic.id };
+    let mut wanted: Vec<Restored<'_>> =
+        plan.chains.values().flat_map(|it| restoring::restored(it, target)).collect();
     // The retention of a cluster that still runs deletes the oldest segments first.
     wanted.sort_by_key(|it| it.segment.max_timestamp_ms);
     let earlier = objects_of(session, name, topic).await?;
     let by_id: HashMap<_, _> = earlier.iter().map(|it| (it.id(), it)).collect();
-    let Session {
-        bucket, progress, ..
-    } = session;
+    let Session { bucket, progress, .. } = session;
     let copy_once = async |restored: &Restored<'_>| {
-        if let Some(listed) = by_id
-            .get(&restored.segment.id)
-            .filter(|it| it.is_complete())
+        if let Some(listed) = by_id.get(&restored.segment.id).filter(|it| it.is_complete())
             && let Ok(segment) = super::or_damage(bucket.describe(listed).await)?
         {
             return Ok(segment);
@@ -314,27 +283,16 @@ async fn copy_all(
 
     // Another command may have come further meanwhile, and its objects must then stay.
     if until_empty_and_closed(session, name).await? != topic
-        || session
-            .cluster
-            .survey
-            .segments()
-            .iter()
-            .any(|it| it.partition.topic_id == topic.id)
+        || session.cluster.survey.segments().iter().any(|it| it.partition.topic_id == topic.id)
     {
         return Err(Failure::Refused(format!(
             "The topic {name} has changed meanwhile. Repeat the command."
         )));
     }
     let ids: HashSet<Uuid> = segments.iter().map(|it| it.id).collect();
-    let stale: Vec<&Listed> = earlier
-        .iter()
-        .filter(|it| !ids.contains(&it.id()))
-        .collect();
+    let stale: Vec<&Listed> = earlier.iter().filter(|it| !ids.contains(&it.id())).collect();
     let delete = async |it: &&Listed| session.bucket.delete_listed(it).await;
-    session
-        .progress
-        .each("Deleting copies of an earlier attempt", &stale, delete)
-        .await?;
+    session.progress.each("Deleting copies of an earlier attempt", &stale, delete).await?;
     Ok(segments)
 }
 
@@ -358,9 +316,7 @@ async fn copy(
     match &restored.content {
         Content::Markers { batches, .. } => {
             let log = stream::iter([Ok(batches.clone())]);
-            target
-                .upload_stream(&segment, restored.index_files(None), log)
-                .await?;
+            target.upload_stream(&segment, restored.index_files(None), log).await?;
         }
         Content::Copy(link) => {
             let salvaged = plan.salvaged.get(&link.source.id);
@@ -381,11 +337,7 @@ async fn copy(
                 segment.size_bytes = batches().try_fold(0, add).await?;
             }
             target
-                .upload_stream(
-                    &segment,
-                    files,
-                    batches().map_ok(restoring::with_first_epoch),
-                )
+                .upload_stream(&segment, files, batches().map_ok(restoring::with_first_epoch))
                 .await?;
         }
     }
@@ -399,10 +351,7 @@ async fn copied_segments(
 ) -> Result<Vec<Segment>, Failure> {
     let listed = objects_of(session, name, topic).await?;
     let describe = async |it: &Listed| session.bucket.describe(it).await;
-    session
-        .progress
-        .each("Reading manifests", &listed, describe)
-        .await
+    session.progress.each("Reading manifests", &listed, describe).await
 }
 
 async fn objects_of(
@@ -410,10 +359,7 @@ async fn objects_of(
     name: &str,
     topic: Topic,
 ) -> Result<Vec<Listed>, Failure> {
-    let mut listed = session
-        .progress
-        .list(&session.bucket, None, Some(name))
-        .await?;
+    let mut listed = session.progress.list(&session.bucket, None, Some(name)).await?;
     listed.retain(|it| it.partition().topic_id == topic.id);
     Ok(listed)
 }
@@ -426,14 +372,10 @@ async fn record(
     segments: &[Segment],
 ) -> Result<(), Failure> {
     let catalog = &session.cluster.survey.catalog;
-    let missing = segments
-        .iter()
-        .filter(|it| catalog.segment(it.id).is_none() && !catalog.is_deleted(it.id));
+    let missing =
+        segments.iter().filter(|it| catalog.segment(it.id).is_none() && !catalog.is_deleted(it.id));
     let missing = missing.collect();
-    session
-        .cluster
-        .record_finished(missing, &mut session.progress)
-        .await?;
+    session.cluster.record_finished(missing, &mut session.progress).await?;
 
     let mut ends = BTreeMap::new();
     for segment in segments {
@@ -442,11 +384,7 @@ async fn record(
     }
     let (started, timeout) = (
         Instant::now(),
-        session
-            .config
-            .task_interval
-            .saturating_mul(BEGIN_ROUNDS)
-            .saturating_add(BEGIN_TIMEOUT),
+        session.config.task_interval.saturating_mul(BEGIN_ROUNDS).saturating_add(BEGIN_TIMEOUT),
     );
     loop {
         refresh(session).await?;
@@ -458,10 +396,7 @@ async fn record(
         }
         // The high watermark reaches the end only when the ISR has followed.
         ends.retain(|id, end| {
-            survey
-                .bounds
-                .get(id)
-                .is_none_or(|it| (it.local_start, it.end) != (*end, *end))
+            survey.bounds.get(id).is_none_or(|it| (it.local_start, it.end) != (*end, *end))
         });
         let Some((waiting, _)) = ends.first_key_value() else {
             return Ok(());
@@ -484,9 +419,8 @@ async fn record(
 }
 
 async fn allow_writes(session: &mut Session<'_>, name: &str) -> Result<(), Failure> {
-    let config = AlterableConfig::default()
-        .with_name(NO_WRITES.0.into())
-        .with_config_operation(DELETE);
+    let config =
+        AlterableConfig::default().with_name(NO_WRITES.0.into()).with_config_operation(DELETE);
     let request = alter_request(Kind::Topic, name, vec![config]);
     let alter = async |client: &mut client::Client| {
         for outcome in client.any(1, &request).await?.responses {

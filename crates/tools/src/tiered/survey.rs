@@ -56,14 +56,11 @@ struct Entry<'a> {
 impl Survey {
     /// The cluster's topic with this name and this id.
     pub(super) fn topic(&self, name: &str, partition: PartitionId) -> Option<&Topic> {
-        self.topics
-            .get(name)
-            .filter(|it| it.id == partition.topic_id)
+        self.topics.get(name).filter(|it| it.id == partition.topic_id)
     }
 
     pub(super) fn is_tiered(&self, segment: &Segment) -> bool {
-        self.topic(&segment.topic, segment.partition)
-            .is_some_and(|it| it.is_tiered)
+        self.topic(&segment.topic, segment.partition).is_some_and(|it| it.is_tiered)
     }
 
     /// The segments of the surveyed topic names, by topic, partition and start offset.
@@ -103,10 +100,7 @@ impl Bounds {
         offsets: &Range<i64>,
     ) -> impl Iterator<Item = Range<i64>> + use<> {
         let start = offsets.start.max(self.start);
-        let parts = [
-            start..offsets.end.min(self.local_start),
-            start.max(self.end)..offsets.end,
-        ];
+        let parts = [start..offsets.end.min(self.local_start), start.max(self.end)..offsets.end];
         parts.into_iter().filter(|it| !it.is_empty())
     }
 }
@@ -117,10 +111,7 @@ impl<'a> Copies<'a> {
         let mut partitions: HashMap<PartitionId, Vec<Entry<'a>>> = HashMap::new();
         for segment in segments {
             let entries = partitions.entry(segment.partition).or_default();
-            let reach = entries
-                .last()
-                .map_or(0, |it| it.reach)
-                .max(segment.next_offset());
+            let reach = entries.last().map_or(0, |it| it.reach).max(segment.next_offset());
             entries.push(Entry { segment, reach });
         }
         Self(partitions)

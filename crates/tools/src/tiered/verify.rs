@@ -37,19 +37,12 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let mut session = options.common.open(topic, console).await?;
     let listed = session.survey_bucket(None, topic).await?;
     let histories = Histories::find(&mut session, &listed).await?;
-    let Session {
-        mut cluster,
-        bucket,
-        mut progress,
-        ..
-    } = session;
+    let Session { mut cluster, bucket, mut progress, .. } = session;
 
     let by_id: HashMap<_, _> = listed.iter().map(|it| (it.id(), it)).collect();
     let in_use = cluster.survey.segments_in_use();
     let check = async |segment: &&Segment| {
-        let mut checked = bucket
-            .check_objects(segment, by_id.get(&segment.id).copied())
-            .await;
+        let mut checked = bucket.check_objects(segment, by_id.get(&segment.id).copied()).await;
         if checked.is_ok() && options.read_records {
             checked = bucket.check_contents(segment).await;
         }
@@ -61,11 +54,7 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
     let survey = &cluster.survey;
     let mut problems = Vec::new();
     for (id, why) in checked.iter().flatten() {
-        if let Some(it) = survey
-            .catalog
-            .segment(*id)
-            .filter(|it| survey.is_in_use(it))
-        {
+        if let Some(it) = survey.catalog.segment(*id).filter(|it| survey.is_in_use(it)) {
             problems.push(format!(
                 "DAMAGED {}-{}, {}: {why}",
                 it.topic,
@@ -74,38 +63,21 @@ pub(super) async fn run(options: Options, console: &mut Console) -> Result<(), F
             ));
         }
     }
-    let unknown = listed
-        .iter()
-        .filter(|it| is_unknown(survey, it) && histories.other_of(it.id()).is_none());
+    let unknown =
+        listed.iter().filter(|it| is_unknown(survey, it) && histories.other_of(it.id()).is_none());
     let (deleted, mut unknown): (Vec<_>, Vec<_>) =
         unknown.partition(|it| survey.catalog.is_deleted(it.id()));
     // Their deletion may have finished after the listing.
     let remaining = async |it: &&Listed| bucket.still_has(it).await;
-    let remains = progress
-        .each("Looking for deleted objects", &deleted, remaining)
-        .await?;
-    unknown.extend(
-        deleted
-            .iter()
-            .zip(remains)
-            .filter_map(|(it, remains)| remains.then_some(*it)),
-    );
+    let remains = progress.each("Looking for deleted objects", &deleted, remaining).await?;
+    unknown.extend(deleted.iter().zip(remains).filter_map(|(it, remains)| remains.then_some(*it)));
     problems.extend(unknown.iter().map(|it| {
-        format!(
-            "UNKNOWN {}-{}: no metadata describes {it}",
-            it.topic(),
-            it.partition().index
-        )
+        format!("UNKNOWN {}-{}: no metadata describes {it}", it.topic(), it.partition().index)
     }));
     problems.extend(partition_problems(survey, &histories));
     // Retention may have deleted them meanwhile.
     let mut others = Vec::from_iter(&histories.others);
-    others.retain(|other| {
-        !other
-            .segments
-            .iter()
-            .all(|it| survey.catalog.is_deleted(it.id))
-    });
+    others.retain(|other| !other.segments.iter().all(|it| survey.catalog.is_deleted(it.id)));
     problems.extend(others.iter().map(|it| format!("HISTORY {it}")));
 
     for line in problems.iter().chain(&notes(survey, &listed)) {
@@ -174,26 +146,18 @@ fn notes(survey: &Survey, listed: &[Listed]) -> Vec<String> {
             Some(_) if it.state == State::CopyStarted => "whose copy is not finished",
             Some(_) => continue,
         };
-        *counts
-            .entry((it.topic.as_str(), it.partition.topic_id, why))
-            .or_default() += 1;
+        *counts.entry((it.topic.as_str(), it.partition.topic_id, why)).or_default() += 1;
     }
     for it in listed {
         let is_known =
             survey.catalog.segment(it.id()).is_some() || survey.catalog.is_deleted(it.id());
         if !is_known && survey.topic(it.topic(), it.partition()).is_none() {
             let why = "in the bucket, of a deleted topic or of another cluster";
-            *counts
-                .entry((it.topic(), it.partition().topic_id, why))
-                .or_default() += 1;
+            *counts.entry((it.topic(), it.partition().topic_id, why)).or_default() += 1;
         }
     }
     let note = |((name, id, why), count)| {
-        format!(
-            "NOTE {name} with the id {}: {} {why}",
-            encode_uuid(id),
-            counted(count, "segment")
-        )
+        format!("NOTE {name} with the id {}: {} {why}", encode_uuid(id), counted(count, "segment"))
     };
     counts.into_iter().map(note).collect()
 }

@@ -21,17 +21,9 @@ pub(super) async fn list(
     client: &mut Client,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let filter = options
-        .topic
-        .as_deref()
-        .map(|it| TopicFilter::new(it, false))
-        .transpose()?;
+    let filter = options.topic.as_deref().map(|it| TopicFilter::new(it, false)).transpose()?;
     let mut topics = client.deleted_topics().await?;
-    topics.retain(|topic| {
-        filter
-            .as_ref()
-            .is_none_or(|it| it.matches(&topic.name, false))
-    });
+    topics.retain(|topic| filter.as_ref().is_none_or(|it| it.matches(&topic.name, false)));
     let row = |topic: DeletedTopic| {
         vec![
             topic.name,
@@ -40,19 +32,10 @@ pub(super) async fn list(
             or_dash(topic.record_count),
             time(topic.deleted_at),
             time(topic.kept_until),
-            topic
-                .obstacle
-                .map_or("yes".to_owned(), |why| format!("no: {why}")),
+            topic.obstacle.map_or("yes".to_owned(), |why| format!("no: {why}")),
         ]
     };
-    let headings = [
-        "TOPIC",
-        "TOPIC-ID",
-        "PARTITIONS",
-        "RECORDS",
-        "DELETED",
-        "KEPT-UNTIL",
-    ];
+    let headings = ["TOPIC", "TOPIC-ID", "PARTITIONS", "RECORDS", "DELETED", "KEPT-UNTIL"];
     let mut columns = Vec::from(headings.map(|it| growing(it, it.len())));
     columns.push(fixed("CAN-UNDELETE", 0));
     console.table(&columns, &topics.into_iter().map(row).collect::<Vec<_>>())
@@ -78,9 +61,7 @@ pub(super) async fn undelete(
     console.line(&format!(
         "Undeleted topic {name} with {partitions} partition(s) and {records} record(s)."
     ))?;
-    done.warnings
-        .iter()
-        .try_for_each(|it| console.line(&format!("WARNING: {it}")))
+    done.warnings.iter().try_for_each(|it| console.line(&format!("WARNING: {it}")))
 }
 
 /// A time beyond the calendar is a retention without end.

@@ -48,9 +48,9 @@ pub(super) async fn run(
     };
     if names.is_empty() {
         return match &options.topic {
-            Some(topic) if !options.if_exists => Err(Failure::Refused(format!(
-                "Topic '{topic}' does not exist as expected"
-            ))),
+            Some(topic) if !options.if_exists => {
+                Err(Failure::Refused(format!("Topic '{topic}' does not exist as expected")))
+            }
             _ => Ok(()),
         };
     }
@@ -67,11 +67,7 @@ pub(super) async fn run(
         || options.under_min_isr_partitions
         || options.at_min_isr_partitions;
     for topic in &topics {
-        let name = topic
-            .name
-            .as_ref()
-            .map(|name| name.to_string())
-            .unwrap_or_default();
+        let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
         let (set, min_isr) = configs.get(&name).cloned().unwrap_or_default();
         let is_left_out = options.topics_with_overrides && set.is_empty();
         if !(narrowed || is_left_out) {
@@ -165,21 +161,14 @@ fn ids(brokers: &[BrokerId]) -> String {
 
 async fn by_id(id: &str, options: &Options, client: &mut Client) -> Result<Vec<String>, Failure> {
     let wanted = decode_uuid(id).ok_or_else(|| {
-        Failure::Refused(format!(
-            "'{id}' is not a topic id: 22 characters of base64 are expected"
-        ))
+        Failure::Refused(format!("'{id}' is not a topic id: 22 characters of base64 are expected"))
     })?;
     let all = client.metadata(None).await?;
-    let found = all
-        .topics
-        .into_iter()
-        .find(|topic| topic.topic_id == wanted);
+    let found = all.topics.into_iter().find(|topic| topic.topic_id == wanted);
     match found.and_then(|topic| topic.name) {
         Some(name) => Ok(vec![name.to_string()]),
         None if options.if_exists => Ok(Vec::new()),
-        None => Err(Failure::Refused(format!(
-            "TopicId '{id}' does not exist as expected"
-        ))),
+        None => Err(Failure::Refused(format!("TopicId '{id}' does not exist as expected"))),
     }
 }
 
@@ -192,16 +181,11 @@ async fn describe(
     let mut topics: Vec<Topic> = Vec::new();
     let mut cursor = None;
     loop {
-        let from = cursor
-            .as_ref()
-            .map(|cursor: &Cursor| cursor.topic_name.to_string());
-        let rest = names
-            .iter()
-            .filter(|name| from.as_ref().is_none_or(|from| from <= *name));
+        let from = cursor.as_ref().map(|cursor: &Cursor| cursor.topic_name.to_string());
+        let rest = names.iter().filter(|name| from.as_ref().is_none_or(|from| from <= *name));
         let request = DescribeTopicPartitionsRequest::default()
             .with_topics(
-                rest.map(|name| TopicRequest::default().with_name(topic_name(name)))
-                    .collect(),
+                rest.map(|name| TopicRequest::default().with_name(topic_name(name))).collect(),
             )
             .with_response_partition_limit(limit)
             .with_cursor(cursor.clone());
@@ -241,10 +225,7 @@ pub(crate) async fn configs(
         let mut set = Configs::new();
         let mut min_isr = 0;
         for config in result.configs {
-            let value = config
-                .value
-                .map(|value| value.to_string())
-                .unwrap_or_default();
+            let value = config.value.map(|value| value.to_string()).unwrap_or_default();
             if &*config.name == "min.insync.replicas" {
                 min_isr = value.parse().unwrap_or(0);
             }

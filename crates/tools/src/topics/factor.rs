@@ -24,12 +24,7 @@ pub(super) async fn alter(
     if topics.is_empty() {
         return Ok(());
     }
-    let status = client
-        .call_balancer(&Call::SetFactor {
-            topics: topics.clone(),
-            factor,
-        })
-        .await?;
+    let status = client.call_balancer(&Call::SetFactor { topics: topics.clone(), factor }).await?;
     console.line(&format!(
         "{} topic(s) are getting the replication factor {factor}: {}.",
         topics.len(),
@@ -39,23 +34,15 @@ pub(super) async fn alter(
         return progress::advise(&status, console);
     }
     let is_done = |status: &Status| {
-        status
-            .factors
-            .iter()
-            .all(|(topic, _)| topics.binary_search(topic).is_err())
+        status.factors.iter().all(|(topic, _)| topics.binary_search(topic).is_err())
     };
     progress::until(client, status, console, is_done).await?;
     for _ in 0..CHECKS_MAX {
         let metadata = client.metadata(None).await?;
         let meant = metadata.topics.iter().filter(|it| {
-            it.name
-                .as_ref()
-                .is_some_and(|name| topics.binary_search(&name.to_string()).is_ok())
+            it.name.as_ref().is_some_and(|name| topics.binary_search(&name.to_string()).is_ok())
         });
-        if meant
-            .flat_map(|it| &it.partitions)
-            .all(|it| it.replica_nodes.len() == factor)
-        {
+        if meant.flat_map(|it| &it.partitions).all(|it| it.replica_nodes.len() == factor) {
             return console.line(&format!("All their partitions have {factor} replica(s)."));
         }
         client.pause().await;

@@ -37,9 +37,7 @@ pub(super) async fn run(
     connection: &Connection,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    let named = options
-        .named()
-        .map_err(|why| Failure::Refused(why.to_owned()))?;
+    let named = options.named().map_err(|why| Failure::Refused(why.to_owned()))?;
     let partition = (options.partition.topic, options.partition.partition);
     let mut client = connection.open(CLIENT_ID, console).await?;
     let mut abort = match named {
@@ -68,9 +66,7 @@ pub(super) async fn run(
         }
         _ => err.to_string(),
     };
-    Err(Failure::Refused(format!(
-        "Failed to abort transaction {spec}: {why}"
-    )))
+    Err(Failure::Refused(format!("Failed to abort transaction {spec}: {why}")))
 }
 
 impl Options {

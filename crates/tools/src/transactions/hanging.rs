@@ -37,18 +37,14 @@ pub(super) async fn run(
     connection: &Connection,
     console: &mut Console,
 ) -> Result<(), Failure> {
-    options
-        .check()
-        .map_err(|why| Failure::Refused(why.to_owned()))?;
+    options.check().map_err(|why| Failure::Refused(why.to_owned()))?;
     let mut client = connection.open(CLIENT_ID, console).await?;
     let partitions = options.partitions(&mut client).await;
     let partitions = partitions.map_err(failed_to(match options.topic {
         Some(_) => "describe 1 topics",
         None => "list topics",
     }))?;
-    let producers = client
-        .describe_producers(&partitions, options.broker_id)
-        .await;
+    let producers = client.describe_producers(&partitions, options.broker_id).await;
     let what = format!("describe producers for {} partitions", partitions.len());
     let producers = producers.map_err(failed_to(what))?;
 
@@ -111,9 +107,7 @@ impl Options {
             return Ok(vec![(topic.clone(), index)]);
         }
         let named = self.topic.as_deref();
-        let metadata = client
-            .metadata(named.as_ref().map(std::slice::from_ref))
-            .await?;
+        let metadata = client.metadata(named.as_ref().map(std::slice::from_ref)).await?;
         let mut partitions = Vec::new();
         for topic in metadata.topics {
             refused(topic.error_code, None)?;

@@ -90,9 +90,8 @@ impl Fetcher {
         if let Answer::Records(batches, leader) = &answer
             && !batches.is_empty()
             && partition.log().config().compact
-            && let Some(purge) = self
-                .missed_purge(peer, partition, asked, (batches, leader.high_watermark))
-                .await?
+            && let Some(purge) =
+                self.missed_purge(peer, partition, asked, (batches, leader.high_watermark)).await?
         {
             // These batches may be from before the purge. The leader's start offset may make the copy shorter.
             let position = partition.append_fetched(&asked, &[], *leader, now)?;
@@ -109,10 +108,7 @@ impl Fetcher {
             with_log(partition, move |log| log.load_producers(now)).await?;
         }
         if let Answer::Records(batches, leader) = &answer
-            && partition
-                .home()
-                .log
-                .is_new_backlog(batches, leader.high_watermark, now)
+            && partition.home().log.is_new_backlog(batches, leader.high_watermark, now)
         {
             let producers = self.producer_state(peer, partition, asked).await?;
             partition.begin_backlog(&asked, producers.as_ref(), leader.high_watermark)?;
@@ -150,8 +146,7 @@ impl Fetcher {
             {
                 return Ok(purge);
             }
-            log.note_leader(purges, &batches, high_watermark)
-                .map(|()| None)
+            log.note_leader(purges, &batches, high_watermark).map(|()| None)
         };
         with_log(partition, note).await
     }
@@ -162,9 +157,7 @@ impl Fetcher {
         partition: &Partition,
         wanted: Wanted,
     ) -> Result<Option<Producers>, FetchError> {
-        let snapshot = self
-            .request_field(peer, partition, wanted, tag::PRODUCER_STATE)
-            .await?;
+        let snapshot = self.request_field(peer, partition, wanted, tag::PRODUCER_STATE).await?;
         let decoded = snapshot.map(|it| Producers::decode(&it)).transpose();
         decoded.map_err(|why| FetchError::Unusable(why.to_owned()))
     }
@@ -195,9 +188,7 @@ impl Fetcher {
             .with_topics(vec![topic])
             .with_unknown_tagged_field(tag, Bytes::new());
         let response = peer.call(OFFSET_FOR_LEADER_EPOCH, &request, settings.patience);
-        let response = response
-            .await
-            .map_err(|err| FetchError::Later(err.to_string()))?;
+        let response = response.await.map_err(|err| FetchError::Later(err.to_string()))?;
         let mut results = response.topics.iter().flat_map(|topic| &topic.partitions);
         if let Some(code) = results.find_map(|it| ErrorCode::try_from_code(it.error_code)) {
             return Err(FetchError::Later(format!("OffsetForLeaderEpoch: {code:?}")));
@@ -227,9 +218,7 @@ impl Fetcher {
         let later = |err: peer::Error| FetchError::Later(err.to_string());
         let version = version.map_err(later)?;
         // After a failure the connection cannot be used any more. The next Fetch finds that out.
-        let answer = peer
-            .call(version, &request, self.shared.settings.patience)
-            .await;
+        let answer = peer.call(version, &request, self.shared.settings.patience).await;
         let answer = answer.map_err(later)?;
         let mut answers = answer.topics.iter().flat_map(|topic| &topic.partitions);
         match answers.next() {

@@ -49,10 +49,7 @@ pub(in crate::api::console) async fn load(
     let sizes = kafka.sizes(ctx).await?.into_iter();
     let sizes =
         sizes.map(|(topic, sizes)| (topic, sizes.into_values().fold(0, u64::saturating_add)));
-    Ok(Load {
-        sizes: sizes.collect(),
-        ..Load::default()
-    })
+    Ok(Load { sizes: sizes.collect(), ..Load::default() })
 }
 
 pub(in crate::api::console) async fn usage(
@@ -83,11 +80,7 @@ impl Kafka {
     ) -> Result<BTreeMap<String, BTreeMap<i32, u64>>, Refusal> {
         let mut sizes = BTreeMap::<_, BTreeMap<_, _>>::new();
         if describe_cluster(ctx).is_ok() {
-            let topics = self
-                .directories()
-                .await?
-                .into_iter()
-                .flat_map(|it| it.topics);
+            let topics = self.directories().await?.into_iter().flat_map(|it| it.topics);
             for topic in topics.filter(|it| ctx.access.sees_topic(&it.name)) {
                 let current = topic.partitions.iter().filter(|it| !it.is_future_key);
                 let of_topic = sizes.entry(topic.name.to_string()).or_default();
@@ -98,9 +91,7 @@ impl Kafka {
     }
 
     async fn directories(&self) -> Result<Vec<DescribeLogDirsResult>, Refusal> {
-        let response = self
-            .call(&DescribeLogDirsRequest::default().with_topics(None))
-            .await?;
+        let response = self.call(&DescribeLogDirsRequest::default().with_topics(None)).await?;
         self.check(response.error_code).map(|()| response.results)
     }
 }

@@ -51,13 +51,10 @@ pub(in crate::api::console) async fn list(
 ) -> Result<List, Refusal> {
     let (described, is_partial) = kafka.groups(|id| ctx.access.sees_group(id)).await?;
     let groups = described.iter().map(|(id, it)| {
-        let topics = it
-            .commits
-            .chunk_by(|a, b| a.topic == b.topic)
-            .map(|commits| TopicView {
-                name: Arc::clone(&commits[0].topic),
-                offsets: commits.iter().map(|it| (it.partition, it.offset)).collect(),
-            });
+        let topics = it.commits.chunk_by(|a, b| a.topic == b.topic).map(|commits| TopicView {
+            name: Arc::clone(&commits[0].topic),
+            offsets: commits.iter().map(|it| (it.partition, it.offset)).collect(),
+        });
         GroupView {
             id: id.as_str().into(),
             kind: it.kind,
@@ -66,15 +63,8 @@ pub(in crate::api::console) async fn list(
             topics: topics.collect(),
         }
     });
-    let view = View {
-        groups: groups.collect(),
-        left_out: is_partial.into(),
-        ..View::default()
-    };
-    blocking(&kafka.broker, ctx, move |broker, access| {
-        list_of(broker, access, view, &query)
-    })
-    .await
+    let view = View { groups: groups.collect(), left_out: is_partial.into(), ..View::default() };
+    blocking(&kafka.broker, ctx, move |broker, access| list_of(broker, access, view, &query)).await
 }
 
 pub(in crate::api::console) async fn detail(
@@ -141,33 +131,19 @@ impl Kafka {
     async fn groups(&self, is_wanted: impl Fn(&str) -> bool) -> Result<(Described, bool), Refusal> {
         let response = self.call(&ListGroupsRequest::default()).await?;
         self.check(response.error_code)?;
-        let listed: Vec<_> = response
-            .groups
-            .into_iter()
-            .filter(|it| is_wanted(&it.group_id))
-            .collect();
+        let listed: Vec<_> =
+            response.groups.into_iter().filter(|it| is_wanted(&it.group_id)).collect();
         let groups = listed.iter().filter_map(|it| {
             let named = |names: &[&'static str], name: &str| {
-                names
-                    .iter()
-                    .copied()
-                    .find(|it| it.eq_ignore_ascii_case(name))
+                names.iter().copied().find(|it| it.eq_ignore_ascii_case(name))
             };
             // Brokers before 3.8 tell no type, and have only one.
             let kind = named(&KINDS, &it.group_type).unwrap_or(KINDS[0]);
             let (state, members, commits) =
                 (named(&STATES, &it.group_state)?, Vec::new(), Vec::new());
-            KINDS[..2].contains(&kind).then(|| {
-                (
-                    it.group_id.clone(),
-                    Detail {
-                        kind,
-                        state,
-                        members,
-                        commits,
-                    },
-                )
-            })
+            KINDS[..2]
+                .contains(&kind)
+                .then(|| (it.group_id.clone(), Detail { kind, state, members, commits }))
         });
         let mut described: Described = groups.take(GROUPS_MAX).collect();
         if !described.is_empty() {
@@ -195,9 +171,7 @@ impl Kafka {
                     .collect(),
                 is_awaited: false,
             });
-            described
-                .entry(group.group_id)
-                .and_modify(|it| it.members = members.collect());
+            described.entry(group.group_id).and_modify(|it| it.members = members.collect());
         }
         Ok(())
     }
@@ -221,31 +195,22 @@ impl Kafka {
                     .collect(),
                 is_awaited: false,
             });
-            described
-                .entry(group.group_id)
-                .and_modify(|it| it.members = members.collect());
+            described.entry(group.group_id).and_modify(|it| it.members = members.collect());
         }
         Ok(())
     }
 
     async fn add_commits(&self, described: &mut Described) -> Result<(), Refusal> {
         let groups = described.keys().map(|id| {
-            OffsetFetchRequestGroup::default()
-                .with_group_id(id.clone())
-                .with_topics(None)
+            OffsetFetchRequestGroup::default().with_group_id(id.clone()).with_topics(None)
         });
-        for group in self
-            .call(&OffsetFetchRequest::default().with_groups(groups.collect()))
-            .await?
-            .groups
+        for group in
+            self.call(&OffsetFetchRequest::default().with_groups(groups.collect())).await?.groups
         {
             self.check(group.error_code)?;
             let commits = group.topics.iter().flat_map(|topic| {
                 let name: Arc<str> = topic.name.as_str().into();
-                let committed = topic
-                    .partitions
-                    .iter()
-                    .filter(|it| 0 <= it.committed_offset);
+                let committed = topic.partitions.iter().filter(|it| 0 <= it.committed_offset);
                 committed.map(move |it| Commit {
                     topic: Arc::clone(&name),
                     partition: it.partition_index,
@@ -253,9 +218,7 @@ impl Kafka {
                     timestamp: -1,
                 })
             });
-            described
-                .entry(group.group_id.clone())
-                .and_modify(|it| it.commits = commits.collect());
+            described.entry(group.group_id.clone()).and_modify(|it| it.commits = commits.collect());
         }
         Ok(())
     }

@@ -52,18 +52,9 @@ pub(in crate::api::console) async fn bounds(
     query: Bounds,
 ) -> Result<Bounded, Refusal> {
     authorize(ctx, &query.topic)?;
-    let partitions = query
-        .partitions
-        .iter()
-        .map(|index| (&*query.topic, *index))
-        .collect();
-    let starts = kafka
-        .offsets(
-            &partitions,
-            query.since_ms.unwrap_or(EARLIEST),
-            READ_UNCOMMITTED,
-        )
-        .await?;
+    let partitions = query.partitions.iter().map(|index| (&*query.topic, *index)).collect();
+    let starts =
+        kafka.offsets(&partitions, query.since_ms.unwrap_or(EARLIEST), READ_UNCOMMITTED).await?;
     let ends = kafka.offsets(&partitions, LATEST, READ_UNCOMMITTED).await?;
     let mut bounded = Bounded::default();
     for index in query.partitions {
@@ -88,10 +79,7 @@ pub(in crate::api::console) async fn of_topic(
 ) -> Result<TopicLogs, Refusal> {
     describe_topic(ctx, &topic)?;
     let image = kafka.broker.image();
-    let partitions = image
-        .topic(&topic)
-        .into_iter()
-        .flat_map(|it| it.partitions.iter());
+    let partitions = image.topic(&topic).into_iter().flat_map(|it| it.partitions.iter());
     let led = partitions
         .filter(|(_, it)| it.leader == kafka.id)
         .map(|(index, _)| (&*topic, *index))
@@ -123,13 +111,9 @@ pub(in crate::api::console) async fn inspect(
     query: Inspect,
 ) -> Result<Vec<Option<groups::Log>>, Refusal> {
     let positions = query.positions.iter().take(INSPECTED_MAX);
-    let visible = positions
-        .clone()
-        .filter(|it| ctx.access.sees_topic(&it.topic));
+    let visible = positions.clone().filter(|it| ctx.access.sees_topic(&it.topic));
     let partitions = visible.map(|it| (&*it.topic, it.partition)).collect();
-    let starts = kafka
-        .offsets(&partitions, EARLIEST, READ_UNCOMMITTED)
-        .await?;
+    let starts = kafka.offsets(&partitions, EARLIEST, READ_UNCOMMITTED).await?;
     let stable = kafka.offsets(&partitions, LATEST, READ_COMMITTED).await?;
     let ends = kafka.offsets(&partitions, LATEST, READ_UNCOMMITTED).await?;
     let logs = positions.map(|at| {
@@ -163,9 +147,7 @@ impl Kafka {
             data = self.fetch(topic, index, offset, READ_UNCOMMITTED).await?;
         }
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {
-            let starts = self
-                .offsets(&[(topic, index)].into(), EARLIEST, READ_UNCOMMITTED)
-                .await?;
+            let starts = self.offsets(&[(topic, index)].into(), EARLIEST, READ_UNCOMMITTED).await?;
             let start = starts.into_values().next().filter(|start| offset < *start);
             return Ok(start.map_or_else(|| Ok(Read::beyond_end(offset)), Err));
         }
@@ -175,9 +157,7 @@ impl Kafka {
             bytes: data.records.unwrap_or_default(),
             high_watermark: data.high_watermark,
             last_stable_offset: data.last_stable_offset,
-            aborted: aborted
-                .map(|it| (it.producer_id.0, it.first_offset))
-                .collect(),
+            aborted: aborted.map(|it| (it.producer_id.0, it.first_offset)).collect(),
         }))
     }
 
@@ -195,16 +175,11 @@ impl Kafka {
         let topic = FetchTopic::default()
             .with_topic(client::topic_name(topic))
             .with_partitions(vec![partition]);
-        let request = FetchRequest::default()
-            .with_isolation_level(isolation)
-            .with_topics(vec![topic]);
+        let request =
+            FetchRequest::default().with_isolation_level(isolation).with_topics(vec![topic]);
         let response = self.call(&request).await?;
         self.check(response.error_code)?;
-        let data = response
-            .responses
-            .into_iter()
-            .flat_map(|it| it.partitions)
-            .next();
+        let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
         data.ok_or_else(|| self.refusal(ErrorCode::ThrottlingQuotaExceeded))
     }
 
@@ -254,11 +229,7 @@ impl Read {
     pub(in crate::api::console) fn mark_transactions(&self, hits: &mut [Hit]) {
         let (mut markers, mut rest) = (BTreeSet::new(), &self.bytes[..]);
         while let Ok(header) = Header::parse(rest) {
-            markers.extend(
-                header
-                    .is_control()
-                    .then_some((header.producer_id, header.base_offset)),
-            );
+            markers.extend(header.is_control().then_some((header.producer_id, header.base_offset)));
             rest = rest.get(header.size..).unwrap_or_default();
         }
         for hit in hits.iter_mut().filter(|it| it.transaction.is_some()) {

@@ -45,10 +45,7 @@ impl Activity {
             client,
             topic: topic.to_owned(),
             partition,
-            reason: Reason::Other {
-                code: format!("{code:?}"),
-                message: message.to_owned(),
-            },
+            reason: Reason::Other { code: format!("{code:?}"), message: message.to_owned() },
         });
     }
 
@@ -59,11 +56,7 @@ impl Activity {
             return self.record_invalid_request(&err);
         }
         let TooLarge { size, max } = err;
-        self.record("oversized", |client| Kind::OversizedRequest {
-            client,
-            size,
-            max,
-        });
+        self.record("oversized", |client| Kind::OversizedRequest { client, size, max });
     }
 
     pub(crate) fn record_invalid_request(&self, reason: &dyn Display) {
@@ -77,10 +70,7 @@ impl Activity {
     pub(crate) fn record_failed_login(&self, mechanism: &str, reason: &str) {
         let key = ("login", &self.listener, mechanism, reason);
         self.record(key, |client| Kind::FailedLogin {
-            client: Client {
-                principal: String::new(),
-                ..client
-            },
+            client: Client { principal: String::new(), ..client },
             listener: self.listener.to_string(),
             mechanism: mechanism.to_owned(),
             reason: reason.to_owned(),
@@ -96,12 +86,7 @@ impl Activity {
 
 impl Observer for Activity {
     fn denied(&self, denial: &Denial<'_>) {
-        let key = (
-            "denial",
-            denial.operation,
-            denial.resource_type,
-            denial.name,
-        );
+        let key = ("denial", denial.operation, denial.resource_type, denial.name);
         self.record(key, |client| Kind::Denial {
             client,
             request: format!("{:?}", denial.api_key),
@@ -128,9 +113,6 @@ fn reason(err: &Error) -> Reason {
             let first = faults.first();
             Reason::SchemaViolation(first.map(|(index, fault)| format!("record {index}: {fault}")))
         }
-        _ => Reason::Other {
-            code: format!("{:?}", err.code()),
-            message: err.to_string(),
-        },
+        _ => Reason::Other { code: format!("{:?}", err.code()), message: err.to_string() },
     }
 }

@@ -29,11 +29,7 @@ impl Events {
         if own.is_none_or(|own| own.epoch != host.epoch()) {
             return;
         }
-        for (&node, broker) in after
-            .brokers
-            .iter()
-            .filter(|(id, _)| **id != host.node_id())
-        {
+        for (&node, broker) in after.brokers.iter().filter(|(id, _)| **id != host.node_id()) {
             let is_fenced = broker.fenced;
             if before.brokers.get(&node).is_none_or(|it| it.fenced) != is_fenced {
                 self.record(Kind::Fencing { node, is_fenced });
@@ -74,11 +70,8 @@ impl Changes {
 
     fn kinds(self) -> impl Iterator<Item = Kind> {
         let leaders = self.leaders.into_iter();
-        let leaders = leaders.map(|((from, to), partitions)| Kind::LeaderChange {
-            partitions,
-            from,
-            to,
-        });
+        let leaders =
+            leaders.map(|((from, to), partitions)| Kind::LeaderChange { partitions, from, to });
         let isrs = self.isrs.into_iter();
         let isrs = isrs.map(|((removed, added), partitions)| Kind::IsrChange {
             partitions,

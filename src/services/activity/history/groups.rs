@@ -96,10 +96,8 @@ impl Progress {
     /// `None` before the second sample.
     fn rates(&self) -> Option<Rates> {
         let [produced, consumed, seconds] = self.recent;
-        (0.0 < seconds).then(|| Rates {
-            produced: produced / seconds,
-            consumed: consumed / seconds,
-        })
+        (0.0 < seconds)
+            .then(|| Rates { produced: produced / seconds, consumed: consumed / seconds })
     }
 
     /// Adds the rates and stall times to a group's summary, unless the summary has only some of the group's topics.
@@ -128,20 +126,11 @@ impl Progress {
 
     /// The skips that samples have found, and those of `commits` that the next sample will find.
     pub(crate) fn skips(&self, commits: &[Commit]) -> Vec<Skip> {
-        let recent = commits.iter().filter_map(
-            |Commit {
-                 position: at,
-                 time_ms,
-                 ..
-             }| {
-                let sampled = self.find(&at.topic, at.partition)?;
-                let skip = sampled.skip(at.offset, sampled.start, self.sampled_ms)?;
-                Some(Skip {
-                    time_ms: *time_ms,
-                    ..skip
-                })
-            },
-        );
+        let recent = commits.iter().filter_map(|Commit { position: at, time_ms, .. }| {
+            let sampled = self.find(&at.topic, at.partition)?;
+            let skip = sampled.skip(at.offset, sampled.start, self.sampled_ms)?;
+            Some(Skip { time_ms: *time_ms, ..skip })
+        });
         self.skips.values().cloned().chain(recent).collect()
     }
 
@@ -195,8 +184,7 @@ impl Progress {
         lagging.shrink_to_fit();
         (self.topic_count, self.is_stable) = (group.topics.len(), is_stable);
         let topics = &group.topics;
-        self.skips
-            .retain(|(name, _), _| topics.binary_search_by(|it| it.name.cmp(name)).is_ok());
+        self.skips.retain(|(name, _), _| topics.binary_search_by(|it| it.name.cmp(name)).is_ok());
         let totals = is_complete.then_some(totals);
         // Nobody has consumed the records of a skip.
         let has_skipped = self.skips.values().any(|it| it.time_ms == now);
@@ -224,11 +212,7 @@ impl Progress {
         if let Some(skip) = before.skip(sampled.offset, sampled.start, self.sampled_ms) {
             let known = self.skips.entry((before.topic, before.index)).or_default();
             let count = known.count.saturating_add(skip.count);
-            *known = Skip {
-                time_ms: now,
-                count,
-                ..skip
-            };
+            *known = Skip { time_ms: now, count, ..skip };
         } else if before.offset < sampled.offset {
             sampled.step = sampled.offset - before.offset;
         }
@@ -259,17 +243,14 @@ impl Progress {
         let interval = [produced as f64, consumed as f64, seconds];
         for (sum, value) in self.recent.iter_mut().zip(interval) {
             // Without a floor, a group that has stopped would seem to move for hours.
-            *sum = Some(DECAY * *sum + value)
-                .filter(|sum| 0.1 < *sum)
-                .unwrap_or(0.0);
+            *sum = Some(DECAY * *sum + value).filter(|sum| 0.1 < *sum).unwrap_or(0.0);
         }
         Some(consumed as f64 / seconds)
     }
 
     fn find(&self, topic: &str, index: i32) -> Option<&Lagging> {
         let by_name = |it: &Lagging| (&*it.topic, it.index).cmp(&(topic, index));
-        self.lagging
-            .get(self.lagging.binary_search_by(by_name).ok()?)
+        self.lagging.get(self.lagging.binary_search_by(by_name).ok()?)
     }
 }
 
@@ -326,22 +307,12 @@ mod tests {
                 kind: "classic",
                 state,
                 member_count: 1,
-                topics: vec![TopicView {
-                    name: "t".into(),
-                    offsets: vec![(0, offset)],
-                }],
+                topics: vec![TopicView { name: "t".into(), offsets: vec![(0, offset)] }],
             };
             progress.advance(&group, |_, _| Some(0..end), step * 10_000);
-            commit.position = Position {
-                topic: "t".to_owned(),
-                partition: 0,
-                offset,
-            };
+            commit.position = Position { topic: "t".to_owned(), partition: 0, offset };
         }
-        let mut detail = Detail {
-            commits: vec![commit],
-            ..Detail::default()
-        };
+        let mut detail = Detail { commits: vec![commit], ..Detail::default() };
         progress.complete(&mut detail);
         detail
     }
@@ -351,11 +322,7 @@ mod tests {
         let seconds = |state, samples: &[(i64, i64)]| {
             let detail = after(state, samples);
             let commit = &detail.commits[0];
-            let all = [
-                commit.standing_ms,
-                commit.trailing_ms,
-                detail.usual_standing_ms,
-            ];
+            let all = [commit.standing_ms, commit.trailing_ms, detail.usual_standing_ms];
             all.map(|ms| ms / 1000)
         };
         // An idle group has just got a record.
@@ -379,17 +346,11 @@ mod tests {
                 kind: "classic",
                 state: if member_count == 0 { "Empty" } else { "Stable" },
                 member_count,
-                topics: vec![TopicView {
-                    name: Arc::clone(&name),
-                    offsets: vec![(0, offset)],
-                }],
+                topics: vec![TopicView { name: Arc::clone(&name), offsets: vec![(0, offset)] }],
             };
             progress.advance(&group, |_, _| Some(start..9000), step * 10_000);
         }
-        (
-            progress.skipped(&name),
-            progress.rates().map_or(0.0, |it| it.consumed),
-        )
+        (progress.skipped(&name), progress.rates().map_or(0.0, |it| it.consumed))
     }
 
     #[test]
@@ -400,10 +361,7 @@ mod tests {
         // No sample has seen the log ahead of the offset.
         assert_eq!(skipped("t", &[(0, 10, 0), (1, 9000, 5010)]), (5000, 0.0));
         let slow: Vec<_> = (0..8).map(|step| (1, 100 * step, 0)).collect();
-        assert_eq!(
-            skipped("t", &[&slow[..], &[(1, 5800, 5700)]].concat()).0,
-            5000
-        );
+        assert_eq!(skipped("t", &[&slow[..], &[(1, 5800, 5700)]].concat()).0, 5000);
         assert_eq!(skipped("t", &[&slow[..], &[(1, 800, 790)]].concat()).0, 0);
     }
 

@@ -48,13 +48,7 @@ impl Sampler {
         let at = Instant::now();
         let seconds = at.duration_since(self.at).as_secs_f64();
         let sizes = host.topic_sizes();
-        self.sample_node(
-            host,
-            history,
-            now,
-            seconds,
-            (connection_count, sizes.values().sum()),
-        );
+        self.sample_node(host, history, now, seconds, (connection_count, sizes.values().sum()));
         self.sample_topics(host, history, now, seconds, sizes);
         (self.at, self.is_first) = (at, false);
     }
@@ -78,10 +72,7 @@ impl Sampler {
             (RECORDS_IN, rate(|it| it.traffic.records_in)),
             (REQUESTS, rate(|it| it.requests)),
             (REFUSED_CONNECTIONS, rate(|it| it.refused_connections)),
-            (
-                PRODUCE_P99,
-                p99.map_or(f64::NAN, |it| it.as_secs_f64() * 1e3),
-            ),
+            (PRODUCE_P99, p99.map_or(f64::NAN, |it| it.as_secs_f64() * 1e3)),
             (CPU, cpu.map_or(f64::NAN, |cpu| 100.0 * cpu / seconds)),
             (MEMORY, usage.map_or(f64::NAN, |it| it.resident_bytes)),
             (CONNECTIONS, connection_count as f64),

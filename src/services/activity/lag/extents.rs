@@ -30,18 +30,12 @@ pub(crate) struct Remote {
 
 impl Remote {
     pub(crate) fn for_scrape(runtime: &Handle) -> Self {
-        Self {
-            runtime: runtime.clone(),
-            timeout: lag::REQUEST_TIMEOUT,
-        }
+        Self { runtime: runtime.clone(), timeout: lag::REQUEST_TIMEOUT }
     }
 
     /// Call it on one of the runtime's blocking threads.
     pub(crate) fn for_console() -> Self {
-        Self {
-            runtime: Handle::current(),
-            timeout: CONSOLE_TIMEOUT,
-        }
+        Self { runtime: Handle::current(), timeout: CONSOLE_TIMEOUT }
     }
 
     /// Requests the offsets from the leaders: a follower learns the high watermark only with its next fetch, and a consumer may have

@@ -36,18 +36,13 @@ pub(crate) struct Inputs {
 
 impl Inputs {
     pub(crate) fn of(header: &Header, body: &Body) -> Self {
-        let group = |id: &StrBytes| Self {
-            group_id: Some(id.clone()),
-            ..Self::default()
-        };
+        let group = |id: &StrBytes| Self { group_id: Some(id.clone()), ..Self::default() };
         let member = |id: &StrBytes, instance_id: &Option<StrBytes>| Self {
             instance_id: instance_id.clone(),
             ..group(id)
         };
-        let producer = |id: &StrBytes| Self {
-            transactional_id: Some(id.clone()),
-            ..Self::default()
-        };
+        let producer =
+            |id: &StrBytes| Self { transactional_id: Some(id.clone()), ..Self::default() };
         match body {
             Codec(Req::JoinGroup(req)) => {
                 let protocols = req.protocols.iter().take(ASSIGNORS_MAX);
@@ -89,10 +84,7 @@ impl Inputs {
 
     /// For a request that names neither a group nor a transactional id.
     pub(crate) fn unnamed(is_from_node: bool) -> Self {
-        Self {
-            is_from_node,
-            ..Self::default()
-        }
+        Self { is_from_node, ..Self::default() }
     }
 
     pub(super) fn is_from_node(&self) -> bool {
@@ -125,20 +117,14 @@ impl Inputs {
             }
             ErrorCode::InvalidTransactionTimeout => {
                 let max = config.transactions.max_timeout_ms.to_string();
-                vec![
-                    ("transaction.timeout.ms", timeout_ms),
-                    ("transaction.max.timeout.ms", max),
-                ]
+                vec![("transaction.timeout.ms", timeout_ms), ("transaction.max.timeout.ms", max)]
             }
             ErrorCode::InconsistentGroupProtocol => {
                 vec![("partition.assignment.strategy", assignors)]
             }
             ErrorCode::UnsupportedAssignor => vec![
                 ("group.remote.assignor", assignors),
-                (
-                    "group.consumer.assignors",
-                    groups.consumer_assignors.join(","),
-                ),
+                ("group.consumer.assignors", groups.consumer_assignors.join(",")),
             ],
             ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId => {
                 let id = self.instance_id.as_deref().unwrap_or_default();

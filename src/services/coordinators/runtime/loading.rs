@@ -88,17 +88,9 @@ impl<M: Machine> Runtime<M> {
             return Ok(());
         }
         match loaded {
-            Ok(Loaded {
-                machine,
-                record_count,
-                end,
-            }) => {
-                let mut active = Active {
-                    machine,
-                    next_ticket: 0,
-                    waiting: HashMap::new(),
-                    newest: Some(end),
-                };
+            Ok(Loaded { machine, record_count, end }) => {
+                let mut active =
+                    Active { machine, next_ticket: 0, waiting: HashMap::new(), newest: Some(end) };
                 let effects = self.with_env(shard, |env| active.machine.loaded(env));
                 self.apply_effects(shard, &mut active, effects);
                 self.schedule_timer(&active);

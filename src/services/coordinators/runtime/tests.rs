@@ -126,11 +126,8 @@ impl World {
             assignments: Vec::new(),
             configs: Vec::new(),
         };
-        let created = broker
-            .controller()
-            .expect("it is here")
-            .create_topics(vec![topic], false)
-            .await;
+        let created =
+            broker.controller().expect("it is here").create_topics(vec![topic], false).await;
         assert!(created.expect("a controller").iter().all(Result::is_ok));
         broker.partitions().applied(broker.image().offset).await;
         let partition = broker.partition(TOPIC, 0).expect("a partition");
@@ -138,13 +135,9 @@ impl World {
             let mut batch = Builder::new();
             batch.push(0, Some(key.as_bytes()), None, &[]);
             let batch = batch.build().expect("a small batch");
-            let origin = producers::Origin::Coordinator {
-                transaction_version: 0,
-            };
+            let origin = producers::Origin::Coordinator { transaction_version: 0 };
             let epoch = partition.leadership().leader_epoch;
-            partition
-                .append_own(&batch, epoch, origin, 0)
-                .expect("an append");
+            partition.append_own(&batch, epoch, origin, 0).expect("an append");
         }
         Self { running, dir }
     }
@@ -161,10 +154,7 @@ impl World {
         let runtime = Runtime::new(
             TOPIC,
             host,
-            move || Counter {
-                go: lock(&held).take(),
-                count: 0,
-            },
+            move || Counter { go: lock(&held).take(), count: 0 },
             |job: Job<Counter>| match job.task {},
         );
         runtime.follow(&self.broker().image());
@@ -190,10 +180,7 @@ async fn settled(runtime: &Arc<Runtime<Counter>>) -> Outcome<Counter> {
 async fn requests_are_refused_while_their_partition_loads() {
     let world = World::new(&[KEY, KEY, KEY]).await;
     let (runtime, go) = world.runtime();
-    let loading = States {
-        loading: 1,
-        ..States::default()
-    };
+    let loading = States { loading: 1, ..States::default() };
     for _ in 0..3 {
         let response = runtime.call("any", Call::Count).await;
         assert_eq!(response, Err(ErrorCode::CoordinatorLoadInProgress));
@@ -207,10 +194,7 @@ async fn requests_are_refused_while_their_partition_loads() {
     let states = runtime.each(|machine| counts.push(machine.count));
     assert_eq!((states.active, &counts[..]), (1, &[5][..]));
     runtime.close();
-    assert_eq!(
-        runtime.call("any", Call::Count).await,
-        Err(ErrorCode::NotCoordinator)
-    );
+    assert_eq!(runtime.call("any", Call::Count).await, Err(ErrorCode::NotCoordinator));
     world.running.stop().await;
 }
 

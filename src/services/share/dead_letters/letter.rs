@@ -36,10 +36,7 @@ pub(super) struct Originals {
 impl Default for Originals {
     /// No records to copy.
     fn default() -> Self {
-        Self {
-            records: Vec::new(),
-            last: i64::MAX,
-        }
+        Self { records: Vec::new(), last: i64::MAX }
     }
 }
 
@@ -58,9 +55,8 @@ impl Letters<'_> {
         let last = self.undeliverable.range.last.min(originals.last.max(next));
         while next <= last {
             let headers = self.headers(next);
-            let headers = headers
-                .each_ref()
-                .map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
+            let headers =
+                headers.each_ref().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
             let sizes = headers
                 .iter()
                 .map(|(name, value)| HEADER_OVERHEAD + name.len() + value.map_or(0, <[u8]>::len));
@@ -99,10 +95,7 @@ impl Letters<'_> {
             ("__dlq.errors.partition", self.partition.to_string()),
             ("__dlq.errors.offset", offset.to_string()),
             ("__dlq.errors.group", self.group_id.to_owned()),
-            (
-                "__dlq.errors.delivery.count",
-                self.undeliverable.delivery_count.to_string(),
-            ),
+            ("__dlq.errors.delivery.count", self.undeliverable.delivery_count.to_string()),
             ("__dlq.errors.message", message.to_owned()),
         ]
     }
@@ -119,12 +112,8 @@ mod tests {
         cause: Cause::Rejected,
     };
 
-    const LETTERS: Letters<'_> = Letters {
-        topic: "t",
-        partition: 2,
-        group_id: "g",
-        undeliverable: &UNDELIVERABLE,
-    };
+    const LETTERS: Letters<'_> =
+        Letters { topic: "t", partition: 2, group_id: "g", undeliverable: &UNDELIVERABLE };
 
     #[test]
     fn a_letter_says_where_the_record_was_and_why_it_was_given_up() {
@@ -154,11 +143,7 @@ mod tests {
         log.push(0, None, Some(&[b'c'; 2000]), &[]);
         let log = log.build().expect("records");
         let originals = Originals {
-            records: log
-                .records(1 << 20)
-                .expect("records")
-                .map(|it| it.expect("one"))
-                .collect(),
+            records: log.records(1 << 20).expect("records").map(|it| it.expect("one")).collect(),
             last: 7,
         };
         let mut next = 5;
@@ -166,9 +151,7 @@ mod tests {
         while next <= originals.last {
             let (batch, end) = LETTERS.batch(next, &originals, 1024, 0);
             assert!(batch.bytes().len() <= 1024);
-            let sizes = records(&batch)
-                .into_iter()
-                .map(|it| it.0.map(|value| value.len()));
+            let sizes = records(&batch).into_iter().map(|it| it.0.map(|value| value.len()));
             seen.push(sizes.collect::<Vec<_>>());
             next = end;
         }

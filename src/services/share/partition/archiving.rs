@@ -62,11 +62,7 @@ impl Outcomes {
             {
                 before.range.last = range.last;
             }
-            _ => self.batches.push(Stored {
-                range,
-                outcome,
-                delivery_count,
-            }),
+            _ => self.batches.push(Stored { range, outcome, delivery_count }),
         }
         if let Some(cause) = cause {
             push_undeliverable(&mut self.undeliverable, range, delivery_count, cause);
@@ -88,11 +84,7 @@ fn push_undeliverable(
         {
             before.range.last = range.last;
         }
-        _ => undeliverable.push(Undeliverable {
-            range,
-            delivery_count,
-            cause,
-        }),
+        _ => undeliverable.push(Undeliverable { range, delivery_count, cause }),
     }
 }
 

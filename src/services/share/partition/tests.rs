@@ -15,10 +15,7 @@ fn records_are_acquired_in_whole_batches_unless_the_limit_is_strict() {
     assert_eq!(get(&mut soft, "a", "0-9 10-19", 5), "0-9x1");
     assert_eq!(get(&mut soft, "b", "10-19", 10), "10-19x1");
     let mut strict = SharePartition::restore(0, &[]);
-    let limits = RecordLimits {
-        is_strict: true,
-        ..limits(5)
-    };
+    let limits = RecordLimits { is_strict: true, ..limits(5) };
     assert_eq!(acquire(&mut strict, "a", "0-9", limits, 0), "0-4x1");
     assert_eq!(strict.fetch_offset(&RULES), Some(5));
     assert_eq!(acquire(&mut strict, "b", "0-9", limits, 0), "5-9x1");
@@ -27,10 +24,7 @@ fn records_are_acquired_in_whole_batches_unless_the_limit_is_strict() {
 #[test]
 fn large_responses_come_in_pieces_that_end_with_a_batch() {
     let mut partition = SharePartition::restore(0, &[]);
-    let limits = RecordLimits {
-        batch_size: 10,
-        ..limits(30)
-    };
+    let limits = RecordLimits { batch_size: 10, ..limits(30) };
     let got = acquire(&mut partition, "a", "0-5 6-11 12-29", limits, 0);
     assert_eq!(got, "0-11x1 12-29x1");
 }
@@ -41,10 +35,7 @@ fn outcomes_count_when_they_are_stored() {
     get(&mut partition, "a", "0-9", 10);
     let write = ack_type(&mut partition, "a", "0-3 accept, 4-4 release, 5-5 reject").expect("held");
     let write = write.expect("something to store");
-    assert_eq!(
-        stored(&write),
-        "0-3 Acknowledged x1, 4-4 Available x1, 5-5 Archived x1"
-    );
+    assert_eq!(stored(&write), "0-3 Acknowledged x1, 4-4 Available x1, 5-5 Archived x1");
     assert_eq!((write.start_offset, write.delivery_complete_count), (0, 5));
     assert_eq!(partition.start(), 0);
     let again = ack_type(&mut partition, "a", "2-3 accept");
@@ -121,9 +112,8 @@ fn a_poison_record_is_isolated_and_archived() {
         partition.finish(&write, true);
         assert!(from < 8);
     }
-    let expected = [
-        "0-7x1", "0-7x2", "0-7x3", "0-3x4", "0-0x5", "1-1x5", "2-2x5", "3-3x5", "4-7x4",
-    ];
+    let expected =
+        ["0-7x1", "0-7x2", "0-7x3", "0-3x4", "0-0x5", "1-1x5", "2-2x5", "3-3x5", "4-7x4"];
     assert_eq!(seen, expected);
     assert_eq!((partition.start(), exhausted_count), (8, 1));
 }
@@ -143,33 +133,18 @@ fn the_last_delivery_of_a_record_has_none_of_its_neighbours() {
 
 #[test]
 fn only_so_many_records_are_locked() {
-    let rules = Rules {
-        record_locks_max: 10,
-        ..RULES
-    };
+    let rules = Rules { record_locks_max: 10, ..RULES };
     let mut partition = SharePartition::restore(0, &[]);
     let a = Arc::from("a");
     let batches = ranges("0-5 6-11 12-17");
-    let read = Read {
-        from: 0,
-        batches: &batches,
-        aborted: &[],
-    };
+    let read = Read { from: 0, batches: &batches, aborted: &[] };
     let got = partition.acquire(&a, &read, limits(100), &rules, 0);
-    assert_eq!(
-        describe(&got),
-        "0-11x1",
-        "the batch in which the limit is reached is whole"
-    );
+    assert_eq!(describe(&got), "0-11x1", "the batch in which the limit is reached is whole");
     assert_eq!(partition.fetch_offset(&rules), None);
     let write = partition.acknowledge("a", &acknowledgements("3-11 accept"), &rules, 0);
     let write = write.expect("held").expect("something to store");
     partition.finish(&write, true);
-    assert_eq!(
-        partition.fetch_offset(&rules),
-        None,
-        "one slow record holds up the others"
-    );
+    assert_eq!(partition.fetch_offset(&rules), None, "one slow record holds up the others");
 }
 
 #[test]
@@ -201,11 +176,7 @@ fn records_that_the_log_has_lost_are_skipped() {
     assert!(!partition.log_starts(6), "nobody is to be woken for it");
     assert!(partition.log_starts(8));
     assert_eq!(partition.start(), 8);
-    assert_eq!(
-        ack_type(&mut partition, "b", "6-7 accept"),
-        Ok(None),
-        "of no account"
-    );
+    assert_eq!(ack_type(&mut partition, "b", "6-7 accept"), Ok(None), "of no account");
     partition.log_starts(30);
     assert_eq!((partition.start(), partition.end()), (30, 30));
 }
@@ -214,11 +185,7 @@ fn records_that_the_log_has_lost_are_skipped() {
 fn records_of_aborted_transactions_are_not_delivered() {
     let mut partition = SharePartition::restore(0, &[]);
     let batches = ranges("0-4 5-9 10-14");
-    let read = Read {
-        from: 0,
-        batches: &batches,
-        aborted: &ranges("0-4 8-9"),
-    };
+    let read = Read { from: 0, batches: &batches, aborted: &ranges("0-4 8-9") };
     let got = partition.acquire(&Arc::from("a"), &read, limits(100), &RULES, 0);
     assert_eq!(describe(&got), "5-7x1 10-14x1");
     assert_eq!(partition.start(), 5);
@@ -226,11 +193,7 @@ fn records_of_aborted_transactions_are_not_delivered() {
 
 #[test]
 fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
-    let rules = Rules {
-        has_dead_letters: true,
-        delivery_count_limit: 1,
-        ..RULES
-    };
+    let rules = Rules { has_dead_letters: true, delivery_count_limit: 1, ..RULES };
     let mut partition = SharePartition::restore(0, &[]);
     get(&mut partition, "a", "0-9", 10);
     let acks = acknowledgements("0-1 reject, 2-3 release, 4-4 gap, 5-9 accept");
@@ -238,23 +201,15 @@ fn records_that_are_given_up_wait_for_the_dead_letter_queue() {
     let write = write.expect("held").expect("something to store");
     let expected = "0-3 Archiving x1, 4-4 Archived x1, 5-9 Acknowledged x1";
     assert_eq!(stored(&write), expected);
-    assert_eq!(
-        (write.delivery_complete_count, write.exhausted_count()),
-        (6, 2)
-    );
+    assert_eq!((write.delivery_complete_count, write.exhausted_count()), (6, 2));
     let letters = write.undeliverable.clone();
-    let describe: Vec<_> = letters
-        .iter()
-        .map(|it| (it.range.first, it.range.last, it.cause))
-        .collect();
+    let describe: Vec<_> =
+        letters.iter().map(|it| (it.range.first, it.range.last, it.cause)).collect();
     use archiving::Cause::{DeliveredTooOften, Rejected};
     assert_eq!(describe, [(0, 1, Rejected), (2, 3, DeliveredTooOften)]);
     partition.finish(&write, true);
     assert!(partition.is_busy());
-    assert_eq!(
-        (partition.start(), partition.fetch_offset(&rules)),
-        (0, Some(10))
-    );
+    assert_eq!((partition.start(), partition.fetch_offset(&rules)), (0, Some(10)));
 
     // The next leader resumes the archiving.
     let mut partition = SharePartition::restore(0, &write.batches);
@@ -425,12 +380,7 @@ proptest! {
 }
 
 fn limits(records_max: i64) -> RecordLimits {
-    RecordLimits {
-        records_max,
-        is_strict: false,
-        batch_size: 1000,
-        has_others: false,
-    }
+    RecordLimits { records_max, is_strict: false, batch_size: 1000, has_others: false }
 }
 
 fn get(partition: &mut SharePartition, member: &str, batches: &str, records_max: i64) -> String {
@@ -448,11 +398,7 @@ fn acquire(
     let from = partition.fetch_offset(&RULES).expect("there is room");
     let mut batches = ranges(batches);
     batches.retain(|batch| from <= batch.last);
-    let read = Read {
-        from,
-        batches: &batches,
-        aborted: &[],
-    };
+    let read = Read { from, batches: &batches, aborted: &[] };
     describe(&partition.acquire(&Arc::from(member), &read, limits, &RULES, now))
 }
 
@@ -491,10 +437,7 @@ fn ranges(text: &str) -> Vec<Range> {
     let range = |range: &str| {
         let (first, last) = range.split_once('-').expect("two offsets");
         let offset = |text: &str| text.parse().expect("an offset");
-        Range {
-            first: offset(first),
-            last: offset(last),
-        }
+        Range { first: offset(first), last: offset(last) }
     };
     text.split(' ').map(range).collect()
 }

@@ -106,9 +106,7 @@ impl Entry<'_> {
 
 /// The generation that a file's first bytes claim. 0 for a retired file.
 pub(super) fn generation(file: &[u8]) -> u64 {
-    file.get(CHECKED_FROM..)
-        .and_then(|mut it| it.try_get_u64().ok())
-        .unwrap_or(0)
+    file.get(CHECKED_FROM..).and_then(|mut it| it.try_get_u64().ok()).unwrap_or(0)
 }
 
 /// Shows the entries of a file's valid frames to `visit`, with one frame in memory at a time. `read` fills a buffer from a position.
@@ -152,9 +150,7 @@ pub(super) fn scan<E>(
 fn checked(bytes: &[u8]) -> Option<&[u8]> {
     let mut header = bytes;
     let (crc, size) = (header.try_get_u32().ok()?, header.try_get_u32().ok()?);
-    let frame = bytes
-        .get(..CHECKED_FROM + size as usize)
-        .filter(|it| FRAME_HEADER <= it.len())?;
+    let frame = bytes.get(..CHECKED_FROM + size as usize).filter(|it| FRAME_HEADER <= it.len())?;
     (crc32c::crc32c(&frame[CHECKED_FROM..]) == crc).then_some(frame)
 }
 
@@ -166,13 +162,7 @@ fn entry<'a>(rest: &mut &'a [u8]) -> Option<Entry<'a>> {
     let (overlap, bytes) = rest
         .split_off(..size as usize)?
         .split_at_checked(usize::try_from(position.min(OVERLAP)).ok()?)?;
-    Some(Entry {
-        log,
-        base_offset,
-        position,
-        overlap,
-        bytes,
-    })
+    Some(Entry { log, base_offset, position, overlap, bytes })
 }
 
 #[cfg(test)]
@@ -184,10 +174,7 @@ mod tests {
         let mut frame = Frame::default();
         frame.clear();
         let read = |buffer: &mut [u8], from: u64| {
-            buffer
-                .iter_mut()
-                .zip(from..)
-                .for_each(|(byte, at)| *byte = at.to_le_bytes()[0]);
+            buffer.iter_mut().zip(from..).for_each(|(byte, at)| *byte = at.to_le_bytes()[0]);
             Some(())
         };
         frame.add(("t-0", 7), positions, u64::MAX, read).unwrap();
@@ -215,26 +202,17 @@ mod tests {
     #[test]
     fn an_entry_has_its_bytes_and_those_before() {
         let file = frame(5, (2, 4));
-        let entry = Entry {
-            log: "t-0",
-            base_offset: 7,
-            position: 2,
-            overlap: &[0, 1],
-            bytes: &[2, 3],
-        };
+        let entry =
+            Entry { log: "t-0", base_offset: 7, position: 2, overlap: &[0, 1], bytes: &[2, 3] };
         each(&file, |found| assert_eq!(*found, entry));
         assert_eq!((positions(&file).0, generation(&file)), (vec![2], 1));
     }
 
     #[test]
     fn frames_of_an_earlier_use_and_a_torn_last_one_are_ignored_but_damage_is_found() {
-        let mut file = [
-            frame(5, (0, 9)),
-            frame(5, (9, 5000)),
-            frame(5, (5000, 5001)),
-            frame(4, (1, 2)),
-        ]
-        .concat();
+        let mut file =
+            [frame(5, (0, 9)), frame(5, (9, 5000)), frame(5, (5000, 5001)), frame(4, (1, 2))]
+                .concat();
         assert_eq!(positions(&file), (vec![0, 9, 5000], false));
         assert_eq!(positions(&file[..BLOCK + 100]), (vec![0], false));
         file[BLOCK + 100] ^= 1;

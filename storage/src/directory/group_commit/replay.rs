@@ -42,11 +42,7 @@ pub(in crate::directory) fn recover(
     if generations == [None, None] {
         return Ok(shutdown);
     }
-    let order = if generations[0] < generations[1] {
-        [0, 1]
-    } else {
-        [1, 0]
-    };
+    let order = if generations[0] < generations[1] { [0, 1] } else { [1, 0] };
     let found = replay(volume, lock, order, shutdown)?;
     volume.done("sync", &volume.root, lock.sync_filesystem())?;
     match found {
@@ -57,20 +53,13 @@ pub(in crate::directory) fn recover(
         }
     }
     let has_lost_page_cache = shutdown == Shutdown::Killed && found != Found::Whole;
-    Ok(if has_lost_page_cache {
-        Shutdown::PowerLost
-    } else {
-        shutdown
-    })
+    Ok(if has_lost_page_cache { Shutdown::PowerLost } else { shutdown })
 }
 
 /// As [`remove`], but the files only get other names.
 fn keep(volume: &Volume, order: [usize; 2], now: i64) -> Result<(), Error> {
     for name in order.map(|at| FILES[at]) {
-        let (path, kept) = (
-            volume.root.join(name),
-            volume.root.join(format!("{name}.kept-{now}")),
-        );
+        let (path, kept) = (volume.root.join(name), volume.root.join(format!("{name}.kept-{now}")));
         match volume.disk.rename(&path, &kept) {
             Err(err) if err.kind() == io::ErrorKind::NotFound => continue,
             renamed => volume.done("rename", &path, renamed)?,
@@ -96,15 +85,9 @@ pub(super) fn remove(volume: &Volume, order: [usize; 2]) -> Result<(), Error> {
 /// `None` if the file is not there.
 fn generation(volume: &Volume, at: usize) -> Result<Option<u64>, Error> {
     let (path, mut first) = (volume.root.join(FILES[at]), [0; BLOCK]);
-    match volume
-        .disk
-        .open(&path, Mode::Open)
-        .and_then(|file| file.read_at(&mut first, 0))
-    {
+    match volume.disk.open(&path, Mode::Open).and_then(|file| file.read_at(&mut first, 0)) {
         Err(err) if err.kind() == io::ErrorKind::NotFound => Ok(None),
-        read => volume
-            .done("read", &path, read)
-            .map(|_| Some(format::generation(&first))),
+        read => volume.done("read", &path, read).map(|_| Some(format::generation(&first))),
     }
 }
 
@@ -131,10 +114,8 @@ fn replay(
     let mut segments: BTreeMap<PathBuf, (Found, i64)> = BTreeMap::new();
     each_entry(volume, order, |number, entry| {
         let is_log = !entry.log.contains('/') && found(entry.log.to_owned()).is_some();
-        let path = volume
-            .root
-            .join(entry.log)
-            .join(file_name(entry.base_offset, Kind::Log.suffix()));
+        let path =
+            volume.root.join(entry.log).join(file_name(entry.base_offset, Kind::Log.suffix()));
         let is_revoked = revoked.get(entry.log).is_some_and(|last| number <= *last);
         let known = segments.get(&path).copied();
         if !is_log || is_revoked || matches!(known, Some((Found::Unrestored, _))) {
@@ -147,10 +128,7 @@ fn replay(
         };
         let (before, end_offset) = match known {
             Some(known) => known,
-            None => (
-                Found::Whole,
-                next_base_offset(volume, &path, entry.base_offset)?,
-            ),
+            None => (Found::Whole, next_base_offset(volume, &path, entry.base_offset)?),
         };
         let found = restore(volume, &*file, entry, end_offset, shutdown);
         let found = volume.done("write", &path, found)?;
@@ -170,10 +148,7 @@ fn replay(
     }
     tracing::info!(dir = %volume.root.display(), segments = segments.len(), "replayed the journal");
     let found = segments.into_values().map(|(found, _)| found);
-    Ok(found
-        .chain(damaged.iter().map(|_| Found::Unrestored))
-        .max()
-        .unwrap_or(Found::Whole))
+    Ok(found.chain(damaged.iter().map(|_| Found::Unrestored)).max().unwrap_or(Found::Whole))
 }
 
 /// `i64::MAX` if the segment is the last of its log.
@@ -181,10 +156,7 @@ fn next_base_offset(volume: &Volume, segment: &Path, base_offset: i64) -> Result
     let log = segment.parent().unwrap_or(segment);
     let files = volume.done("list", log, volume.disk.list(log))?.into_iter();
     let offsets = files.filter_map(|it| it.name.strip_suffix(".log")?.parse().ok());
-    Ok(offsets
-        .filter(|it| base_offset < *it)
-        .min()
-        .unwrap_or(i64::MAX))
+    Ok(offsets.filter(|it| base_offset < *it).min().unwrap_or(i64::MAX))
 }
 
 /// Shows the entries of both files to `visit`, each with its number. Returns the files that are damaged.
@@ -200,11 +172,8 @@ fn each_entry(
             opened => volume.done("read", &path, opened)?,
         };
         let size = volume.done("read", &path, file.size())?;
-        let read = |buffer: &mut [u8], at| {
-            volume
-                .done("read", &path, file.read_at(buffer, at))
-                .map(drop)
-        };
+        let read =
+            |buffer: &mut [u8], at| volume.done("read", &path, file.read_at(buffer, at)).map(drop);
         let is_damaged = format::scan(size, read, |entry| {
             number += 1;
             visit(number, entry)

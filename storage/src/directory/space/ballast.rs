@@ -114,18 +114,14 @@ impl Ballast {
         let files = lock(&self.files);
         for share in files.iter() {
             // The caller's next write tells whether it has helped.
-            let _ = self
-                .disk
-                .open(&share.path, Mode::Open)
-                .and_then(|it| it.sync());
+            let _ = self.disk.open(&share.path, Mode::Open).and_then(|it| it.sync());
         }
     }
 
     fn allocate(&self, share: &mut Share, size: u64) -> io::Result<()> {
         let file = self.disk.open(&share.path, Mode::Create)?;
         file.allocate(size)?;
-        self.size
-            .fetch_add(size.saturating_sub(share.size), Relaxed);
+        self.size.fetch_add(size.saturating_sub(share.size), Relaxed);
         share.size = share.size.max(size);
         if let Some(dir) = share.path.parent().filter(|_| !share.is_allocated) {
             // The journal's replay after a power cut may need the room.

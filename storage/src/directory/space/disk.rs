@@ -62,20 +62,13 @@ impl Spaces {
         let mut groups: Vec<(Option<u64>, Vec<PathBuf>)> = Vec::new();
         for root in roots {
             let device = disk.device(existing(&*disk, &root));
-            match groups
-                .iter_mut()
-                .find(|it| device.is_some() && it.0 == device)
-            {
+            match groups.iter_mut().find(|it| device.is_some() && it.0 == device) {
                 Some((_, roots)) => roots.push(root),
                 None => groups.push((device, vec![root])),
             }
         }
         let new = |(_, roots)| Arc::new(FileSystem::new(Arc::clone(&disk), roots, reserve_bytes));
-        Self {
-            file_systems: groups.into_iter().map(new).collect(),
-            disk,
-            classify,
-        }
+        Self { file_systems: groups.into_iter().map(new).collect(), disk, classify }
     }
 
     pub fn file_systems(&self) -> &[Arc<FileSystem>] {

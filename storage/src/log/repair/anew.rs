@@ -70,14 +70,10 @@ impl Log {
         self.note_compacted(end, leader.end_offset)?;
         let copied_end = self.marks()?.copied_end.max(download.offsets.start);
         let ends = Vec::from_iter(sources.iter().skip(1).map(|it| it.base_offset).chain([end]));
-        let done = ends
-            .partition_point(|it| *it <= copied_end)
-            .min(sources.len());
+        let done = ends.partition_point(|it| *it <= copied_end).min(sources.len());
         // Waiting for room must cost no reading.
         check_room(self, sources.get(done).map_or(0, |it| it.size()))?;
-        sources[..done]
-            .iter()
-            .try_for_each(|it| download.pass(it))?;
+        sources[..done].iter().try_for_each(|it| download.pass(it))?;
         for (source, &end) in sources.iter().zip(&ends).skip(done) {
             download.replace(slice::from_ref(source), end, pace, || Ok(()))?;
             self.update_marks(|marks| marks.copied_end = end)?;
@@ -146,9 +142,7 @@ impl Log {
         let _no_change = self.removing();
         let mut writer = self.writer()?;
         if writer.truncations != truncations
-            || !self
-                .producers_of(&mut writer, now)?
-                .has_ended_in(copied, offset)
+            || !self.producers_of(&mut writer, now)?.has_ended_in(copied, offset)
         {
             return Ok(());
         }
@@ -234,9 +228,8 @@ impl<'a> Download<'a> {
             let batches = self.replica.fetch_range(self.next_offset..self.offsets.end);
             self.batches = batches.or(Err(Unrepaired::Unavailable))?.into();
             let next = self.batches.back().map(|it| it.header().next_offset());
-            self.next_offset = next
-                .filter(|it| self.next_offset < *it)
-                .ok_or(Unrepaired::Unavailable)?;
+            self.next_offset =
+                next.filter(|it| self.next_offset < *it).ok_or(Unrepaired::Unavailable)?;
         }
         let is_before = |it: &Batch| it.header().base_offset < end;
         let has_next = self.batches.front().is_some_and(is_before);

@@ -86,8 +86,7 @@ impl<'a, 'b> Copy<'a, 'b> {
         self.aborts.add(header, || Ok(batch.bytes()))?;
         self.next_offset = header.next_offset();
         self.headers.push(*header);
-        self.bytes
-            .extend(batch.stamped(header.base_offset, header.leader_epoch));
+        self.bytes.extend(batch.stamped(header.base_offset, header.leader_epoch));
         self.bytes.extend_from_slice(&batch.bytes()[HEADER_SIZE..]);
         match STEP_BYTES <= self.bytes.len() {
             true => self.write(),
@@ -100,14 +99,7 @@ impl<'a, 'b> Copy<'a, 'b> {
         self.advance_to(i64::MAX)?;
         self.seal()?;
         let (sources, copies) = (self.sources, &mem::take(&mut self.segments));
-        if !self.log.swap(
-            &Swap {
-                sources,
-                copies,
-                truncations,
-            },
-            self.now,
-        )? {
+        if !self.log.swap(&Swap { sources, copies, truncations }, self.now)? {
             return Err(Unrepaired::Stale);
         }
         self.log.repair_count.fetch_add(1, Ordering::Relaxed);
@@ -167,11 +159,7 @@ impl Drop for Copy<'_, '_> {
 
 pub(super) fn check_room(log: &Log, size: u64) -> Result<(), Error> {
     let volume = &log.place.volume;
-    match volume
-        .file_system
-        .as_ref()
-        .is_none_or(|it| it.fits(Purpose::Move, size))
-    {
+    match volume.file_system.as_ref().is_none_or(|it| it.fits(Purpose::Move, size)) {
         true => Ok(()),
         false => Err(Error::no_room(&volume.root)),
     }

@@ -82,21 +82,13 @@ impl IndexCheck {
         };
         let is_right =
             |left: Option<Option<i32>>| left.map_or(!self.is_closed, |it| it.is_none_or(is_ahead));
-        if !is_right(
-            self.offsets
-                .as_ref()
-                .map(|it| Some(it.front()?.relative_offset)),
-        ) {
+        if !is_right(self.offsets.as_ref().map(|it| Some(it.front()?.relative_offset))) {
             return Some(&segment.offsets.handle);
         }
         // Retention takes the last entry for the segment's largest timestamp.
         let is_complete = !self.is_closed || self.max_indexed == self.max_timestamp;
         let is_right = is_complete
-            && is_right(
-                self.times
-                    .as_ref()
-                    .map(|it| Some(it.front()?.relative_offset)),
-            );
+            && is_right(self.times.as_ref().map(|it| Some(it.front()?.relative_offset)));
         (!is_right).then_some(&segment.times.handle)
     }
 }
@@ -140,10 +132,5 @@ fn entries<E: Entry>(segment: &Segment, file: &Handle) -> Result<Option<VecDeque
     };
     let mut bytes = vec![0; usize::try_from(size).unwrap_or(0)];
     let size = file.read_past_cache(&segment.place, &mut bytes, 0)?;
-    Ok(size.map(|it| {
-        bytes[..it]
-            .chunks_exact(E::SIZE)
-            .filter_map(E::decode)
-            .collect()
-    }))
+    Ok(size.map(|it| bytes[..it].chunks_exact(E::SIZE).filter_map(E::decode).collect()))
 }

@@ -35,10 +35,7 @@ const TOPIC: &str = "the-topic";
 
 const SETTINGS: [(&str, &str); 7] = [
     CONSOLE,
-    (
-        "authorizer.class.name",
-        "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-    ),
+    ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
     ("super.users", "User:ANONYMOUS;User:root"),
     ("connections.max.idle.ms", BROKER_SETTING),
     ("offsets.topic.num.partitions", "1"),
@@ -79,9 +76,7 @@ impl Cluster {
         for key_type in [0, 1] {
             let find = FindCoordinatorRequest::default().with_key("any".into());
             let find = find.with_key_type(key_type);
-            until("there is a coordinator", || {
-                client.call(3, &find).error_code == 0
-            });
+            until("there is a coordinator", || client.call(3, &find).error_code == 0);
         }
         commit(&mut client);
         join_queue(&mut client);
@@ -92,10 +87,7 @@ impl Cluster {
         let schema = r#"{"type":"record","name":"A","fields":[{"name":"the_field","type":"int"}]}"#;
         registry.register("the-topic-value", "AVRO", schema);
         cause_denial(&broker);
-        Self {
-            broker,
-            _client: client,
-        }
+        Self { broker, _client: client }
     }
 
     /// A client of the console, as the user with this index.
@@ -128,12 +120,8 @@ fn set_quota(client: &mut Client) {
     let entity = EntityData::default()
         .with_entity_type("client-id".into())
         .with_entity_name(Some("the-quota".into()));
-    let limit = OpData::default()
-        .with_key("producer_byte_rate".into())
-        .with_value(1e6);
-    let entry = EntryData::default()
-        .with_entity(vec![entity])
-        .with_ops(vec![limit]);
+    let limit = OpData::default().with_key("producer_byte_rate".into()).with_value(1e6);
+    let entry = EntryData::default().with_entity(vec![entity]).with_ops(vec![limit]);
     let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
     assert_eq!(client.call(1, &request).entries[0].error_code, 0);
 }
@@ -170,9 +158,8 @@ fn begin_transaction(client: &mut Client) {
         .with_transaction_timeout_ms(900_000)
         .with_producer_id(ProducerId(-1))
         .with_producer_epoch(-1);
-    let topic = AddPartitionsToTxnTopic::default()
-        .with_name(topic_name(TOPIC))
-        .with_partitions(vec![0]);
+    let topic =
+        AddPartitionsToTxnTopic::default().with_name(topic_name(TOPIC)).with_partitions(vec![0]);
     until("the transaction is open", || {
         let producer = client.call(4, &init);
         let add = AddPartitionsToTxnRequest::default()
@@ -188,10 +175,7 @@ fn begin_transaction(client: &mut Client) {
 fn cause_denial(broker: &TestBroker) {
     let running = broker.running.as_ref().expect("it runs");
     let mut client = Client::connect(running.address("SASL_PLAINTEXT").expect("it is bound"));
-    client.call(
-        1,
-        &SaslHandshakeRequest::default().with_mechanism("PLAIN".into()),
-    );
+    client.call(1, &SaslHandshakeRequest::default().with_mechanism("PLAIN".into()));
     let password = SaslAuthenticateRequest::default().with_auth_bytes("\0alice\0geheim".into());
     assert_eq!(client.call(2, &password).error_code, 0);
     client.produce("the-denial", 0, batch(&["refused"]));

@@ -16,21 +16,12 @@ fn ms(ms: u64) -> Duration {
 }
 
 fn record(value: &[u8]) -> Record<'_> {
-    Record {
-        timestamp: 0,
-        key: None,
-        value: Some(value),
-        headers: &[],
-    }
+    Record { timestamp: 0, key: None, value: Some(value), headers: &[] }
 }
 
 /// Returns how many of `count` records of 1,000 bytes the buffer has taken.
 fn append(accumulator: &mut Accumulator<usize>, count: usize) -> usize {
-    let mut one = || {
-        accumulator
-            .append(&record(&VALUE), ms(0))
-            .map(|it| *it += 1)
-    };
+    let mut one = || accumulator.append(&record(&VALUE), ms(0)).map(|it| *it += 1);
     (0..count).map_while(|_| one()).count()
 }
 
@@ -102,10 +93,7 @@ fn batch_size_limits_the_size_after_compression() {
 fn a_batch_fails_with_its_last_error_when_retries_or_time_are_used_up() {
     for (properties, attempts_ms) in [
         ("retries=2", vec![0, 100, 300]),
-        (
-            "delivery.timeout.ms=3000 request.timeout.ms=1000",
-            vec![0, 100, 300, 700, 1500, 2500],
-        ),
+        ("delivery.timeout.ms=3000 request.timeout.ms=1000", vec![0, 100, 300, 700, 1500, 2500]),
     ] {
         let mut accumulator = accumulator(&format!("linger.ms=0 {properties}"), &[1]);
         append(&mut accumulator, 1);
@@ -155,8 +143,7 @@ impl Log {
         }
         for record in batch.records(1 << 20).unwrap() {
             let value = record.unwrap().value.unwrap();
-            self.values
-                .push(u32::from_be_bytes(value[..].try_into().unwrap()));
+            self.values.push(u32::from_be_bytes(value[..].try_into().unwrap()));
         }
         Ok(())
     }

@@ -19,11 +19,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let (image, principal) = (cx.image(), cx.params.get("principal"));
     let acls: Vec<&Acl> = match principal {
         "" => image.acls.iter().map(|acl| &**acl).collect(),
-        _ => image
-            .acls
-            .of_principal(principal)
-            .map(|acl| &**acl)
-            .collect(),
+        _ => image.acls.of_principal(principal).map(|acl| &**acl).collect(),
     };
     let empty = match principal {
         "" => html! { "There are no ACLs. " (default_rule(&cx)) },
@@ -56,20 +52,14 @@ pub(super) async fn of_topic(cx: Cx) -> Result<Page, Failure> {
         ..Filter::EVERYTHING
     };
     let image = cx.image();
-    let acls = image
-        .acls
-        .iter()
-        .map(|acl| &**acl)
-        .filter(|acl| filter.finds(acl));
+    let acls = image.acls.iter().map(|acl| &**acl).filter(|acl| filter.finds(acl));
     let empty = html! { "No ACL applies to this topic. " (default_rule(&cx)) };
     let params = [("resource_type", "TOPIC"), ("resource_name", name)];
     let actions = html! {
         a.button href=(ui::url("/access/check", &params)) { "Check a permission" }
         (ui::action(&cx, "Add an ACL", "add-acl", &params))
     };
-    Ok(page
-        .actions(actions)
-        .body(table(&cx, acls.collect(), empty)))
+    Ok(page.actions(actions).body(table(&cx, acls.collect(), empty)))
 }
 
 fn table(cx: &Cx, acls: Vec<&Acl>, empty: Markup) -> Markup {
@@ -110,11 +100,7 @@ fn pattern(acl: &Acl) -> Markup {
 }
 
 fn default_rule(cx: &Cx) -> Markup {
-    let is_open = cx
-        .config()
-        .authorizer
-        .as_ref()
-        .is_some_and(|it| it.allow_if_no_acl);
+    let is_open = cx.config().authorizer.as_ref().is_some_and(|it| it.allow_if_no_acl);
     html! {
         @if is_open { "Every client has access, because " code { "allow.everyone.if.no.acl.found" } " is true." }
         @else { "Only super users have access." }

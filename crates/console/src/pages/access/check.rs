@@ -51,9 +51,7 @@ fn question<'a>(cx: &'a Cx, principal: &str) -> Result<Question<'a>, String> {
     let kind = kind.ok_or("Choose a resource type.")?;
     let host = match param("host").trim() {
         "" => cx.user.address.ip(),
-        host => host
-            .parse()
-            .map_err(|_| format!("The host \"{host}\" is not an IP address."))?,
+        host => host.parse().map_err(|_| format!("The host \"{host}\" is not an IP address."))?,
     };
     Ok(Question {
         principal: Principal::parse(principal).unwrap_or_else(|| Principal::user(principal)),
@@ -69,28 +67,13 @@ fn question<'a>(cx: &'a Cx, principal: &str) -> Result<Question<'a>, String> {
 }
 
 fn decide(cx: &Cx, authorizer: &Authorizer, question: &Question<'_>) -> Finding {
-    let &Question {
-        ref principal,
-        host,
-        operation,
-        kind,
-        name,
-    } = question;
+    let &Question { ref principal, host, operation, kind, name } = question;
     let image = cx.image();
-    let rule = authorizer.decide(
-        &image.acls,
-        Client { principal, host },
-        operation,
-        kind,
-        name,
-    );
+    let rule = authorizer.decide(&image.acls, Client { principal, host }, operation, kind, name);
     let remedy = match rule {
-        Rule::DefaultDeny => Some(Remedy::allow(
-            principal.as_str(),
-            operation.name(),
-            kind.name(),
-            name,
-        )),
+        Rule::DefaultDeny => {
+            Some(Remedy::allow(principal.as_str(), operation.name(), kind.name(), name))
+        }
         Rule::Matching(acl) if !rule.allows() => Some(Remedy::remove(&acl.into())),
         _ => None,
     };
@@ -104,26 +87,15 @@ fn decide(cx: &Cx, authorizer: &Authorizer, question: &Question<'_>) -> Finding 
         }
         @if let Some(remedy) = remedy { .remedies { (remedy.button(cx)) } }
     };
-    Finding {
-        level: if rule.allows() {
-            Level::Good
-        } else {
-            Level::Critical
-        },
-        sentence,
-    }
+    Finding { level: if rule.allows() { Level::Good } else { Level::Critical }, sentence }
 }
 
 fn form(cx: &Cx) -> Markup {
     let param = |name| cx.params.get(name);
     let operation = Operation::parse(param("operation")).unwrap_or(Operation::WRITE);
-    let operations = Operation::ALL_NAMES
-        .iter()
-        .filter(|(it, _)| is_requestable(it));
+    let operations = Operation::ALL_NAMES.iter().filter(|(it, _)| is_requestable(it));
     let kind = ResourceType::parse(param("resource_type"));
-    let kinds = ResourceType::ALL_NAMES
-        .iter()
-        .filter(|(it, _)| *it != ResourceType::ANY);
+    let kinds = ResourceType::ALL_NAMES.iter().filter(|(it, _)| *it != ResourceType::ANY);
     html! {
         form.filters action="/access/check" {
             label { "Principal" input name="principal" value=(param("principal")) placeholder="User:alice" required; }

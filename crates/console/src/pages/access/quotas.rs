@@ -26,9 +26,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     require(&cx, Operation::DESCRIBE_CONFIGS)?;
     let image = cx.image();
     let rows = image.quotas().iter().flat_map(|(entity, limits)| {
-        limits
-            .iter()
-            .map(move |(key, &value)| Row { entity, key, value })
+        limits.iter().map(move |(key, &value)| Row { entity, key, value })
     });
     let empty = html! { "There are no quotas. A quota limits the bytes or the request time of a user or a client id at each broker." };
     let table = Table::new(&cx, "", rows.collect())

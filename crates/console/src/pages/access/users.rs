@@ -34,16 +34,12 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 fn users(cx: &Cx) -> Markup {
     let (image, config, access) = (cx.image(), cx.config(), cx.access());
     if !access.has_cluster(Operation::DESCRIBE) {
-        return ui::empty(
-            html! { "The list of users needs DESCRIBE on the cluster." },
-            None,
-        );
+        return ui::empty(html! { "The list of users needs DESCRIBE on the cluster." }, None);
     }
     let mut users: BTreeMap<String, User> = BTreeMap::new();
     for (name, code) in image.credentials().keys() {
         let user = users.entry(format!("User:{name}")).or_default();
-        user.mechanisms
-            .extend(Hash::from_code(*code).map(Hash::mechanism));
+        user.mechanisms.extend(Hash::from_code(*code).map(Hash::mechanism));
     }
     for acl in image.acls.iter() {
         users.entry(acl.principal.to_string()).or_default().acls += 1;
@@ -94,9 +90,7 @@ async fn tokens(cx: &Cx) -> Option<Markup> {
         .search(|it| &it.token_id)
         .search(|it| &it.principal_name)
         .column("Token id", |it| html! { span.mono { (&*it.token_id) } })
-        .column("Owner", |it| {
-            format!("{}:{}", it.principal_type, it.principal_name)
-        })
+        .column("Owner", |it| format!("{}:{}", it.principal_type, it.principal_name))
         .sorted_by(|it| it.principal_name.clone())
         .column("Renewers", |it| {
             let renewers = it.renewers.iter();

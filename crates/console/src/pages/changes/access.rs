@@ -61,11 +61,7 @@ const ACL: &[Field] = &[
         "DELEGATION_TOKEN",
         "USER",
     ]),
-    Field::optional(
-        "resource_name",
-        "Resource name",
-        "* means all. The cluster needs none.",
-    ),
+    Field::optional("resource_name", "Resource name", "* means all. The cluster needs none."),
     Field::required("pattern", "Pattern").one_of(&["LITERAL", "PREFIXED"]),
     Field::optional("host", "Host", "The client's IP address. Empty means all."),
 ];
@@ -91,16 +87,8 @@ pub(super) const SET_QUOTA: Action = Action {
     title: "Set quota",
     section: Section::Access,
     fields: &[
-        Field::optional(
-            "user",
-            "User",
-            "<default> means each user without a quota of its own.",
-        ),
-        Field::optional(
-            "client",
-            "Client id",
-            "With or without a user. It may be <default> too.",
-        ),
+        Field::optional("user", "User", "<default> means each user without a quota of its own."),
+        Field::optional("client", "Client id", "With or without a user. It may be <default> too."),
         Field::optional("ip", "IP address", "Only for connection_creation_rate."),
         Field::required("key", "Quota").one_of(&[
             "producer_byte_rate",
@@ -156,17 +144,12 @@ fn add_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         .with_permission_type(acl.permission.0);
     let request = CreateAclsRequest::default().with_creations(vec![creation]);
     let command = acl_command(cx, &acl, "--add");
-    let plan = Plan::new(
-        cx,
-        command,
-        back_to_acls(),
-        move |mut client, _| async move {
-            for result in client.any(3, &request).await?.results {
-                refused(result.error_code, result.error_message.as_ref())?;
-            }
-            Ok("Added the ACL.".to_owned())
-        },
-    );
+    let plan = Plan::new(cx, command, back_to_acls(), move |mut client, _| async move {
+        for result in client.any(3, &request).await?.results {
+            refused(result.error_code, result.error_message.as_ref())?;
+        }
+        Ok("Added the ACL.".to_owned())
+    });
     let closes = html! {
         "A resource without any ACL is open to everybody here. With this ACL, it is closed to all that no ACL allows, but for super users."
     };
@@ -189,22 +172,17 @@ fn remove_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         .with_permission_type(acl.permission.0);
     let request = DeleteAclsRequest::default().with_filters(vec![filter]);
     let command = acl_command(cx, &acl, "--remove --force");
-    let plan = Plan::new(
-        cx,
-        command,
-        back_to_acls(),
-        move |mut client, _| async move {
-            let mut count = 0;
-            for result in client.any(3, &request).await?.filter_results {
-                refused(result.error_code, result.error_message.as_ref())?;
-                for matched in result.matching_acls {
-                    refused(matched.error_code, matched.error_message.as_ref())?;
-                    count += 1;
-                }
+    let plan = Plan::new(cx, command, back_to_acls(), move |mut client, _| async move {
+        let mut count = 0;
+        for result in client.any(3, &request).await?.filter_results {
+            refused(result.error_code, result.error_message.as_ref())?;
+            for matched in result.matching_acls {
+                refused(matched.error_code, matched.error_message.as_ref())?;
+                count += 1;
             }
-            Ok(format!("Removed {}.", counted(count, "ACL")))
-        },
-    );
+        }
+        Ok(format!("Removed {}.", counted(count, "ACL")))
+    });
     let opens = html! { "This is the last ACL of its pattern. A resource without any ACL is open to everybody here." };
     let plan = plan.effect(html! { "The ACL is removed that " (rule(&acl)) "." });
     Ok(plan.warning_if(decides_openness(cx, &acl), opens))
@@ -213,15 +191,11 @@ fn remove_acl(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
 fn acl(cx: &Cx, form: &Params) -> Result<Acl, Failure> {
     require(cx, Operation::DESCRIBE)?;
     if cx.config().authorizer.is_none() {
-        return Err(invalid(
-            "The broker has no authorizer.class.name, so it keeps no ACLs.",
-        ));
+        return Err(invalid("The broker has no authorizer.class.name, so it keeps no ACLs."));
     }
     let principal = form.get("principal");
     if Principal::parse(principal).is_none() {
-        return Err(invalid(
-            "A principal has a type and a name, as in User:alice.",
-        ));
+        return Err(invalid("A principal has a type and a name, as in User:alice."));
     }
     let name = match (form.get("resource_type"), form.get("resource_name")) {
         ("CLUSTER", "") => CLUSTER_NAME,
@@ -258,10 +232,7 @@ fn rule(acl: &Acl) -> Markup {
 /// Whether `allow.everyone.if.no.acl.found` holds, and no other ACL has the same pattern.
 fn decides_openness(cx: &Cx, acl: &Acl) -> bool {
     let (config, image) = (cx.config(), cx.image());
-    let is_open = config
-        .authorizer
-        .as_ref()
-        .is_some_and(|it| it.allow_if_no_acl);
+    let is_open = config.authorizer.as_ref().is_some_and(|it| it.allow_if_no_acl);
     let pattern = |it: &Acl| (it.resource_type, it.pattern_type, it.name.clone());
     let mut others = image.acls.iter().filter(|other| ***other != *acl);
     is_open && others.all(|other| pattern(other) != pattern(acl))
@@ -273,15 +244,12 @@ fn acl_command(cx: &Cx, acl: &Acl, action: &'static str) -> Command {
     let command = Command::new(cx, "acls")
         .words(action)
         .option(&format!("{permission}-principal"), &acl.principal)
-        .options(
-            &format!("{permission}-host"),
-            Some(acl.host()).filter(|it| *it != WILDCARD),
-        )
+        .options(&format!("{permission}-host"), Some(acl.host()).filter(|it| *it != WILDCARD))
         .option("operation", acl.operation.word());
     let command = match acl.resource_type {
-        ResourceType::CLUSTER => command
-            .words("--cluster")
-            .only_if(&*acl.name == CLUSTER_NAME && !is_prefixed),
+        ResourceType::CLUSTER => {
+            command.words("--cluster").only_if(&*acl.name == CLUSTER_NAME && !is_prefixed)
+        }
         ResourceType::USER => command.option("user-principal", &acl.name),
         other => command.option(&other.name().to_lowercase().replace('_', "-"), &acl.name),
     };
@@ -318,21 +286,13 @@ async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
     if entity.is_empty() {
         return Err(invalid("Name a user, a client id or an IP address."));
     }
-    let old = cx
-        .image()
-        .quotas()
-        .get(&entity)
-        .and_then(|it| it.get(key).copied());
+    let old = cx.image().quotas().get(&entity).and_then(|it| it.get(key).copied());
     let operation = OpData::default().with_key(key.to_owned().into());
     let (operation, command) = match (limit, old) {
-        (Some(limit), _) => (
-            operation.with_value(limit),
-            command.option("add-config", format!("{key}={limit}")),
-        ),
-        (None, Some(_)) => (
-            operation.with_remove(true),
-            command.option("delete-config", key),
-        ),
+        (Some(limit), _) => {
+            (operation.with_value(limit), command.option("add-config", format!("{key}={limit}")))
+        }
+        (None, Some(_)) => (operation.with_remove(true), command.option("delete-config", key)),
         (None, None) => return Err(invalid("Give a limit. There is no such quota to remove.")),
     };
     let entity = entity.into_iter().map(|(kind, name)| {
@@ -362,10 +322,7 @@ async fn set_quota(cx: Cx, form: Params) -> Result<Plan, Failure> {
     };
     let effect = html! { "The quota " code { (key) } @if limit.is_some() { " is set for " } @else { " is removed for " } (names) "." };
     let facts = ui::facts(&[("Now", shown(old)), ("Afterwards", shown(limit))]);
-    Ok(plan
-        .effect(effect)
-        .details("Limit", facts)
-        .basis(format!("{old:?}")))
+    Ok(plan.effect(effect).details("Limit", facts).basis(format!("{old:?}")))
 }
 
 fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
@@ -385,27 +342,22 @@ fn set_password(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     });
     let parts: Vec<String> = starts.chain(["]".to_owned()]).collect();
     let command = user_command(cx, &user).option_with_password("add-config", &parts);
-    let mut plan = Plan::new(
-        cx,
-        command,
-        back_to_users(),
-        move |client, password| async move {
-            let iterations = *ITERATIONS.start();
-            let requests = new.into_iter().map(|hash| {
-                let salt = new_salt();
-                let upsertion = ScramCredentialUpsertion::default()
-                    .with_name(user.clone().into())
-                    .with_mechanism(hash.code())
-                    .with_iterations(iterations.cast_signed())
-                    .with_salted_password(hash.salted_password(&password, &salt, iterations).into())
-                    .with_salt(salt.into());
-                AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
-            });
-            let requests = requests.collect();
-            alter_credentials(client, requests).await?;
-            Ok(format!("Set the password of {user}."))
-        },
-    );
+    let mut plan = Plan::new(cx, command, back_to_users(), move |client, password| async move {
+        let iterations = *ITERATIONS.start();
+        let requests = new.into_iter().map(|hash| {
+            let salt = new_salt();
+            let upsertion = ScramCredentialUpsertion::default()
+                .with_name(user.clone().into())
+                .with_mechanism(hash.code())
+                .with_iterations(iterations.cast_signed())
+                .with_salted_password(hash.salted_password(&password, &salt, iterations).into())
+                .with_salt(salt.into());
+            AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion])
+        });
+        let requests = requests.collect();
+        alter_credentials(client, requests).await?;
+        Ok(format!("Set the password of {user}."))
+    });
     plan.secret_label = Some("New password");
     let stays = html! { "The old password stays valid for " (mechanisms(&kept, " and ")) "." };
     let plan = plan.effect(effect).warning_if(!kept.is_empty(), stays);
@@ -419,11 +371,7 @@ fn delete_user(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     if old.is_empty() {
         return Err(invalid(format!("There is no SCRAM user {user}.")));
     }
-    let acl_count = cx
-        .image()
-        .acls
-        .of_principal(&format!("User:{user}"))
-        .count();
+    let acl_count = cx.image().acls.of_principal(&format!("User:{user}")).count();
     let effect = html! {
         "The user " strong { (user) } " loses the password for " (mechanisms(&old, " and ")) ". "
         "Kafka connections that are open stay until they authenticate again."
@@ -462,12 +410,7 @@ async fn alter_credentials(
 fn credentials(cx: &Cx, user: &str) -> Result<Vec<Hash>, Failure> {
     require(cx, Operation::DESCRIBE)?;
     let image = cx.image();
-    let has = |hash: &Hash| {
-        image
-            .credentials()
-            .get(&(user.to_owned(), hash.code()))
-            .is_some()
-    };
+    let has = |hash: &Hash| image.credentials().get(&(user.to_owned(), hash.code())).is_some();
     Ok(HASHES.into_iter().filter(has).collect())
 }
 
@@ -481,9 +424,7 @@ fn is_own(cx: &Cx, user: &str) -> bool {
 }
 
 fn user_command(cx: &Cx, user: &str) -> Command {
-    Command::new(cx, "configs")
-        .words("--alter")
-        .option("user", user)
+    Command::new(cx, "configs").words("--alter").option("user", user)
 }
 
 fn back_to_users() -> Back {

@@ -40,13 +40,7 @@ pub(super) const CANCEL: Action = Action {
 };
 
 async fn execute(cx: Cx) -> Result<Plan, Failure> {
-    let status = call(
-        &cx,
-        &Call::Plan {
-            moves_max: MOVES_MAX,
-        },
-    )
-    .await?;
+    let status = call(&cx, &Call::Plan { moves_max: MOVES_MAX }).await?;
     let effect = match status.remaining_count() {
         0 => html! { "A balancing would move nothing." },
         _ => {
@@ -79,15 +73,9 @@ async fn execute(cx: Cx) -> Result<Plan, Failure> {
     let command = Command::new(&cx, "balance").words("--execute");
     let plan = Plan::new(&cx, command, back(), |mut client, _| async move {
         let status = client.call_balancer(&Call::Execute).await?;
-        Ok(format!(
-            "The balancing has started: {}.",
-            remaining(&status)
-        ))
+        Ok(format!("The balancing has started: {}.", remaining(&status)))
     });
-    let obstacles = status
-        .obstacles
-        .iter()
-        .map(|it| finding(Level::Warning, html! { (it) }));
+    let obstacles = status.obstacles.iter().map(|it| finding(Level::Warning, html! { (it) }));
     Ok(plan
         .effect(effect)
         .findings(obstacles)
@@ -106,9 +94,7 @@ async fn cancel(cx: Cx) -> Result<Plan, Failure> {
         client.call_balancer(&Call::Cancel).await?;
         Ok("Cancelled the moves in progress.".to_owned())
     });
-    Ok(plan
-        .effect(effect)
-        .warning_if(status.mode() != "off", warning))
+    Ok(plan.effect(effect).warning_if(status.mode() != "off", warning))
 }
 
 fn back() -> Back {

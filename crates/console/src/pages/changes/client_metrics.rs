@@ -46,9 +46,7 @@ pub(super) const UNSUBSCRIBE: Action = Action {
 
 /// Whether the console has a subscription for this client id.
 pub(in crate::pages) fn is_subscribed(cx: &Cx, client_id: &str) -> bool {
-    cx.image()
-        .config(ResourceKind::ClientMetrics, &name(client_id))
-        .is_some()
+    cx.image().config(ResourceKind::ClientMetrics, &name(client_id)).is_some()
 }
 
 async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure> {
@@ -59,11 +57,7 @@ async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure>
         ));
     }
     let (name, selector) = (name(id), format!("client_id={}", literal(id)));
-    let configs = [
-        ("metrics", "*"),
-        ("interval.ms", INTERVAL_MS),
-        ("match", &selector),
-    ];
+    let configs = [("metrics", "*"), ("interval.ms", INTERVAL_MS), ("match", &selector)];
     let configs = configs.map(|(key, value)| (key, subscribes.then(|| value.to_owned())));
     let resource = Resource::client_metrics(&name);
     resource.alter(cx.client(), configs.to_vec(), true).await?;
@@ -85,16 +79,10 @@ async fn change(cx: Cx, form: Params, subscribes: bool) -> Result<Plan, Failure>
             format!("Ended the subscription to {id}."),
         ),
     };
-    let back = Back::to(
-        "the client",
-        "/client",
-        &[("id", id), ("principal", form.get("principal"))],
-    );
+    let back =
+        Back::to("the client", "/client", &[("id", id), ("principal", form.get("principal"))]);
     let plan = Plan::new(&cx, command, back, move |client, _| async move {
-        resource
-            .alter(client, configs.into(), false)
-            .await
-            .map(|()| done)
+        resource.alter(client, configs.into(), false).await.map(|()| done)
     });
     Ok(plan.effect(effect))
 }
@@ -126,12 +114,7 @@ mod tests {
         let id = " a.b,c=ü( ";
         let configs = [("match".to_owned(), format!("client_id={}", literal(id)))].into();
         let subscription = Subscription::parse(&configs).unwrap();
-        let matches = |id| {
-            subscription.matches(&Client {
-                id,
-                ..Client::default()
-            })
-        };
+        let matches = |id| subscription.matches(&Client { id, ..Client::default() });
         assert!(matches(id) && !matches(" aXb,c=ü( "));
     }
 }

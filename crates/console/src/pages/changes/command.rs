@@ -30,11 +30,7 @@ impl Command {
     }
 
     pub(super) fn bare(tool: &str) -> Self {
-        Self {
-            line: format!("sordini {tool}"),
-            input: None,
-            exists: true,
-        }
+        Self { line: format!("sordini {tool}"), input: None, exists: true }
     }
 
     /// Appends words that need no quotes.

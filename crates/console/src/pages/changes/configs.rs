@@ -41,11 +41,7 @@ pub(super) const SET: Action = Action {
         Field::required("operation", "Operation")
             .one_of(&["set", "delete"])
             .hint("After a delete, the default holds again."),
-        Field::optional(
-            "value",
-            "Value",
-            "A password is asked for in the next step.",
-        ),
+        Field::optional("value", "Value", "A password is asked for in the next step."),
     ],
     plan: |cx, form| Box::pin(set(cx, form)),
 };
@@ -79,15 +75,11 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let is_secret = is_secret(&form);
     let is_asked = is_secret && is_set;
     if !is_asked {
-        resource
-            .alter(cx.client(), vec![(key, value.clone())], true)
-            .await?;
+        resource.alter(cx.client(), vec![(key, value.clone())], true).await?;
     }
     let old = resource.describe(cx.client(), key).await?;
     let old_value = old.as_ref().and_then(|it| it.value.as_deref());
-    let has_own = old
-        .as_ref()
-        .is_some_and(|it| it.config_source == resource.own_source);
+    let has_own = old.as_ref().is_some_and(|it| it.config_source == resource.own_source);
     let mut synonyms = old.iter().flat_map(|it| &it.synonyms);
     let fallback = synonyms.find(|it| it.source != resource.own_source || *it.name != *key);
     let shown = |value: Option<&str>| {
@@ -100,9 +92,7 @@ async fn set(cx: Cx, form: Params) -> Result<Plan, Failure> {
             }
         }
     };
-    let new_value = value
-        .as_deref()
-        .or(fallback.and_then(|it| it.value.as_deref()));
+    let new_value = value.as_deref().or(fallback.and_then(|it| it.value.as_deref()));
     let mut facts: Vec<(&str, Markup)> = vec![
         (
             "Now",
@@ -138,21 +128,13 @@ fn resource(form: &Params) -> Result<(Resource, String, Back), Failure> {
     let name = form.get("name");
     let node = |label| Back::to(label, "/node", &[("id", name)]);
     let (kind, own_source, subject, back) = match (form.get("type"), name) {
-        ("brokers", "") => (
-            4,
-            3,
-            "all brokers".into(),
-            Back::to("the nodes", "/nodes", &[]),
-        ),
+        ("brokers", "") => (4, 3, "all brokers".into(), Back::to("the nodes", "/nodes", &[])),
         (_, "") => return Err(invalid("The field \"Name\" is required.")),
         ("brokers", _) => (4, 2, format!("node {name}"), node("the node")),
         ("broker-loggers", _) => (8, 6, format!("the log of node {name}"), node("the node")),
-        ("groups", _) => (
-            32,
-            8,
-            format!("the group {name}"),
-            Back::to("the groups", "/groups", &[]),
-        ),
+        ("groups", _) => {
+            (32, 8, format!("the group {name}"), Back::to("the groups", "/groups", &[]))
+        }
         _ => (
             2,
             1,
@@ -165,20 +147,15 @@ fn resource(form: &Params) -> Result<(Resource, String, Back), Failure> {
         kind,
         name: name.to_owned().into(),
         own_source,
-        broker: if is_of_broker {
-            form.number("name")?
-        } else {
-            None
-        },
+        broker: if is_of_broker { form.number("name")? } else { None },
     };
     Ok((resource, subject, back))
 }
 
 fn command(cx: &Cx, form: &Params, has_password: bool) -> Command {
     let (key, value) = (form.get("key").trim(), form.get("value").trim());
-    let command = Command::new(cx, "configs")
-        .words("--alter")
-        .option("entity-type", form.get("type"));
+    let command =
+        Command::new(cx, "configs").words("--alter").option("entity-type", form.get("type"));
     let command = match form.get("name") {
         "" => command.words("--entity-default"),
         name => command.option("entity-name", name),
@@ -219,12 +196,7 @@ fn may_delete_records(key: &str, old: Option<&str>, new: Option<&str>) -> bool {
 
 impl Resource {
     pub(super) fn client_metrics(name: &str) -> Self {
-        Self {
-            kind: 16,
-            name: name.to_owned().into(),
-            own_source: 7,
-            broker: None,
-        }
+        Self { kind: 16, name: name.to_owned().into(), own_source: 7, broker: None }
     }
 
     async fn describe(

@@ -27,13 +27,7 @@ enum Input {
 
 impl Field {
     pub(super) const fn required(name: &'static str, label: &'static str) -> Self {
-        Self {
-            name,
-            label,
-            hint: "",
-            input: Input::Line,
-            is_required: true,
-        }
+        Self { name, label, hint: "", input: Input::Line, is_required: true }
     }
 
     /// `hint` says what an empty field means.

@@ -105,9 +105,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
         ["Partition", "Offset now", "New offset", "Effect"],
         moves.iter().map(|(partition, it)| it.row(partition)),
     );
-    let pins = moves
-        .iter()
-        .map(|(at, it)| offsets::pin(at, it.new) + &format!("{:?}\n", it.old));
+    let pins = moves.iter().map(|(at, it)| offsets::pin(at, it.new) + &format!("{:?}\n", it.old));
     let basis: String = pins.collect();
     // The tool for streams groups moves only offsets that exist.
     let is_equal = sources.is_none() || moves.values().all(|it| it.old.is_some());
@@ -117,10 +115,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
         false => Back::to("the group", "/group", &[("id", &id)]),
     };
     let new: Offsets = moves.into_iter().map(|(at, it)| (at, it.new)).collect();
-    let done = format!(
-        "Reset the offsets of {id} in {}.",
-        counted(new.len(), "partition")
-    );
+    let done = format!("Reset the offsets of {id} in {}.", counted(new.len(), "partition"));
     let plan = Plan::new(&cx, command, back, move |mut client, _| async move {
         if is_share {
             client.move_share_group(&id, &new).await?;
@@ -128,15 +123,7 @@ async fn reset(cx: Cx, form: Params) -> Result<Plan, Failure> {
         }
         let leader_epoch = -1;
         let new = new.into_iter();
-        let new = new.map(|(at, offset)| {
-            (
-                at,
-                Committed {
-                    offset,
-                    leader_epoch,
-                },
-            )
-        });
+        let new = new.map(|(at, offset)| (at, Committed { offset, leader_epoch }));
         let new: BTreeMap<_, _> = new.collect();
         client.commit(&id, &Committer::NOBODY, &new).await?;
         Ok(done)
@@ -205,19 +192,12 @@ fn reset_command(cx: &Cx, form: &Params, goal: Goal) -> Command {
     };
     // The tool for share groups moves whole topics, and not by offsets.
     let is_coarse = partition.is_empty() && !matches!(goal, Goal::Offset(_) | Goal::Shift(_));
-    command
-        .words("--execute")
-        .only_if(kind != "share" || is_coarse)
+    command.words("--execute").only_if(kind != "share" || is_coarse)
 }
 
 async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let (id, kind) = (form.get("group").to_owned(), form.get("kind"));
-    let missing = || {
-        Failure::new(
-            StatusCode::NOT_FOUND,
-            format!("There is no {kind} group {id}."),
-        )
-    };
+    let missing = || Failure::new(StatusCode::NOT_FOUND, format!("There is no {kind} group {id}."));
     let offsets = idle(&cx, &form).await?.ok_or_else(missing)?.offsets;
     let effect = html! {
         "The group " strong { (id) } " is deleted, with its offsets in " (counted(offsets.len(), "partition")) ". "
@@ -245,14 +225,8 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     if !offsets.is_empty() {
         plan = plan.details("Offsets", table(["Partition", "Offset"], rows));
     }
-    let basis: String = offsets
-        .iter()
-        .map(|(at, it)| offsets::pin(at, *it))
-        .collect();
-    Ok(plan
-        .effect(effect)
-        .basis(basis)
-        .confirmed_by(form.get("group")))
+    let basis: String = offsets.iter().map(|(at, it)| offsets::pin(at, *it)).collect();
+    Ok(plan.effect(effect).basis(basis).confirmed_by(form.get("group")))
 }
 
 fn command(cx: &Cx, form: &Params, action: &'static str) -> Command {
@@ -292,9 +266,7 @@ async fn idle(cx: &Cx, form: &Params) -> Result<Option<Idle>, Failure> {
     let offsets = match kind {
         "share" => {
             let progress = client.share_progress(id).await?.into_iter();
-            progress
-                .filter_map(|(at, it)| Some((at, it.start_offset?)))
-                .collect()
+            progress.filter_map(|(at, it)| Some((at, it.start_offset?))).collect()
         }
         _ => {
             let committed = client.committed(id).await?.into_iter();

@@ -115,10 +115,8 @@ async fn readers_at(cx: &Cx, broker: i32, topic: &str) -> Result<Vec<Reader>, Fa
     let mut client = cx.client();
     let listed = client.at(broker, 5, &ListGroupsRequest::default()).await?;
     refused(listed.error_code, None)?;
-    let (mut of_shares, mut of_others) = (
-        DescribeShareGroupOffsetsRequest::default(),
-        OffsetFetchRequest::default(),
-    );
+    let (mut of_shares, mut of_others) =
+        (DescribeShareGroupOffsetsRequest::default(), OffsetFetchRequest::default());
     let (mut groups, access) = (listed.groups, cx.access());
     groups.retain(|group| access.sees_group(&group.group_id));
     for group in groups {
@@ -137,9 +135,7 @@ async fn readers_at(cx: &Cx, broker: i32, topic: &str) -> Result<Vec<Reader>, Fa
         readers.push(Reader {
             group: group.to_owned(),
             is_share_group,
-            offsets: known
-                .map(|(index, at)| ((topic.into(), index), at))
-                .collect(),
+            offsets: known.map(|(index, at)| ((topic.into(), index), at)).collect(),
         });
     };
     if !of_others.groups.is_empty() {
@@ -154,10 +150,7 @@ async fn readers_at(cx: &Cx, broker: i32, topic: &str) -> Result<Vec<Reader>, Fa
     if !of_shares.groups.is_empty() {
         for group in client.at(broker, 0, &of_shares).await?.groups {
             refused(group.error_code, group.error_message.as_ref())?;
-            let topics = group
-                .topics
-                .iter()
-                .filter(|it| it.topic_name.as_str() == topic);
+            let topics = group.topics.iter().filter(|it| it.topic_name.as_str() == topic);
             let partitions = topics.flat_map(|it| &it.partitions);
             let offsets = partitions.map(|it| (it.partition_index, it.start_offset));
             add(&group.group_id, true, offsets.collect());

@@ -35,10 +35,7 @@ pub(super) const ELECT_LEADERS: Action = Action {
     name: "elect-leaders",
     title: "Elect preferred leaders",
     section: Section::Topics,
-    fields: &[
-        Field::optional("topic", "Topic", "Empty means all."),
-        ANY_PARTITION,
-    ],
+    fields: &[Field::optional("topic", "Topic", "Empty means all."), ANY_PARTITION],
     plan: |cx, form| Box::pin(async move { elect(&cx, &form) }),
 };
 
@@ -79,10 +76,7 @@ pub(super) const ABORT_TRANSACTION: Action = Action {
 fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     let (image, access) = (cx.image(), cx.access());
     let (mut topics, back) = match (form.get("topic"), form.get("partition")) {
-        ("", "") => (
-            image.topics().cloned().collect(),
-            Back::to("the nodes", "/nodes", &[]),
-        ),
+        ("", "") => (image.topics().cloned().collect(), Back::to("the nodes", "/nodes", &[])),
         ("", _) => return Err(invalid("Name the topic of the partition.")),
         (name, _) => (vec![offsets::topic(cx, form)?], back_to(name)),
     };
@@ -122,17 +116,12 @@ fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
             let entries = ready
                 .iter()
                 .map(|((topic, index), ..)| json!({"topic": topic, "partition": index}));
-            command.file(
-                "path-to-json-file",
-                json!({"partitions": entries.collect::<Vec<_>>()}),
-            )
+            command.file("path-to-json-file", json!({"partitions": entries.collect::<Vec<_>>()}))
         }
     };
     let partitions = ready.iter().map(|((topic, index), ..)| (topic, *index));
     let partitions = by_topic(partitions, |name, indexes| {
-        TopicPartitions::default()
-            .with_topic(name)
-            .with_partitions(indexes)
+        TopicPartitions::default().with_topic(name).with_partitions(indexes)
     });
     let request = ElectLeadersRequest::default().with_topic_partitions(Some(partitions));
     let count = counted(ready.len(), "partition");
@@ -141,13 +130,9 @@ fn elect(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
         send_election(client, request).await?;
         Ok(format!("Elected the preferred leader of {count}."))
     });
-    let plan = plan
-        .effect(effect)
-        .warning_if(0 < unready_count, html! { (unready) });
-    let basis: String = ready
-        .iter()
-        .map(|(at, _, new)| offsets::pin(at, i64::from(*new)))
-        .collect();
+    let plan = plan.effect(effect).warning_if(0 < unready_count, html! { (unready) });
+    let basis: String =
+        ready.iter().map(|(at, _, new)| offsets::pin(at, i64::from(*new))).collect();
     Ok(plan.details("Leaders", details).basis(basis))
 }
 
@@ -180,11 +165,7 @@ async fn send_election(mut client: Client, request: ElectLeadersRequest) -> Resu
 async fn reassign(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let ((partition, info), image) = (partition(&cx, &form)?, cx.image());
     let mut new: Vec<i32> = Vec::new();
-    for word in form
-        .get("replicas")
-        .split([',', ' '])
-        .filter(|it| !it.is_empty())
-    {
+    for word in form.get("replicas").split([',', ' ']).filter(|it| !it.is_empty()) {
         match word.parse() {
             Ok(id) if new.contains(&id) => {
                 return Err(invalid(format!("Node {id} is named twice.")));
@@ -194,10 +175,7 @@ async fn reassign(cx: Cx, form: Params) -> Result<Plan, Failure> {
         }
     }
     if new.is_empty() || new == info.replicas && !info.is_reassigning() {
-        let why = format!(
-            "Name other replicas. The partition has {:?}.",
-            info.replicas
-        );
+        let why = format!("Name other replicas. The partition has {:?}.", info.replicas);
         return Err(invalid(why));
     }
     let (added, removed) = (without(&new, &info.replicas), without(&info.replicas, &new));
@@ -221,9 +199,7 @@ async fn reassign(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let plan = reassignment(&cx, command, partition, Some(new), "Started");
     let replaces = html! { "This replaces the reassignment that is under way." };
     let plan = plan.effect(effect).warning_if(!offline.is_empty(), waits);
-    let plan = plan
-        .warning_if(is_shrinking, shrinks)
-        .warning_if(info.is_reassigning(), replaces);
+    let plan = plan.warning_if(is_shrinking, shrinks).warning_if(info.is_reassigning(), replaces);
     Ok(plan.basis(format!("{:?}", info.replicas)))
 }
 
@@ -239,9 +215,7 @@ fn cancel(cx: &Cx, form: &Params) -> Result<Plan, Failure> {
     };
     let command = reassignment_command(cx, "--cancel --preserve-throttles", &partition, &old);
     let plan = reassignment(cx, command, partition, None, "Cancelled");
-    Ok(plan
-        .effect(effect)
-        .basis(format!("{:?} {old:?}", info.replicas)))
+    Ok(plan.effect(effect).basis(format!("{:?} {old:?}", info.replicas)))
 }
 
 /// Without replicas, the request cancels.
@@ -255,25 +229,19 @@ fn reassignment(
     let partition = ReassignablePartition::default()
         .with_partition_index(index)
         .with_replicas(replicas.map(|ids| ids.into_iter().map(BrokerId).collect()));
-    let wanted = ReassignableTopic::default()
-        .with_name(topic_name(&topic))
-        .with_partitions(vec![partition]);
-    Plan::new(
-        cx,
-        command,
-        back_to(&topic),
-        move |mut client, _| async move {
-            let request = AlterPartitionReassignmentsRequest::default()
-                .with_topics(vec![wanted])
-                .with_timeout_ms(client.timeout_ms());
-            let response = client.any(1, &request).await?;
-            refused(response.error_code, response.error_message.as_ref())?;
-            for result in response.responses.iter().flat_map(|it| &it.partitions) {
-                refused(result.error_code, result.error_message.as_ref())?;
-            }
-            Ok(format!("{verb} the reassignment of {topic}-{index}."))
-        },
-    )
+    let wanted =
+        ReassignableTopic::default().with_name(topic_name(&topic)).with_partitions(vec![partition]);
+    Plan::new(cx, command, back_to(&topic), move |mut client, _| async move {
+        let request = AlterPartitionReassignmentsRequest::default()
+            .with_topics(vec![wanted])
+            .with_timeout_ms(client.timeout_ms());
+        let response = client.any(1, &request).await?;
+        refused(response.error_code, response.error_message.as_ref())?;
+        for result in response.responses.iter().flat_map(|it| &it.partitions) {
+            refused(result.error_code, result.error_message.as_ref())?;
+        }
+        Ok(format!("{verb} the reassignment of {topic}-{index}."))
+    })
 }
 
 fn reassignment_command(
@@ -283,9 +251,7 @@ fn reassignment_command(
     replicas: &[i32],
 ) -> Command {
     let file = json!({"partitions": [{"topic": topic, "partition": index, "replicas": replicas}]});
-    Command::new(cx, "reassign-partitions")
-        .words(action)
-        .file("reassignment-json-file", file)
+    Command::new(cx, "reassign-partitions").words(action).file("reassignment-json-file", file)
 }
 
 /// The bytes of a replica on a broker's disk.
@@ -296,9 +262,7 @@ async fn size(cx: &Cx, broker: i32, (topic, index): &Partition) -> Option<u64> {
     let request = DescribeLogDirsRequest::default().with_topics(Some(vec![wanted]));
     let response = cx.client().at(broker, 4, &request).await.ok()?;
     let topics = response.results.iter().flat_map(|it| &it.topics);
-    let replica = topics
-        .flat_map(|it| &it.partitions)
-        .find(|it| !it.is_future_key)?;
+    let replica = topics.flat_map(|it| &it.partitions).find(|it| !it.is_future_key)?;
     replica.partition_size.try_into().ok()
 }
 
@@ -306,18 +270,12 @@ async fn abort(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let (partition, _) = partition(&cx, &form)?;
     let (topic, index) = (form.get("topic"), partition.1);
     let offset: i64 = form.number("start_offset")?.unwrap_or(-1);
-    let producers = cx
-        .client()
-        .describe_producers(std::slice::from_ref(&partition), None)
-        .await?;
+    let producers = cx.client().describe_producers(std::slice::from_ref(&partition), None).await?;
     let mut producers = producers.into_values().flatten();
     // A producer without an open transaction has start offset -1.
     let producer = producers.find(|it| 0 <= offset && it.current_txn_start_offset == offset);
-    let missing = || {
-        invalid(format!(
-            "No open transaction starts at offset {offset} of {topic}-{index}."
-        ))
-    };
+    let missing =
+        || invalid(format!("No open transaction starts at offset {offset} of {topic}-{index}."));
     let producer = producer.ok_or_else(missing)?;
     let marker = Abort {
         producer_id: producer.producer_id.0,
@@ -372,9 +330,7 @@ async fn owner(
     let Some((_, listed)) = client.list_transactions(&request).await?.pop() else {
         return Ok(None);
     };
-    let described = client
-        .describe_transaction(&listed.transactional_id)
-        .await?;
+    let described = client.describe_transaction(&listed.transactional_id).await?;
     let mut topics = described.into_iter().flat_map(|(_, state)| state.topics);
     let has_partition =
         topics.any(|it| it.topic.as_str() == topic && it.partitions.contains(index));
@@ -391,10 +347,7 @@ fn partition(cx: &Cx, form: &Params) -> Result<(Partition, Arc<PartitionInfo>), 
 }
 
 fn without(ids: &[i32], others: &[i32]) -> Vec<i32> {
-    ids.iter()
-        .copied()
-        .filter(|id| !others.contains(id))
-        .collect()
+    ids.iter().copied().filter(|id| !others.contains(id)).collect()
 }
 
 /// `node 1`, `nodes 2, 3`.

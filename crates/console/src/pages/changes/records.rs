@@ -80,9 +80,8 @@ pub(super) async fn new(cx: Cx) -> Result<Response, Failure> {
     if cx.is_read_only() {
         return Err(crate::guard::read_only());
     }
-    let samples = timeout(TIMEOUT, async {
-        tokio::join!(sample(&cx, Part::Key), sample(&cx, Part::Value))
-    });
+    let samples =
+        timeout(TIMEOUT, async { tokio::join!(sample(&cx, Part::Key), sample(&cx, Part::Value)) });
     let (key, value) = samples.await.unwrap_or_default();
     let values = Params([key, value].into_iter().flatten().flatten().collect());
     Ok(WRITE.form(&cx, &form::values(WRITE.fields, &values, &cx.params), None))
@@ -97,14 +96,10 @@ async fn sample(cx: &Cx, part: Part) -> Option<[(String, String); 2]> {
         schema_id: latest(cx, topic, part).await.ok()??.id,
     };
     let sample = cx.query(cx.config().node_id, &query).await.ok().flatten();
-    let sample = sample
-        .filter(|it| it.len() <= PREVIEW_SIZE_MAX)
-        .and_then(|it| Json::parse(&it).ok());
+    let sample =
+        sample.filter(|it| it.len() <= PREVIEW_SIZE_MAX).and_then(|it| Json::parse(&it).ok());
     Some([
-        (
-            part.to_string(),
-            sample.map(|it| format!("{it:#}")).unwrap_or_default(),
-        ),
+        (part.to_string(), sample.map(|it| format!("{it:#}")).unwrap_or_default()),
         (format!("{part}_format"), "schema".to_owned()),
     ])
 }
@@ -117,10 +112,9 @@ pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {
     let shown = record::read(&cx, &cx.params, Detail::Preview).await?;
     let mut record = Record::of(&record::read(&cx, &cx.params, Detail::Raw).await?)?;
     let mut values = Params::default();
-    for (part, bytes, shown) in [
-        (Part::Key, &record.key, shown.key),
-        (Part::Value, &record.value, shown.value),
-    ] {
+    for (part, bytes, shown) in
+        [(Part::Key, &record.key, shown.key), (Part::Value, &record.value, shown.value)]
+    {
         let schema = bytes
             .as_deref()
             .zip(shown.as_ref())
@@ -130,38 +124,18 @@ pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {
             _ => ("null", String::new()),
         };
         let fields = |format: &str, text, schema| {
-            let values = [
-                ("", text),
-                ("_format", format.to_owned()),
-                ("_schema", schema),
-            ];
-            Params(
-                values
-                    .map(|(name, value)| (format!("{part}{name}"), value))
-                    .into(),
-            )
+            let values = [("", text), ("_format", format.to_owned()), ("_schema", schema)];
+            Params(values.map(|(name, value)| (format!("{part}{name}"), value)).into())
         };
-        let mut own = fields(
-            format,
-            text,
-            schema.filter(|_| format == "schema").unwrap_or_default(),
-        );
+        let mut own =
+            fields(format, text, schema.filter(|_| format == "schema").unwrap_or_default());
         if format == "schema" {
-            own.0
-                .push(("topic".to_owned(), cx.params.get("topic").to_owned()));
-            let encoded = self::bytes(&cx, &own, part, &mut Vec::new())
-                .await
-                .ok()
-                .flatten();
+            own.0.push(("topic".to_owned(), cx.params.get("topic").to_owned()));
+            let encoded = self::bytes(&cx, &own, part, &mut Vec::new()).await.ok().flatten();
             // With other bytes, even other white space, it would be another key.
-            match bytes
-                .as_ref()
-                .filter(|_| part == Part::Key && encoded != *bytes)
-            {
+            match bytes.as_ref().filter(|_| part == Part::Key && encoded != *bytes) {
                 Some(key) => own = fields("base64", BASE64.encode(key), String::new()),
-                None => record
-                    .headers
-                    .retain(|(name, _)| name != part.header().as_bytes()),
+                None => record.headers.retain(|(name, _)| name != part.header().as_bytes()),
             }
         }
         values.0.extend(own.0);
@@ -177,23 +151,13 @@ pub(super) async fn edit(cx: Cx) -> Result<Response, Failure> {
 async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let topic = form.get("topic");
     let headers = form::lines(form.get("headers")).map(header);
-    let mut record = Record {
-        headers: headers.collect::<Result<_, _>>()?,
-        ..Record::default()
-    };
+    let mut record = Record { headers: headers.collect::<Result<_, _>>()?, ..Record::default() };
     record.key = bytes(&cx, &form, Part::Key, &mut record.headers).await?;
     record.value = bytes(&cx, &form, Part::Value, &mut record.headers).await?;
-    let target = Target::new(
-        &cx,
-        topic,
-        form.number("partition")?,
-        record.key.as_deref(),
-        0,
-    )?;
+    let target = Target::new(&cx, topic, form.number("partition")?, record.key.as_deref(), 0)?;
 
     let size = |part: &Option<Vec<u8>>| {
-        part.as_ref()
-            .map_or("null".to_owned(), |it| fmt::bytes(it.len() as u64))
+        part.as_ref().map_or("null".to_owned(), |it| fmt::bytes(it.len() as u64))
     };
     let effect = html! {
         "This appends one record to " (link::partition(topic, target.partition)) ", with the current time. It cannot be taken back."
@@ -207,34 +171,20 @@ async fn write(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let facts = ui::facts(&[
         ("Key", shown("key", &record.key)),
         ("Value", shown("value", &record.value)),
-        (
-            "Headers",
-            html! { (counted(record.headers.len(), "header")) },
-        ),
+        ("Headers", html! { (counted(record.headers.len(), "header")) }),
     ]);
     let is_tombstone = record.key.is_some() && record.value.is_none();
     let lacks_schema = !["schema", "base64", "null"].contains(&form.get("value_format"))
-        && latest(&cx, topic, Part::Value)
-            .await
-            .is_ok_and(|it| it.is_some());
+        && latest(&cx, topic, Part::Value).await.is_ok_and(|it| it.is_some());
     // The latest schema may change before the confirmation.
     let mut basis = DefaultHasher::new();
-    (
-        target.partition,
-        &record.key,
-        &record.value,
-        &record.headers,
-    )
-        .hash(&mut basis);
+    (target.partition, &record.key, &record.value, &record.headers).hash(&mut basis);
 
     let (command, as_user) = (command(&cx, &form, &record), cx.clone());
     let back = Back::to("the records", "/topic/records", &[("name", topic)]);
     let plan = Plan::new(&cx, command, back, move |_, _| async move {
         let offset = target.produce(&as_user, &record).await?;
-        Ok(format!(
-            "Wrote the record at offset {offset} of {}-{}.",
-            target.topic, target.partition
-        ))
+        Ok(format!("Wrote the record at offset {offset} of {}-{}.", target.topic, target.partition))
     });
     let without_schema = html! { "The topic has a schema for its values, and this value has none. Consumers may fail on it. Choose the format schema." };
     Ok(plan
@@ -257,28 +207,15 @@ async fn bytes(
     part: Part,
     headers: &mut Vec<Header>,
 ) -> Result<Option<Vec<u8>>, Failure> {
-    let (topic, text, format) = (
-        form.get("topic"),
-        form.get(&part.to_string()),
-        form.get(&format!("{part}_format")),
-    );
+    let (topic, text, format) =
+        (form.get("topic"), form.get(&part.to_string()), form.get(&format!("{part}_format")));
     let bytes = match format {
         "text" if part == Part::Key && text.is_empty() => return Ok(None),
         "null" if text.is_empty() => return Ok(None),
         "text" => Some(text.into()),
-        "int32" => text
-            .trim()
-            .parse()
-            .ok()
-            .map(|it: i32| it.to_be_bytes().into()),
-        "int64" => text
-            .trim()
-            .parse()
-            .ok()
-            .map(|it: i64| it.to_be_bytes().into()),
-        "base64" => BASE64
-            .decode(String::from_iter(text.split_whitespace()))
-            .ok(),
+        "int32" => text.trim().parse().ok().map(|it: i32| it.to_be_bytes().into()),
+        "int64" => text.trim().parse().ok().map(|it: i64| it.to_be_bytes().into()),
+        "base64" => BASE64.decode(String::from_iter(text.split_whitespace())).ok(),
         "schema" => {
             let named = form.get(&format!("{part}_schema")).trim();
             let (schema, message) = named.split_once(' ').unwrap_or((named, ""));
@@ -291,36 +228,25 @@ async fn bytes(
                 topic: topic.to_owned(),
                 part: part.to_string(),
                 schema: match schema {
-                    "" => latest(cx, topic, part)
-                        .await?
-                        .ok_or_else(missing)?
-                        .id
-                        .to_string(),
+                    "" => latest(cx, topic, part).await?.ok_or_else(missing)?.id.to_string(),
                     _ => schema.to_owned(),
                 },
                 message: message.trim().to_owned(),
                 json: text.to_owned(),
             };
-            let mut encoded = cx
-                .query(cx.config().node_id, &query)
-                .await
-                .map_err(|refusal| match refusal {
+            let mut encoded =
+                cx.query(cx.config().node_id, &query).await.map_err(|refusal| match refusal {
                     Refusal::Failed(why) => invalid(why),
                     forbidden => forbidden.into(),
                 })?;
             if query.schema.parse::<i32>().is_err() {
-                headers.push((
-                    part.header().into(),
-                    Some(std::mem::take(&mut encoded.framing)),
-                ));
+                headers.push((part.header().into(), Some(std::mem::take(&mut encoded.framing))));
             }
             Some([encoded.framing, encoded.payload].concat())
         }
         _ => None,
     };
-    bytes
-        .map(Some)
-        .ok_or_else(|| invalid(format!("The {part} does not have the format {format}.")))
+    bytes.map(Some).ok_or_else(|| invalid(format!("The {part} does not have the format {format}.")))
 }
 
 async fn latest(cx: &Cx, topic: &str, part: Part) -> Result<Option<Version>, Failure> {
@@ -337,9 +263,8 @@ fn header(line: &str) -> Result<Header, Failure> {
     let Some(name) = name.strip_suffix(':') else {
         return Ok((name.into(), Some(text.into())));
     };
-    let value = BASE64
-        .decode(text)
-        .map_err(|_| invalid(format!("The header {name} is not in Base64.")))?;
+    let value =
+        BASE64.decode(text).map_err(|_| invalid(format!("The header {name} is not in Base64.")))?;
     Ok((name.into(), Some(value)))
 }
 
@@ -361,23 +286,16 @@ fn schema_of(part: Part, bytes: &[u8], shown: &Data, headers: &[Header]) -> Opti
     if shown.format != Format::Protobuf {
         return Some(id);
     }
-    let headers = headers
-        .iter()
-        .map(|(name, value)| (&name[..], value.as_deref()));
-    let (indexes, _) = Framed::parse(part, bytes, headers)
-        .ok()?
-        .split(schema::Format::Protobuf)
-        .ok()?;
+    let headers = headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
+    let (indexes, _) =
+        Framed::parse(part, bytes, headers).ok()?.split(schema::Format::Protobuf).ok()?;
     let indexes: Vec<String> = indexes.iter().map(u32::to_string).collect();
     Some(format!("{id} {}", indexes.join(".")))
 }
 
 /// The format and the text of a field.
 fn editable(bytes: &[u8], shown: &Data, has_schema: bool) -> (&'static str, String) {
-    let json = Json::parse(&shown.text)
-        .ok()
-        .filter(|_| has_schema)
-        .map(|it| format!("{it:#}"));
+    let json = Json::parse(&shown.text).ok().filter(|_| has_schema).map(|it| format!("{it:#}"));
     if let Some(json) = json.filter(|it| plain_text(it.as_bytes()).is_some()) {
         return ("schema", json);
     }
@@ -393,9 +311,7 @@ fn editable(bytes: &[u8], shown: &Data, has_schema: bool) -> (&'static str, Stri
 fn plain_text(bytes: &[u8]) -> Option<&str> {
     let is_altered =
         |c: char| (is_special(c) || "\u{200e}\u{200f}\u{61c}".contains(c)) && !"\n\t".contains(c);
-    str::from_utf8(bytes)
-        .ok()
-        .filter(|it| !it.contains(is_altered) && !it.starts_with('\n'))
+    str::from_utf8(bytes).ok().filter(|it| !it.contains(is_altered) && !it.starts_with('\n'))
 }
 
 /// The tool takes a line of text, with a tab after the key.
@@ -413,8 +329,6 @@ fn command(cx: &Cx, form: &Params, record: &Record) -> Command {
     );
     match key {
         "" => command.input(value),
-        _ => command
-            .words("--reader-property parse.key=true")
-            .input(format!("{key}\t{value}")),
+        _ => command.words("--reader-property parse.key=true").input(format!("{key}\t{value}")),
     }
 }

@@ -47,10 +47,7 @@ pub(super) const DELETE: Action = Action {
     name: "delete-subject",
     title: "Delete schemas",
     section: Section::Schemas,
-    fields: &[
-        SUBJECT,
-        Field::optional("version", "Version", "Empty means all."),
-    ],
+    fields: &[SUBJECT, Field::optional("version", "Version", "Empty means all.")],
     plan: |cx, form| Box::pin(delete(cx, form)),
 };
 
@@ -85,10 +82,7 @@ async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
         .option("type", format)
         .options("reference", &references)
         .file("file", text);
-    let references: Vec<Value> = references
-        .into_iter()
-        .map(reference)
-        .collect::<Result<_, _>>()?;
+    let references: Vec<Value> = references.into_iter().map(reference).collect::<Result<_, _>>()?;
     let body = json!({"schemaType": format, "schema": text, "references": references});
     let check = format!("/compatibility{}/versions?verbose=true", path(name));
     let verdict = cx.registry(Method::POST, &check, Some(&body)).await?;
@@ -103,21 +97,12 @@ async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
     };
     let subject = name.to_owned();
     let mut plan = Plan::new(&cx, command, back, move |_, _| async move {
-        let registered = registry
-            .registry(Method::POST, &target, Some(&body))
-            .await?;
-        Ok(format!(
-            "The schema is registered under {subject}, with id {}.",
-            registered["id"]
-        ))
+        let registered = registry.registry(Method::POST, &target, Some(&body)).await?;
+        Ok(format!("The schema is registered under {subject}, with id {}.", registered["id"]))
     });
     let is_compatible = verdict["is_compatible"] == true;
     plan.is_possible = is_compatible && known.is_none();
-    let reasons = verdict["messages"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(Value::as_str);
+    let reasons = verdict["messages"].as_array().into_iter().flatten().filter_map(Value::as_str);
     plan = plan.findings([match (&known, &latest) {
         (Some(known), _) => finding(Level::Good, html! { "This schema is version " (known["version"].to_string()) " of " (link::subject(name)) " already." }),
         _ if !is_compatible => finding(Level::Critical, html! {
@@ -132,10 +117,7 @@ async fn register(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let new = subjects::pretty(format, text);
     Ok(match latest {
         Some(latest) => plan
-            .details(
-                "Changes from the latest version",
-                diff::render(&latest.pretty(), &new),
-            )
+            .details("Changes from the latest version", diff::render(&latest.pretty(), &new))
             .basis(latest.version),
         None => plan.details("Schema", ui::code(&new)),
     })
@@ -147,18 +129,12 @@ fn reference(line: &str) -> Result<Value, Failure> {
         let (subject, version) = rest.rsplit_once(':')?;
         Some(json!({"name": name, "subject": subject, "version": version.parse::<i32>().ok()?}))
     });
-    parsed.ok_or_else(|| {
-        invalid(format!(
-            "The reference \"{line}\" is not NAME=SUBJECT:VERSION."
-        ))
-    })
+    parsed.ok_or_else(|| invalid(format!("The reference \"{line}\" is not NAME=SUBJECT:VERSION.")))
 }
 
 async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let (name, version) = (form.get("subject"), form.number::<i32>("version")?);
-    let command = command(&cx, name)?
-        .words("--delete")
-        .options("version", version);
+    let command = command(&cx, name)?.words("--delete").options("version", version);
     let all = subjects::versions(&cx, name).await?;
     let (target, doomed) = match version {
         None => (path(name), all.clone()),

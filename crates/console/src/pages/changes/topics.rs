@@ -45,12 +45,8 @@ pub(super) const CREATE: Action = Action {
         TOPIC,
         Field::optional("partitions", "Partitions", DEFAULT),
         Field::optional("replication_factor", "Replication factor", DEFAULT),
-        Field::optional(
-            "configs",
-            "Settings",
-            "One on each line, such as retention.ms=86400000.",
-        )
-        .lines(),
+        Field::optional("configs", "Settings", "One on each line, such as retention.ms=86400000.")
+            .lines(),
     ],
     plan: |cx, form| Box::pin(create(cx, form)),
 };
@@ -67,10 +63,7 @@ pub(super) const ADD_PARTITIONS: Action = Action {
     name: "add-partitions",
     title: "Add partitions",
     section: Section::Topics,
-    fields: &[
-        TOPIC,
-        Field::required("partitions", "Partitions").hint("The new total."),
-    ],
+    fields: &[TOPIC, Field::required("partitions", "Partitions").hint("The new total.")],
     plan: |cx, form| Box::pin(add_partitions(cx, form)),
 };
 
@@ -143,9 +136,7 @@ async fn send_create(
     request: CreateTopicsRequest,
     topic: CreatableTopic,
 ) -> Result<(i32, i16), Failure> {
-    let request = request
-        .with_topics(vec![topic])
-        .with_timeout_ms(client.timeout_ms());
+    let request = request.with_topics(vec![topic]).with_timeout_ms(client.timeout_ms());
     let result = client.any(7, &request).await?.topics.pop();
     let result = result.ok_or_else(client::unknown_partition)?;
     refused(result.error_code, result.error_message.as_ref())?;
@@ -173,9 +164,8 @@ async fn delete(cx: Cx, form: Params) -> Result<Plan, Failure> {
     };
     let losses = losses(&cx, name, &logs.unwrap_or_default(), true).await;
     // The tool takes a regular expression.
-    let command = Command::new(&cx, "topics")
-        .words("--delete")
-        .option("topic", name.replace('.', r"\."));
+    let command =
+        Command::new(&cx, "topics").words("--delete").option("topic", name.replace('.', r"\."));
     let back = Back::to("the topics", "/topics", &[]);
     let plan = Plan::new(&cx, command, back, move |mut client, _| async move {
         let request = DeleteTopicsRequest::default()
@@ -255,48 +245,31 @@ async fn delete_records(cx: Cx, form: Params) -> Result<Plan, Failure> {
     let rows = doomed.iter().map(|((topic, index), log)| {
         let count = ui::fmt::count(log.end - log.start);
         let partition = link::partition(topic, *index);
-        [
-            partition,
-            html! { (log.start) },
-            html! { (log.end) },
-            html! { (count) },
-        ]
+        [partition, html! { (log.start) }, html! { (log.end) }, html! { (count) }]
     });
-    let details = table(
-        [
-            "Partition",
-            "First offset now",
-            "First offset afterwards",
-            "Deleted",
-        ],
-        rows,
-    );
+    let details =
+        table(["Partition", "First offset now", "First offset afterwards", "Deleted"], rows);
     let starts: Offsets = doomed.into_iter().map(|(it, log)| (it, log.end)).collect();
     let entries = starts.iter().map(
         |((topic, index), offset)| json!({"topic": topic, "partition": index, "offset": offset}),
     );
     let file = json!({"partitions": entries.collect::<Vec<_>>()});
     let command = Command::new(&cx, "delete-records").file("offset-json-file", file);
-    let plan = Plan::new(
-        &cx,
-        command,
-        back_to(name),
-        move |mut client, _| async move {
-            let leaders = client.leaders(&[&*topic.name]).await?;
-            for (done_count, (partition, offset)) in starts.iter().enumerate() {
-                let leader = leaders.get(partition).copied();
-                let outcome = send_delete_records(&mut client, leader, partition, *offset).await;
-                let mut outcome = outcome.map_err(|it| offsets::of_partition(partition, it));
-                if let (Err(failure), 1..) = (&mut outcome, done_count) {
-                    let done = counted(done_count, "partition");
-                    failure.message += &format!(" The records of {done} before it are deleted.");
-                }
-                outcome?;
+    let plan = Plan::new(&cx, command, back_to(name), move |mut client, _| async move {
+        let leaders = client.leaders(&[&*topic.name]).await?;
+        for (done_count, (partition, offset)) in starts.iter().enumerate() {
+            let leader = leaders.get(partition).copied();
+            let outcome = send_delete_records(&mut client, leader, partition, *offset).await;
+            let mut outcome = outcome.map_err(|it| offsets::of_partition(partition, it));
+            if let (Err(failure), 1..) = (&mut outcome, done_count) {
+                let done = counted(done_count, "partition");
+                failure.message += &format!(" The records of {done} before it are deleted.");
             }
-            let count = counted(starts.len(), "partition");
-            Ok(format!("Deleted the records in {count} of {}.", topic.name))
-        },
-    );
+            outcome?;
+        }
+        let count = counted(starts.len(), "partition");
+        Ok(format!("Deleted the records in {count} of {}.", topic.name))
+    });
     let plan = plan.effect(effect).findings(losses).basis(basis);
     Ok(plan.details("Partitions", details).confirmed_by(name))
 }

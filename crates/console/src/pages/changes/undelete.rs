@@ -28,11 +28,7 @@ pub(super) const UNDELETE: Action = Action {
     section: Section::Topics,
     fields: &[
         TOPIC,
-        Field::optional(
-            "id",
-            "Topic id",
-            "Needed if several deleted topics have this name.",
-        ),
+        Field::optional("id", "Topic id", "Needed if several deleted topics have this name."),
     ],
     plan: |cx, form| Box::pin(undelete(cx, form)),
 };
@@ -50,10 +46,7 @@ async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
             ));
         }
     };
-    topic
-        .obstacle
-        .as_ref()
-        .map_or(Ok(()), |why| Err(invalid(why)))?;
+    topic.obstacle.as_ref().map_or(Ok(()), |why| Err(invalid(why)))?;
     let effect = html! {
         "The topic " strong { (name) } ", deleted at " (fmt::time(topic.deleted_at)) ", comes back with its "
         (counted(topic.partition_count, "partition")) ", " (counted(topic.record_count.unwrap_or(0), "record")) " and its settings."
@@ -73,10 +66,7 @@ async fn undelete(cx: Cx, form: Params) -> Result<Plan, Failure> {
             .client_within(TIMEOUT)
             .undelete_topic(&name, Some(id), Decisions::default())
             .await?;
-        Ok(format!(
-            "Undeleted the topic {name}. {}",
-            done.warnings.join(" ")
-        ))
+        Ok(format!("Undeleted the topic {name}. {}", done.warnings.join(" ")))
     });
     Ok(plan.effect(effect).warning_if(true, warning).basis(id))
 }

@@ -73,12 +73,7 @@ enum Outlook {
 impl Cause {
     /// Without remedies.
     pub(super) fn new(level: Level, label: &'static str, sentence: Markup) -> Self {
-        Self {
-            level,
-            label,
-            sentence,
-            remedies: Vec::new(),
-        }
+        Self { level, label, sentence, remedies: Vec::new() }
     }
 }
 
@@ -89,13 +84,7 @@ impl<'a> Facts<'a> {
         access: &'a Access,
         now: i64,
     ) -> Self {
-        Self {
-            image,
-            authorizer,
-            access,
-            quotas: OnceCell::new(),
-            now,
-        }
+        Self { image, authorizer, access, quotas: OnceCell::new(), now }
     }
 
     /// The causes of one client's refusals, worst first and then newest first. `events` are newest first.
@@ -132,12 +121,7 @@ impl<'a> Facts<'a> {
     fn outlook(&self, kind: &Kind) -> Outlook {
         let open = |remedies| Outlook::Open(Markup::default(), remedies);
         match kind {
-            Kind::RefusedBatch {
-                topic,
-                partition,
-                reason,
-                ..
-            } => match (reason, reason.code()) {
+            Kind::RefusedBatch { topic, partition, reason, .. } => match (reason, reason.code()) {
                 (Reason::TooLarge { size, .. }, _) => self.of_size(topic, *size),
                 (Reason::NotEnoughReplicas { required, .. }, _) => {
                     self.of_replicas(topic, *required)
@@ -146,14 +130,7 @@ impl<'a> Facts<'a> {
                 (_, Some(ErrorCode::LeaderNotAvailable)) => self.of_leaders(topic),
                 _ => open(Vec::new()),
             },
-            Kind::Denial {
-                client,
-                request,
-                operation,
-                resource_type,
-                resource_name,
-                rule,
-            } => {
+            Kind::Denial { client, request, operation, resource_type, resource_name, rule } => {
                 if self.allows(client, operation, resource_type, resource_name) == Some(true) {
                     return Outlook::Resolved("The ACLs allow it now.");
                 }
@@ -198,11 +175,7 @@ impl<'a> Facts<'a> {
     }
 
     fn of_leaders(&self, topic: &str) -> Outlook {
-        let partitions = self
-            .image
-            .topic(topic)
-            .into_iter()
-            .flat_map(|it| it.partitions.values());
+        let partitions = self.image.topic(topic).into_iter().flat_map(|it| it.partitions.values());
         let offline = partitions.filter(|it| it.leader < 0);
         let replicas: BTreeSet<i32> = offline.flat_map(|it| it.replicas.iter().copied()).collect();
         match &Vec::from_iter(replicas)[..] {
@@ -222,9 +195,7 @@ impl<'a> Facts<'a> {
         if max.is_some_and(|max| size <= max) {
             return Outlook::Resolved("The topic allows this size now.");
         }
-        let proposed = size
-            .checked_next_power_of_two()
-            .and_then(|it| i32::try_from(it).ok());
+        let proposed = size.checked_next_power_of_two().and_then(|it| i32::try_from(it).ok());
         let remedy = Remedy {
             label: format!("Raise {KEY}"),
             action: "set-config",
@@ -242,10 +213,7 @@ impl<'a> Facts<'a> {
         let Some(topic) = self.image.topic(topic) else {
             return Outlook::Open(Markup::default(), Vec::new());
         };
-        let short = topic
-            .partitions
-            .values()
-            .filter(|it| it.isr.len() < required);
+        let short = topic.partitions.values().filter(|it| it.isr.len() < required);
         if short.clone().next().is_none() {
             return Outlook::Resolved("Enough replicas are in sync now.");
         }
@@ -261,10 +229,7 @@ impl<'a> Facts<'a> {
         let (rules, acls) = (self.authorizer?, &*self.image.acls);
         let (operation, kind) = (Operation::parse(operation)?, ResourceType::parse(kind)?);
         let principal = Principal::parse(&client.principal)?;
-        let who = authorizer::Client {
-            principal: &principal,
-            host: client.host,
-        };
+        let who = authorizer::Client { principal: &principal, host: client.host };
         let writes_any = || {
             let own = acls.of_principal(principal.as_str());
             rules.allows_any(acls, own, who, Operation::WRITE, ResourceType::TOPIC)
@@ -284,9 +249,7 @@ impl<'a> Facts<'a> {
             }
             _ => None,
         };
-        let quotas = self
-            .quotas
-            .get_or_init(|| Rules::new(self.image.quotas().iter()));
+        let quotas = self.quotas.get_or_init(|| Rules::new(self.image.quotas().iter()));
         let keys = own_key.into_iter().chain([Key::RequestPercentage]);
         let rules = keys.filter_map(|key| Some((key, quotas.of(key, user, client_id)?)));
         let mut rules: Vec<_> = rules.collect();
@@ -316,11 +279,7 @@ impl<'a> Facts<'a> {
             ],
         });
         Cause {
-            level: if has_quota {
-                Level::Warning
-            } else {
-                Level::Good
-            },
+            level: if has_quota { Level::Warning } else { Level::Good },
             label: "Throttled",
             sentence,
             remedies: remedies.collect(),
@@ -333,18 +292,9 @@ fn merged(events: &[Seen]) -> Vec<Event> {
     let mut by_cause: BTreeMap<_, Event> = BTreeMap::new();
     for (_, event) in events {
         let detail = match &event.kind {
-            Kind::Denial {
-                operation,
-                resource_type,
-                ..
-            } => (&**operation, &**resource_type),
-            Kind::RefusedBatch {
-                reason: Reason::Other { code, .. },
-                ..
-            } => (&**code, ""),
-            Kind::FailedLogin {
-                listener, reason, ..
-            } => (&**listener, &**reason),
+            Kind::Denial { operation, resource_type, .. } => (&**operation, &**resource_type),
+            Kind::RefusedBatch { reason: Reason::Other { code, .. }, .. } => (&**code, ""),
+            Kind::FailedLogin { listener, reason, .. } => (&**listener, &**reason),
             _ => ("", ""),
         };
         let cause = (label(&event.kind).1, events::resource(&event.kind), detail);
@@ -352,10 +302,7 @@ fn merged(events: &[Seen]) -> Vec<Event> {
             newest.count = newest.count.saturating_add(event.count);
             newest.first_ms = newest.first_ms.min(event.first_ms);
         };
-        by_cause
-            .entry(cause)
-            .and_modify(add)
-            .or_insert_with(|| event.clone());
+        by_cause.entry(cause).and_modify(add).or_insert_with(|| event.clone());
     }
     let mut events: Vec<Event> = by_cause.into_values().collect();
     events.sort_by_key(|event| Reverse(event.last_ms));
@@ -381,15 +328,7 @@ mod tests {
             resource_name: "orders".to_owned(),
             rule: None,
         };
-        (
-            1,
-            Event {
-                first_ms: last_ms,
-                last_ms,
-                count: 2,
-                kind,
-            },
-        )
+        (1, Event { first_ms: last_ms, last_ms, count: 2, kind })
     }
 
     fn causes(authorizer: &Authorizer, events: &[Seen]) -> Vec<Cause> {
@@ -414,14 +353,8 @@ mod tests {
 
     #[test]
     fn a_denial_that_no_longer_holds_needs_no_remedy() {
-        let authorizer = Authorizer {
-            allow_if_no_acl: true,
-            ..Authorizer::default()
-        };
+        let authorizer = Authorizer { allow_if_no_acl: true, ..Authorizer::default() };
         let causes = causes(&authorizer, &[denial("Produce", "WRITE", NOW)]);
-        assert_eq!(
-            (causes[0].level, causes[0].remedies.len()),
-            (Level::Good, 0)
-        );
+        assert_eq!((causes[0].level, causes[0].remedies.len()), (Level::Good, 0));
     }
 }

@@ -20,9 +20,7 @@ impl GroupRefusals {
 
     /// Of one group, or of all. It is empty for a user without DESCRIBE on the cluster.
     pub(in crate::pages) async fn gather(cx: &Cx, group: Option<&str>) -> Self {
-        let query = Refusals {
-            group: group.map(str::to_owned),
-        };
+        let query = Refusals { group: group.map(str::to_owned) };
         let mut clients: BTreeMap<_, Vec<refusals::Seen>> = BTreeMap::new();
         for (node, report) in cx.query_all(&query).await.reports {
             for series in report.refusals {

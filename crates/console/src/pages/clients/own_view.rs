@@ -33,28 +33,12 @@ const SHOWN: [(&str, &str, Format); 9] = [
     ("producer_record_send_rate", "Records sent", fmt::rate),
     ("producer_record_error_total", "Records given up", count),
     ("producer_record_retry_total", "Retries", count),
-    (
-        "producer_record_queue_time_max",
-        "Longest in the buffer",
-        duration,
-    ),
+    ("producer_record_queue_time_max", "Longest in the buffer", duration),
     ("producer_bufferpool_wait_ratio", "Buffer full", percent),
-    (
-        "consumer_fetch_manager_records_consumed_rate",
-        "Records consumed",
-        fmt::rate,
-    ),
-    (
-        "consumer_fetch_manager_records_lag_max",
-        "Largest lag",
-        count,
-    ),
+    ("consumer_fetch_manager_records_consumed_rate", "Records consumed", fmt::rate),
+    ("consumer_fetch_manager_records_lag_max", "Largest lag", count),
     ("consumer_poll_idle_ratio_avg", "Time in poll", percent),
-    (
-        "consumer_time_between_poll_max",
-        "Longest time between polls",
-        duration,
-    ),
+    ("consumer_time_between_poll_max", "Longest time between polls", duration),
 ];
 
 type Format = fn(f64) -> String;
@@ -72,15 +56,10 @@ impl OwnView {
         let mut view = Self::default();
         for (node, report) in reports {
             view.instances.extend(report.instances);
-            view.request_ms.extend(
-                report
-                    .request_ms
-                    .into_iter()
-                    .map(|(host, ms)| ((node, host), ms)),
-            );
+            view.request_ms
+                .extend(report.request_ms.into_iter().map(|(host, ms)| ((node, host), ms)));
         }
-        view.instances
-            .sort_by_cached_key(|it| (it.id.clone(), Reverse(it.received_ms)));
+        view.instances.sort_by_cached_key(|it| (it.id.clone(), Reverse(it.received_ms)));
         view.instances.dedup_by(|a, b| a.id == b.id);
         view
     }
@@ -98,15 +77,10 @@ impl OwnView {
     pub(super) fn causes(&self, is_throttled: bool) -> Vec<Cause> {
         let open = || self.instances.iter().filter(|it| !it.is_closed);
         let causes = [
-            self.instances
-                .iter()
-                .filter_map(given_up)
-                .max_by_key(|it| it.level),
+            self.instances.iter().filter_map(given_up).max_by_key(|it| it.level),
             open().find_map(full_buffer),
             open().find_map(slow_application),
-            open()
-                .filter(|_| !is_throttled)
-                .find_map(|it| self.slow_network(it)),
+            open().filter(|_| !is_throttled).find_map(|it| self.slow_network(it)),
         ];
         causes.into_iter().flatten().collect()
     }
@@ -123,9 +97,8 @@ impl OwnView {
             });
         for (name, label, format) in SHOWN {
             if self.instances.iter().any(|it| it.values.contains_key(name)) {
-                table = table.number(label, move |it| {
-                    known(it.values.get(name).copied().map(format))
-                });
+                table =
+                    table.number(label, move |it| known(it.values.get(name).copied().map(format)));
             }
         }
         ui::card(
@@ -212,15 +185,11 @@ fn slow_application(instance: &Instance) -> Option<Cause> {
         @if let Some(ms) = pause_ms { " takes up to " (duration(ms)) " between two polls" }
         "."
     };
-    idle.or(pause_ms)
-        .map(|_| Cause::new(Level::Warning, "Slow application", sentence))
+    idle.or(pause_ms).map(|_| Cause::new(Level::Warning, "Slow application", sentence))
 }
 
 fn value(instance: &Instance, name: &str) -> Option<f64> {
-    debug_assert!(
-        SUMMARIZED.contains(&name),
-        "the list of clients would lack {name}"
-    );
+    debug_assert!(SUMMARIZED.contains(&name), "the list of clients would lack {name}");
     instance.values.get(name).copied()
 }
 
@@ -228,18 +197,12 @@ fn name(instance: &Instance) -> Markup {
     html! { "the instance " span.mono { (instance.id) } " at " (instance.host) }
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    reason = "a client's number may saturate"
-)]
+#[expect(clippy::cast_possible_truncation, reason = "a client's number may saturate")]
 fn count(value: f64) -> String {
     fmt::count(value.round() as i64)
 }
 
-#[expect(
-    clippy::cast_possible_truncation,
-    reason = "a client's number may saturate"
-)]
+#[expect(clippy::cast_possible_truncation, reason = "a client's number may saturate")]
 fn duration(ms: f64) -> String {
     match (0.0..10.0).contains(&ms) {
         true => format!("{ms:.1} ms"),
@@ -264,45 +227,22 @@ mod tests {
             host,
             received_ms,
             is_closed: false,
-            values: values
-                .iter()
-                .map(|(name, value)| ((*name).to_owned(), *value))
-                .collect(),
+            values: values.iter().map(|(name, value)| ((*name).to_owned(), *value)).collect(),
             request_ms: [(1, latency_ms)].into(),
         };
         let outdated = instance(1, &[("producer_record_error_total", 9.0)]);
         let view = OwnView::new(vec![
-            (
-                1,
-                Report {
-                    instances: vec![outdated],
-                    request_ms: [(host, 10.0)].into(),
-                },
-            ),
-            (
-                2,
-                Report {
-                    instances: vec![instance(2, values)],
-                    ..Report::default()
-                },
-            ),
+            (1, Report { instances: vec![outdated], request_ms: [(host, 10.0)].into() }),
+            (2, Report { instances: vec![instance(2, values)], ..Report::default() }),
         ]);
         let causes = view.causes(false).into_iter();
-        texts(&Vec::from_iter(
-            causes.map(|it| finding(it.level, it.sentence)),
-        ))
-        .join(" ")
+        texts(&Vec::from_iter(causes.map(|it| finding(it.level, it.sentence)))).join(" ")
     }
 
     #[test]
     fn each_cause_begins_at_its_threshold() {
         for (name, healthy, troubled, expected) in [
-            (
-                "producer_record_error_total",
-                0.0,
-                1234.0,
-                "has failed 1,234 since its start.",
-            ),
+            ("producer_record_error_total", 0.0, 1234.0, "has failed 1,234 since its start."),
             (
                 "producer_bufferpool_wait_ratio",
                 0.05,
@@ -315,12 +255,7 @@ mod tests {
                 8000.0,
                 "wait up to 8 s before they are sent",
             ),
-            (
-                "consumer_poll_idle_ratio_avg",
-                0.1,
-                0.02,
-                "Info: The application may be slow",
-            ),
+            ("consumer_poll_idle_ratio_avg", 0.1, 0.02, "Info: The application may be slow"),
             (
                 "consumer_time_between_poll_max",
                 30_000.0,
@@ -332,10 +267,8 @@ mod tests {
             let text = findings(&[(name, troubled)], 10.0);
             assert!(text.contains(expected), "{text}");
         }
-        let java = [
-            ("consumer_poll_idle_ratio_avg", 0.02),
-            ("consumer_time_between_poll_max", 900.0),
-        ];
+        let java =
+            [("consumer_poll_idle_ratio_avg", 0.02), ("consumer_time_between_poll_max", 900.0)];
         assert!(findings(&java, 10.0).contains("spends 98 % of its time outside of poll."));
         let producer = [("producer_record_send_rate", 1.0)];
         assert_eq!(findings(&producer, 100.0), "");

@@ -63,16 +63,12 @@ pub(super) fn causes(refusals: &[Seen], events: &[events::Seen], now: i64) -> Ve
 
 /// When a quota last delayed the client, on any connection. The sum of the delays is not known, and is 0.
 pub(super) fn throttling(refusals: &[Seen]) -> Option<Throttling> {
-    refusals
-        .iter()
-        .find_map(|(_, series)| match series.item.error {
-            Error::Throttled { api_key } => Some(Throttling {
-                last_ms: series.last_ms,
-                request: api_name(api_key),
-                total_ms: 0,
-            }),
-            _ => None,
-        })
+    refusals.iter().find_map(|(_, series)| match series.item.error {
+        Error::Throttled { api_key } => {
+            Some(Throttling { last_ms: series.last_ms, request: api_name(api_key), total_ms: 0 })
+        }
+        _ => None,
+    })
 }
 
 /// Every error, also those that are no trouble.
@@ -282,21 +278,13 @@ mod tests {
                 principal: "User:alice".to_owned(),
                 host: [10, 0, 0, 1].into(),
             },
-            error: Error::Kafka {
-                api_key: ApiKey::Produce as i16,
-                code: code.code(),
-            },
+            error: Error::Kafka { api_key: ApiKey::Produce as i16, code: code.code() },
             severity,
             resource: Resource::Topic("orders".to_owned()),
             settings: Vec::new(),
             message: String::new(),
         };
-        let series = Series {
-            first_ms,
-            last_ms,
-            count: 2,
-            item,
-        };
+        let series = Series { first_ms, last_ms, count: 2, item };
         (1, series)
     }
 
@@ -323,15 +311,10 @@ mod tests {
             let refusals = (0..count).map(|at| {
                 let (code, ms) = (ErrorCode::UnknownMemberId, NOW - at * 30_000);
                 let mut seen = series(code, Severity::Transient, ms, ms);
-                seen.1.item.error = Error::Kafka {
-                    api_key: api_key as i16,
-                    code: code.code(),
-                };
+                seen.1.item.error = Error::Kafka { api_key: api_key as i16, code: code.code() };
                 seen
             });
-            causes(&Vec::from_iter(refusals), &[], NOW)
-                .first()
-                .map(|it| it.level)
+            causes(&Vec::from_iter(refusals), &[], NOW).first().map(|it| it.level)
         };
         assert_eq!(level(ApiKey::OffsetCommit, 4), Some(Level::Warning));
         assert_eq!(level(ApiKey::OffsetCommit, 3), None);

@@ -78,14 +78,8 @@ impl Survey {
     /// their connections and metrics.
     pub(super) async fn take(cx: &Cx, only: Option<Key>) -> Result<Self, Failure> {
         require(cx, Operation::DESCRIBE)?;
-        let connections = Connections {
-            client: only.clone(),
-            topic: None,
-        };
-        let events = Events {
-            limit: EVENTS_MAX,
-            ..Events::default()
-        };
+        let connections = Connections { client: only.clone(), topic: None };
+        let events = Events { limit: EVENTS_MAX, ..Events::default() };
         let refusals = Refusals::default();
         let (connections, (events, mut missing), refusals, pushed) = tokio::join!(
             cx.query_all(&connections),
@@ -138,11 +132,8 @@ impl Survey {
 
         let (image, config, access) = (cx.image(), cx.config(), cx.access());
         let facts = Facts::new(&image, config.authorizer.as_ref(), &access, now);
-        let clients = clients.into_iter().map(|((id, principal), client)| Client {
-            id,
-            principal,
-            ..client
-        });
+        let clients =
+            clients.into_iter().map(|((id, principal), client)| Client { id, principal, ..client });
         let mut clients: Vec<Client> = clients.collect();
         let mut unattributed = Unattributed::default();
         for client in &mut clients {
@@ -154,15 +145,9 @@ impl Survey {
             client.causes.extend(unattributed.causes(client));
             client.causes.extend(client.verdict(&image, &incomplete));
             // The verdict goes before the refusals that no longer hold.
-            client
-                .causes
-                .sort_by_key(|it| Reverse((it.level, it.label == CONNECTED)));
+            client.causes.sort_by_key(|it| Reverse((it.level, it.label == CONNECTED)));
         }
-        Ok(Self {
-            clients,
-            unlisted,
-            missing,
-        })
+        Ok(Self { clients, unlisted, missing })
     }
 }
 
@@ -174,25 +159,16 @@ impl Client {
 
     fn diagnose(&mut self, facts: &Facts<'_>, now: i64) {
         self.refusals.sort_by_key(|(_, it)| Reverse(it.last_ms));
-        let of_connections = self
-            .connections
-            .iter()
-            .filter_map(|(_, it)| it.throttling.clone());
+        let of_connections = self.connections.iter().filter_map(|(_, it)| it.throttling.clone());
         // A connection also knows the sum of its delays, so it comes last, and wins a tie.
-        let throttlings = refusals::throttling(&self.refusals)
-            .into_iter()
-            .chain(of_connections);
+        let throttlings = refusals::throttling(&self.refusals).into_iter().chain(of_connections);
         let throttling = throttlings
             .filter(|it| now.saturating_sub(it.last_ms) < RECENT_MS)
             .max_by_key(|it| it.last_ms);
-        let own = self
-            .own_view
-            .causes(throttling.is_some())
-            .into_iter()
-            .map(|it| Cause {
-                sentence: html! { (link::client(&self.id, &self.principal)) ": " (it.sentence) },
-                ..it
-            });
+        let own = self.own_view.causes(throttling.is_some()).into_iter().map(|it| Cause {
+            sentence: html! { (link::client(&self.id, &self.principal)) ": " (it.sentence) },
+            ..it
+        });
         let mut causes = facts.causes(&self.events);
         causes.extend(throttling.map(|it| facts.throttling(&self.id, &self.principal, &it)));
         causes.extend(refusals::causes(&self.refusals, &self.events, now));
@@ -282,10 +258,7 @@ async fn pushed(cx: &Cx, only: Option<&Key>) -> Gathered<ByClient> {
         return cx.query_all(&Summaries).await;
     };
     let (client_id, principal) = key.clone();
-    let query = Telemetry {
-        client_id,
-        principal,
-    };
+    let query = Telemetry { client_id, principal };
     let Gathered { reports, missing } = cx.query_all(&query).await;
     let reports = reports.into_iter().map(|(node, report)| {
         let report = ByClient {
@@ -294,8 +267,5 @@ async fn pushed(cx: &Cx, only: Option<&Key>) -> Gathered<ByClient> {
         };
         (node, report)
     });
-    Gathered {
-        reports: reports.collect(),
-        missing,
-    }
+    Gathered { reports: reports.collect(), missing }
 }

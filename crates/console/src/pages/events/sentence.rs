@@ -35,9 +35,7 @@ pub(in crate::pages) fn label(kind: &Kind) -> (Level, &'static str) {
         Kind::LeaderChange { .. } => (Info, "Leader changed"),
         Kind::IsrChange { removed, .. } if removed.is_empty() => (Good, "ISR expanded"),
         Kind::IsrChange { .. } => (Warning, "ISR shrank"),
-        Kind::Fencing {
-            is_fenced: true, ..
-        } => (Critical, "Fenced"),
+        Kind::Fencing { is_fenced: true, .. } => (Critical, "Fenced"),
         Kind::Fencing { .. } => (Good, "Unfenced"),
     }
 }
@@ -47,12 +45,7 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
         Kind::RefusedBatch { client, reason, .. } if kind.is_of_fenced_producer() => html! {
             (subject(client)) " could not go on with its transaction: " (refusal("", reason)) "."
         },
-        Kind::RefusedBatch {
-            client,
-            topic,
-            partition,
-            reason,
-        } => html! {
+        Kind::RefusedBatch { client, topic, partition, reason } => html! {
             (subject(client)) @if reason.is_unavailable() { " could not use " } @else { " could not write to " }
             @if *partition < 0 { "the topic " strong { (topic) } } @else { (link::partition(topic, *partition)) }
             ": " (refusal(topic, reason)) "."
@@ -61,21 +54,10 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
             (subject(client)) " could not write: its request has " (count(*size)) " bytes, and "
             code { "socket.request.max.bytes" } " is " (count(*max)) ". The broker closed the connection."
         },
-        Kind::InvalidRequest {
-            client,
-            listener,
-            reason,
-        } => html! {
+        Kind::InvalidRequest { client, listener, reason } => html! {
             (subject(client)) " was disconnected from the listener " (listener) ": " (reason) "."
         },
-        Kind::Denial {
-            client,
-            request,
-            operation,
-            resource_type,
-            resource_name,
-            rule,
-        } => html! {
+        Kind::Denial { client, request, operation, resource_type, resource_name, rule } => html! {
             (subject(client)) " was denied " (operation) " on " (resource(resource_type, resource_name)) " at " (request) ": "
             @match rule {
                 Some(rule) => { "the ACL " (entry(rule)) " denies it." }
@@ -83,26 +65,13 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
                 None => { "no ACL allows it." }
             }
         },
-        Kind::FailedLogin {
-            client,
-            listener,
-            mechanism,
-            reason,
-        } => html! {
+        Kind::FailedLogin { client, listener, mechanism, reason } => html! {
             (subject(client)) " failed to authenticate by " (mechanism) " at the listener " (listener) ": " (reason) "."
         },
-        Kind::Rebalance {
-            group,
-            member,
-            cause,
-        } => html! {
+        Kind::Rebalance { group, member, cause } => html! {
             "The group " (link::group(group)) " rebalanced: " (cause) @if !member.is_empty() { " (" (member) ")" } "."
         },
-        Kind::LeaderChange {
-            partitions,
-            from,
-            to,
-        } => html! {
+        Kind::LeaderChange { partitions, from, to } => html! {
             @if *to == NO_LEADER {
                 (listed(partitions)) " lost the leader, node " (link::node(*from)) "."
             } @else {
@@ -110,11 +79,7 @@ pub(in crate::pages) fn sentence(kind: &Kind) -> Markup {
                 @if *from == NO_LEADER { ", which had none." } @else { ", after node " (link::node(*from)) "." }
             }
         },
-        Kind::IsrChange {
-            partitions,
-            removed,
-            added,
-        } => html! {
+        Kind::IsrChange { partitions, removed, added } => html! {
             "The ISR of " (listed(partitions))
             @if !removed.is_empty() { " lost " (nodes(removed)) }
             @if !removed.is_empty() && !added.is_empty() { " and" }
@@ -141,11 +106,7 @@ pub(in crate::pages) fn nodes(ids: &[i32]) -> Markup {
 }
 
 pub(in crate::pages) fn subject(client: &Client) -> Markup {
-    let Client {
-        id,
-        principal,
-        host,
-    } = client;
+    let Client { id, principal, host } = client;
     html! {
         @if id.is_empty() { "A client" } @else { "The client " (link::client(id, principal)) }
         @if principal.is_empty() { " at " (host) } @else { " (" (principal) " at " (host) ")" }

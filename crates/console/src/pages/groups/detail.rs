@@ -28,31 +28,18 @@ const STEP_SECONDS: f32 = 10.0;
 pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
     let id = cx.params.get("id");
     let query = Group { id: id.to_owned() };
-    let (gathered, connections, rebalances) = join3(
-        cx.query_all(&query),
-        members::connections(&cx),
-        members::rebalances(&cx, id),
-    )
-    .await;
+    let (gathered, connections, rebalances) =
+        join3(cx.query_all(&query), members::connections(&cx), members::rebalances(&cx, id)).await;
     let (coordinator, mut detail, mut missing) = coordinator_of(id, gathered)?;
     if detail.kind == SHARE {
         return Ok(Redirect::to(&ui::url("/queue", &[("id", id)])).into_response());
     }
     let lines = std::mem::take(&mut detail.lines);
-    let query = Examine {
-        ids: vec![id.to_owned()],
-    };
+    let query = Examine { ids: vec![id.to_owned()] };
     // A coordinator of an earlier release has only the details.
-    let evidence = cx
-        .query(coordinator, &query)
-        .await
-        .unwrap_or_default()
-        .pop();
-    let evidence = evidence.unwrap_or_else(|| Evidence {
-        id: id.to_owned(),
-        detail,
-        ..Evidence::default()
-    });
+    let evidence = cx.query(coordinator, &query).await.unwrap_or_default().pop();
+    let evidence =
+        evidence.unwrap_or_else(|| Evidence { id: id.to_owned(), detail, ..Evidence::default() });
     let examination = Examination::new(&cx, vec![evidence], &connections, &mut missing).await;
     let refusals = GroupRefusals::gather(&cx, Some(id)).await;
 
@@ -84,29 +71,15 @@ pub(super) async fn page(cx: Cx) -> Result<Response, Failure> {
 
 fn stats(facts: &Facts<'_>) -> Markup {
     let committed = || facts.partitions.iter().filter(|it| it.is_committed());
-    let lag = committed()
-        .filter_map(Partition::lag)
-        .reduce(i64::saturating_add);
+    let lag = committed().filter_map(Partition::lag).reduce(i64::saturating_add);
     let is_partial = lag.is_some() && committed().any(|it| it.log.is_none());
     let age = lag.map(|_| Age::oldest(committed().map(|it| it.age_ms(facts.now))).cell());
     ui::stats(&[
-        (
-            "Lag",
-            html! { @if is_partial { "≥ " } (known(lag.map(fmt::count))) },
-        ),
+        ("Lag", html! { @if is_partial { "≥ " } (known(lag.map(fmt::count))) }),
         ("Lag in time", known(age)),
-        (
-            "Records in",
-            known(facts.rates.map(|it| fmt::rate(it.produced))),
-        ),
-        (
-            "Records out",
-            known(facts.rates.map(|it| fmt::rate(it.consumed))),
-        ),
-        (
-            "Catches up in",
-            known(facts.catch_up_ms().map(fmt::duration)),
-        ),
+        ("Records in", known(facts.rates.map(|it| fmt::rate(it.produced)))),
+        ("Records out", known(facts.rates.map(|it| fmt::rate(it.consumed)))),
+        ("Catches up in", known(facts.catch_up_ms().map(fmt::duration))),
         ("Members", html! { (facts.members.len()) }),
     ])
 }
@@ -119,10 +92,7 @@ fn charts(lines: &Lines) -> Markup {
     let growths = lag.values.windows(2).map(|pair| Some(pair[1]? - pair[0]?));
     let values = growths.zip(consumed.values.iter().skip(1));
     let values = values.map(|(growth, out)| Some((growth? / STEP_SECONDS + (*out)?).max(0.0)));
-    let produced = Line {
-        end_ms: lag.end_ms,
-        values: values.collect(),
-    };
+    let produced = Line { end_ms: lag.end_ms, values: values.collect() };
     ui::grid(html! {
         (ui::chart("Lag", Unit::Count, &[("Records", lag)]))
         (ui::chart("Records", Unit::Rate, &[("In", &produced), ("Out", consumed)]))

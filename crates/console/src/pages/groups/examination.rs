@@ -72,17 +72,10 @@ impl Examination {
         group: &Examined,
         then: impl FnOnce(&Facts<'_>) -> R,
     ) -> R {
-        let Evidence {
-            detail,
-            rebalances,
-            skips,
-            ..
-        } = &group.evidence;
+        let Evidence { detail, rebalances, skips, .. } = &group.evidence;
         let skip = |at: &Position| {
-            let (partition, next) = (
-                at.partition.to_string(),
-                at.offset.saturating_add(1).to_string(),
-            );
+            let (partition, next) =
+                (at.partition.to_string(), at.offset.saturating_add(1).to_string());
             let place = [
                 ("topic", &*at.topic),
                 ("partition", &partition),
@@ -158,16 +151,9 @@ fn examine(image: &ClusterImage, all: Vec<Evidence>, connections: &[Connection])
     for mut evidence in all {
         let partitions = partitions(image, &evidence);
         partition_count += partitions.len();
-        let members = members
-            .by_ref()
-            .take(evidence.detail.members.len())
-            .collect();
+        let members = members.by_ref().take(evidence.detail.members.len()).collect();
         (evidence.detail.members, evidence.detail.commits) = Default::default();
-        groups.push(Examined {
-            evidence,
-            members,
-            partitions,
-        });
+        groups.push(Examined { evidence, members, partitions });
         if PARTITIONS_MAX <= partition_count {
             break;
         }
@@ -185,46 +171,25 @@ fn partitions(image: &ClusterImage, evidence: &Evidence) -> Vec<Partition> {
     for (owner, member) in evidence.detail.members.iter().enumerate() {
         for (topic, indexes) in &member.assignment {
             subscribed.insert(topic);
-            owners.extend(
-                indexes
-                    .iter()
-                    .map(|index| ((topic.as_str(), *index), owner)),
-            );
+            owners.extend(indexes.iter().map(|index| ((topic.as_str(), *index), owner)));
         }
     }
-    let commits: BTreeMap<_, _> = evidence
-        .detail
-        .commits
-        .iter()
-        .map(|it| (place(&it.position), it))
-        .collect();
-    let restarts: BTreeMap<_, _> = evidence
-        .restarts
-        .iter()
-        .map(|it| (place(&it.position), it))
-        .collect();
+    let commits: BTreeMap<_, _> =
+        evidence.detail.commits.iter().map(|it| (place(&it.position), it)).collect();
+    let restarts: BTreeMap<_, _> =
+        evidence.restarts.iter().map(|it| (place(&it.position), it)).collect();
     let mut places: BTreeSet<_> = commits.keys().chain(restarts.keys()).copied().collect();
     for topic in subscribed.iter().filter_map(|name| image.topic(name)) {
         places.extend(topic.partitions.keys().map(|index| (&*topic.name, *index)));
     }
     let partitions = places.into_iter().filter_map(|place @ (topic, partition)| {
         let uncommitted = || Commit {
-            position: Position {
-                topic: topic.to_owned(),
-                partition,
-                offset: -1,
-            },
+            position: Position { topic: topic.to_owned(), partition, offset: -1 },
             time_ms: -1,
             ..Commit::default()
         };
-        let commit = commits
-            .get(&place)
-            .copied()
-            .cloned()
-            .unwrap_or_else(uncommitted);
-        let restart = restarts
-            .get(&place)
-            .filter(|it| it.position == commit.position);
+        let commit = commits.get(&place).copied().cloned().unwrap_or_else(uncommitted);
+        let restart = restarts.get(&place).filter(|it| it.position == commit.position);
         let (owner, is_subscribed) = (owners.get(&place).copied(), subscribed.contains(topic));
         Some(Partition {
             leader: image.topic(topic)?.partitions.get(&partition)?.leader,

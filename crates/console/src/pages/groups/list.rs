@@ -73,14 +73,7 @@ impl Listing {
     /// Without ages and verdicts. With `topic`, only that topic counts.
     pub(super) async fn new(cx: &Cx, topic: Option<&str>) -> Self {
         let topic = topic.map(str::to_owned);
-        Self::gather(
-            cx,
-            Groups {
-                topic,
-                only_queues: false,
-            },
-        )
-        .await
+        Self::gather(cx, Groups { topic, only_queues: false }).await
     }
 
     /// With ages and verdicts.
@@ -90,19 +83,13 @@ impl Listing {
     }
 
     pub(in crate::pages) async fn of_queues(cx: &Cx) -> Self {
-        let query = Groups {
-            topic: None,
-            only_queues: true,
-        };
+        let query = Groups { topic: None, only_queues: true };
         let listing = Self::gather(cx, query).await;
         listing.read_ages(cx).await.judge(cx, &[]).await
     }
 
     async fn gather(cx: &Cx, query: Groups) -> Self {
-        let of_queues = Queues {
-            id: None,
-            topic: query.topic.clone(),
-        };
+        let of_queues = Queues { id: None, topic: query.topic.clone() };
         let (groups, queues) = join(cx.query_all(&query), cx.query_all(&of_queues)).await;
         let is_partial = groups.reports.iter().any(|(_, list)| list.is_partial);
         let summaries = groups
@@ -134,11 +121,7 @@ impl Listing {
         add_queue_partitions(&mut rows, partitions);
         rows.retain(|row| query.topic.is_none() || !row.group.topics.is_empty());
         let missing = [groups.missing, queues.missing].concat();
-        Self {
-            rows,
-            missing,
-            is_partial,
-        }
+        Self { rows, missing, is_partial }
     }
 
     async fn read_ages(mut self, cx: &Cx) -> Self {
@@ -188,24 +171,17 @@ impl Listing {
         // The groups of a coordinator that does not report, such as one of an earlier release, stay without verdicts.
         let mut evidence: Vec<Evidence> = reports.into_iter().flatten().flatten().collect();
         evidence.sort_by_key(|it| {
-            Reverse((
-                it.id.to_lowercase().contains(&wanted),
-                !it.detail.members.is_empty(),
-            ))
+            Reverse((it.id.to_lowercase().contains(&wanted), !it.detail.members.is_empty()))
         });
         let examination = Examination::new(cx, evidence, connections, &mut self.missing).await;
-        let groups: HashMap<_, _> = examination
-            .groups
-            .iter()
-            .map(|it| (&it.evidence.id, it))
-            .collect();
+        let groups: HashMap<_, _> =
+            examination.groups.iter().map(|it| (&it.evidence.id, it)).collect();
         for row in &mut self.rows {
             if let Some(group) = groups.get(&row.group.id) {
                 examination.with_facts(cx, group, |facts| {
                     let uncommitted = facts.partitions.iter().filter(|it| !it.is_committed());
-                    row.uncommitted = uncommitted
-                        .map(Partition::waiting)
-                        .fold(0, i64::saturating_add);
+                    row.uncommitted =
+                        uncommitted.map(Partition::waiting).fold(0, i64::saturating_add);
                     row.verdicts = Some(verdict::verdicts(facts));
                 });
             }
@@ -235,11 +211,8 @@ impl Listing {
         for row in &self.rows {
             let is_in_use = row.has_members() || Some(0) < row.lag() || row.group.is_partial;
             unchecked += usize::from(row.verdicts.is_none() && is_in_use);
-            for it in row
-                .verdicts
-                .iter()
-                .flatten()
-                .filter(|it| it.needs_attention() && is_wanted(it))
+            for it in
+                row.verdicts.iter().flatten().filter(|it| it.needs_attention() && is_wanted(it))
             {
                 findings.push(finding(
                     it.finding.level,
@@ -278,9 +251,7 @@ impl Listing {
             .column("Topics", Row::topics_cell)
             .number("Members", |row| row.group.member_count)
             .sorted_by(|row| row.group.member_count)
-            .number("Consumed", |row| {
-                rate(row.group.rates.map(|it| it.consumed))
-            })
+            .number("Consumed", |row| rate(row.group.rates.map(|it| it.consumed)))
             .sorted_by(|row| row.group.rates.map(|it| key(it.consumed)))
             .number("Lag", Row::lag_cell)
             .sorted_by(Row::lag)
@@ -310,11 +281,7 @@ impl Listing {
 impl Row {
     /// In records. `None` if the group has no offsets.
     pub(in crate::pages) fn lag(&self) -> Option<i64> {
-        self.group
-            .topics
-            .iter()
-            .map(|(_, lag)| *lag)
-            .reduce(i64::saturating_add)
+        self.group.topics.iter().map(|(_, lag)| *lag).reduce(i64::saturating_add)
     }
 
     pub(in crate::pages) fn link(&self) -> Markup {
@@ -332,9 +299,7 @@ impl Row {
     }
 
     pub(in crate::pages) fn level(&self) -> Option<Level> {
-        self.verdicts
-            .as_deref()
-            .map_or(Some(Level::Unknown), verdicts::worst)
+        self.verdicts.as_deref().map_or(Some(Level::Unknown), verdicts::worst)
     }
 
     fn has_members(&self) -> bool {
@@ -403,10 +368,7 @@ impl Age {
 /// The age of a partition's first unread record, and 0 if there is none. `None` if it is unknown.
 pub(in crate::pages) fn age_ms(log: Option<&Log>, now: i64) -> Option<i64> {
     match log?.next {
-        Next::Record {
-            timestamp: timestamp @ 0..,
-            ..
-        } => Some((now - timestamp).max(0)),
+        Next::Record { timestamp: timestamp @ 0.., .. } => Some((now - timestamp).max(0)),
         Next::Record { .. } | Next::Unknown => None,
         Next::Nothing => Some(0),
     }
@@ -421,13 +383,7 @@ pub(super) fn records_of(log: &Log) -> i64 {
 }
 
 pub(in crate::pages) fn age_cell(ms: Option<i64>) -> Markup {
-    known(ms.map(|ms| {
-        if ms == 0 {
-            "0 s".to_owned()
-        } else {
-            fmt::duration(ms)
-        }
-    }))
+    known(ms.map(|ms| if ms == 0 { "0 s".to_owned() } else { fmt::duration(ms) }))
 }
 
 fn find<'a>(rows: &'a mut [Row], id: &str) -> Option<&'a mut Row> {
@@ -448,9 +404,7 @@ fn add_queue_partitions(rows: &mut [Row], mut partitions: Vec<QueuePartition>) {
         group.is_partial |= it.length.is_none();
         if Some(0) < it.length {
             group.lagging_count += 1;
-            group
-                .lagging
-                .extend((rank < QUEUE_PARTITIONS_MAX).then(|| it.start.clone()));
+            group.lagging.extend((rank < QUEUE_PARTITIONS_MAX).then(|| it.start.clone()));
         }
     }
     for ((group, topic), lag) in lags {
@@ -469,12 +423,7 @@ mod tests {
     fn an_age_says_whether_it_was_read_in_full_in_part_or_not_at_all() {
         let age = |timestamps: &[i64], rates| {
             let topics = vec![("t".to_owned(), 50)];
-            let group = Summary {
-                topics,
-                lagging_count: 2,
-                rates,
-                ..Summary::default()
-            };
+            let group = Summary { topics, lagging_count: 2, rates, ..Summary::default() };
             let row = Row {
                 group,
                 age: Age::Unknown,
@@ -484,20 +433,11 @@ mod tests {
                 outcomes: Outcomes::default(),
             };
             let log = |&timestamp| {
-                Some(Log {
-                    next: Next::Record {
-                        offset: 0,
-                        timestamp,
-                    },
-                    ..Log::default()
-                })
+                Some(Log { next: Next::Record { offset: 0, timestamp }, ..Log::default() })
             };
             row.age_by(&timestamps.iter().map(log).collect::<Vec<_>>(), 9000)
         };
-        let rates = Some(Rates {
-            produced: 10.0,
-            consumed: 0.0,
-        });
+        let rates = Some(Rates { produced: 10.0, consumed: 0.0 });
         assert_eq!(age(&[8000, 2000], rates), Age::Read(7000));
         assert_eq!(age(&[8000], rates), Age::AtLeast(1000));
         assert_eq!(age(&[8000, -1], rates), Age::AtLeast(1000));

@@ -37,19 +37,12 @@ pub(in crate::pages) struct Member {
 /// The connections of all brokers. Empty without DESCRIBE on the cluster.
 pub(in crate::pages) async fn connections(cx: &Cx) -> Vec<Connection> {
     let reports = cx.query_all(&Connections::default()).await.reports;
-    reports
-        .into_iter()
-        .flat_map(|(_, it)| it.connections)
-        .collect()
+    reports.into_iter().flat_map(|(_, it)| it.connections).collect()
 }
 
 /// Newest first. `None` without DESCRIBE on the cluster.
 pub(in crate::pages) async fn rebalances(cx: &Cx, group: &str) -> Option<Vec<Rebalance>> {
-    let query = Events {
-        group: Some(group.to_owned()),
-        topic: None,
-        limit: EVENTS_MAX,
-    };
+    let query = Events { group: Some(group.to_owned()), topic: None, limit: EVENTS_MAX };
     let reports = Some(cx.query_all(&query).await.reports).filter(|it| !it.is_empty())?;
     let events = reports.into_iter().flat_map(|(_, events)| events);
     let mut rebalances: Vec<_> = events.filter_map(|it| Some(Rebalance::of(it)?.1)).collect();
@@ -65,14 +58,8 @@ pub(in crate::pages) fn with_connections(
     let now = clock::now();
     let mut clients: HashMap<(String, String), (&str, bool)> = HashMap::new();
     for it in connections {
-        let key = (
-            it.client_id.clone(),
-            it.address.ip().to_canonical().to_string(),
-        );
-        let mut throttling = it
-            .throttling
-            .iter()
-            .filter(|it| it.request.ends_with("Fetch"));
+        let key = (it.client_id.clone(), it.address.ip().to_canonical().to_string());
+        let mut throttling = it.throttling.iter().filter(|it| it.request.ends_with("Fetch"));
         let is_throttled = throttling.any(|it| now - it.last_ms < THROTTLED_MS);
         clients.entry(key).or_insert((&it.principal, false)).1 |= is_throttled;
     }
@@ -110,13 +97,7 @@ impl Member {
 }
 
 pub(in crate::pages) fn members_card(cx: &Cx, members: &[Member]) -> Markup {
-    let count = |it: &&Member| {
-        it.facts
-            .assignment
-            .iter()
-            .map(|it| it.1.len())
-            .sum::<usize>()
-    };
+    let count = |it: &&Member| it.facts.assignment.iter().map(|it| it.1.len()).sum::<usize>();
     let table = Table::new(cx, "members", members.iter().collect())
         .search(|it| &it.facts.client_id)
         .search(|it| &it.facts.host)
@@ -150,9 +131,7 @@ pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]
     let table = Table::new(cx, "rebalances", rebalances.iter().collect())
         .column("Time", |it| fmt::time(it.time_ms))
         .column("Cause", |it| it.cause.clone())
-        .column("Member", |it| {
-            known(Some(&it.member).filter(|it| !it.is_empty()))
-        })
+        .column("Member", |it| known(Some(&it.member).filter(|it| !it.is_empty())))
         .number(
             "Times",
             |it| html! { (it.count) @if 1 < it.count { " since " (fmt::time(it.first_ms)) } },
@@ -165,9 +144,7 @@ pub(in crate::pages) fn rebalances_card(cx: &Cx, rebalances: Option<&[Rebalance]
 fn ranges(indexes: &[i32]) -> Markup {
     let mut indexes = indexes.to_vec();
     indexes.sort_unstable();
-    let runs: Vec<&[i32]> = indexes
-        .chunk_by(|a, b| a.checked_add(1) == Some(*b))
-        .collect();
+    let runs: Vec<&[i32]> = indexes.chunk_by(|a, b| a.checked_add(1) == Some(*b)).collect();
     let runs = runs.into_iter().map(|run| match run {
         [first, .., last] => html! { (first) "–" (last) },
         _ => known(run.first()),

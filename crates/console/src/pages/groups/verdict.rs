@@ -86,9 +86,7 @@ pub(super) fn verdicts(facts: &Facts<'_>) -> Vec<Verdict> {
     let labeled = |(label, finding): (_, Option<Finding>)| Some(Verdict::new(label, finding?));
     let crash_loop = facts.crash_loop();
     let throttled = facts.throttled().filter(|_| crash_loop.is_none());
-    let stuck = facts
-        .stuck()
-        .filter(|_| crash_loop.is_none() && throttled.is_none());
+    let stuck = facts.stuck().filter(|_| crash_loop.is_none() && throttled.is_none());
     let dropouts = facts.dropouts().filter(|_| crash_loop.is_none());
     let causes = [
         ("no leader", facts.without_leader()),
@@ -211,20 +209,14 @@ impl Facts<'_> {
     }
 
     fn behind_transaction(&self) -> Option<Finding> {
-        let held = self
-            .partitions
-            .iter()
-            .filter(|it| it.is_at_transaction())
-            .map(|it| {
-                let at = &it.commit.position;
-                let hold = self.open.first_hold(&at.topic, at.partition);
-                let transaction = hold.and_then(|hold| self.open.transaction_of(hold));
-                let since_ms = transaction
-                    .map(|it| it.start_ms)
-                    .or(hold.map(|it| it.written_ms));
-                let open_ms = since_ms.map_or(0, |ms| self.now.saturating_sub(ms));
-                (it, transaction, open_ms.max(it.commit.standing_ms))
-            });
+        let held = self.partitions.iter().filter(|it| it.is_at_transaction()).map(|it| {
+            let at = &it.commit.position;
+            let hold = self.open.first_hold(&at.topic, at.partition);
+            let transaction = hold.and_then(|hold| self.open.transaction_of(hold));
+            let since_ms = transaction.map(|it| it.start_ms).or(hold.map(|it| it.written_ms));
+            let open_ms = since_ms.map_or(0, |ms| self.now.saturating_sub(ms));
+            (it, transaction, open_ms.max(it.commit.standing_ms))
+        });
         // Transactions that end within seconds are how such a producer works.
         let held: Vec<_> = held.filter(|(.., open_ms)| PAUSE_MS <= *open_ms).collect();
         let (partition, transaction, open_ms) = held.iter().max_by_key(|(.., open_ms)| *open_ms)?;
@@ -277,11 +269,7 @@ impl Facts<'_> {
             let sentence = html! { "The group has no tasks to assign: a topic of its topology is missing, or has the wrong number of partitions." };
             return Some(finding(Level::Warning, sentence));
         }
-        let awaited: Vec<_> = self
-            .members
-            .iter()
-            .filter(|it| it.facts.is_awaited)
-            .collect();
+        let awaited: Vec<_> = self.members.iter().filter(|it| it.facts.is_awaited).collect();
         Some(finding(
             Level::Warning,
             html! {
@@ -312,21 +300,11 @@ impl Facts<'_> {
         let (partition, restart) = looping
             .iter()
             .max_by_key(|(it, restart)| (restart.count, it.is_committed(), it.lag()))?;
-        let at = Position {
-            offset: partition.next_offset()?,
-            ..restart.position.clone()
-        };
-        let others: Vec<_> = looping
-            .iter()
-            .map(|it| it.0)
-            .filter(|it| !std::ptr::eq(*it, *partition))
-            .collect();
+        let at = Position { offset: partition.next_offset()?, ..restart.position.clone() };
+        let others: Vec<_> =
+            looping.iter().map(|it| it.0).filter(|it| !std::ptr::eq(*it, *partition)).collect();
         Some(finding(
-            if partition.is_committed() {
-                Level::Critical
-            } else {
-                Level::Warning
-            },
+            if partition.is_committed() { Level::Critical } else { Level::Warning },
             html! {
                 "Consumers have started " (restart.count) " times at " (partition.record(at.offset)) " and never got past it, last at "
                 (fmt::time(restart.last_ms)) ". If they fail on this record, stop them and skip it. "
@@ -361,14 +339,8 @@ impl Facts<'_> {
             has_dropped_out && self.now - it.time_ms < LOOP_MS
         };
         let dropouts = self.rebalances.iter().filter(is_dropout);
-        let last = dropouts
-            .clone()
-            .next()
-            .filter(|it| self.now - it.time_ms < DROPOUTS_MS)?;
-        let count: u64 = dropouts
-            .filter(|it| it.member == last.member)
-            .map(|it| it.count)
-            .sum();
+        let last = dropouts.clone().next().filter(|it| self.now - it.time_ms < DROPOUTS_MS)?;
+        let count: u64 = dropouts.filter(|it| it.member == last.member).map(|it| it.count).sum();
         (DROPOUTS_MIN <= count).then(|| finding(Level::Warning, html! {
             "Members keep dropping out of the group: "
             @if last.member.is_empty() { "they have" } @else { (last.member) " has" }
@@ -386,13 +358,9 @@ impl Facts<'_> {
     }
 
     fn stuck(&self) -> Option<Finding> {
-        let standing = self
-            .unread()
-            .filter(|it| self.pause_max_ms() <= it.commit.standing_ms);
+        let standing = self.unread().filter(|it| self.pause_max_ms() <= it.commit.standing_ms);
         let standing: Vec<_> = standing.filter(|it| !it.is_at_transaction()).collect();
-        let longest = standing
-            .iter()
-            .max_by_key(|it| (it.commit.standing_ms, it.lag()));
+        let longest = standing.iter().max_by_key(|it| (it.commit.standing_ms, it.lag()));
         let partition = longest.filter(|_| self.state == "Stable")?;
         let (offset, standing_ms) = (partition.next_offset()?, partition.commit.standing_ms);
         let owner = partition.owner.and_then(|owner| self.members.get(owner));
@@ -423,28 +391,19 @@ impl Facts<'_> {
             .iter()
             .filter(|it| !it.is_committed() && it.owner.is_some() && self.state == "Stable");
         let waiting = waiting.filter_map(|it| {
-            Some((
-                it,
-                it.log.as_ref().map(records_of).filter(|count| 0 < *count)?,
-            ))
+            Some((it, it.log.as_ref().map(records_of).filter(|count| 0 < *count)?))
         });
         let waiting: Vec<_> = waiting.collect();
         let recent_ms = self.now - self.pause_max_ms();
         let assigned_ms = self.rebalances.first().map_or(recent_ms, |it| it.time_ms);
         let has_arrivals = |it: &Partition| Some(assigned_ms) <= it.newest_ms;
-        let (partition, count) = waiting
-            .iter()
-            .copied()
-            .max_by_key(|&(it, count)| (has_arrivals(it), count))?;
+        let (partition, count) =
+            waiting.iter().copied().max_by_key(|&(it, count)| (has_arrivals(it), count))?;
         let owner = self.members.get(partition.owner?)?;
         let first = partition.record(partition.next_offset()?);
         let is_overdue = has_arrivals(partition) && assigned_ms <= recent_ms;
         Some(finding(
-            if is_overdue {
-                Level::Warning
-            } else {
-                Level::Info
-            },
+            if is_overdue { Level::Warning } else { Level::Info },
             html! {
                 "The group has never committed in " (partition.link()) ", which has " (records(count))
                 @if 1 < waiting.len() { ", nor in " (waiting.len() - 1) " more with records" }
@@ -461,10 +420,7 @@ impl Facts<'_> {
     }
 
     fn unreported(&self) -> Option<Finding> {
-        let unknown = self
-            .partitions
-            .iter()
-            .filter(|it| 0 <= it.leader && it.log.is_none());
+        let unknown = self.partitions.iter().filter(|it| 0 <= it.leader && it.log.is_none());
         let unknown: Vec<_> = unknown.collect();
         let sentence = html! { "The lag in " (links(&unknown)) " is not known, because the leader has not reported." };
         (!unknown.is_empty()).then(|| finding(Level::Unknown, sentence))
@@ -473,9 +429,7 @@ impl Facts<'_> {
     /// The verdict on a stable group in which nothing blocks.
     fn progress(&self) -> Verdict {
         let lag = self.lag();
-        let (produced, consumed) = self
-            .rates
-            .map_or((0.0, 0.0), |it| (it.produced, it.consumed));
+        let (produced, consumed) = self.rates.map_or((0.0, 0.0), |it| (it.produced, it.consumed));
         let speeds =
             html! { "it commits " (fmt::rate(consumed)) " while " (fmt::rate(produced)) " arrive" };
         let not_behind = "The group is not behind: each partition of its topics has a member, and ";
@@ -507,11 +461,9 @@ impl Facts<'_> {
                 Level::Warning,
                 html! { "The group is too slow: " (speeds) ", and it is " (records(lag)) " behind." },
             ),
-            None if lag == 0 => (
-                "not behind",
-                Level::Good,
-                html! { (not_behind) "no record waits." },
-            ),
+            None if lag == 0 => {
+                ("not behind", Level::Good, html! { (not_behind) "no record waits." })
+            }
             None if lag as f64 <= consumed * self.pause_max_ms() as f64 / 1000.0 => (
                 "not behind",
                 Level::Good,
@@ -537,15 +489,11 @@ impl Facts<'_> {
     }
 
     fn unread(&self) -> impl Iterator<Item = &Partition> {
-        self.partitions
-            .iter()
-            .filter(|it| it.has_unread() && self.is_read(it))
+        self.partitions.iter().filter(|it| it.has_unread() && self.is_read(it))
     }
 
     fn lag(&self) -> i64 {
-        self.unread()
-            .filter_map(Partition::lag)
-            .fold(0, i64::saturating_add)
+        self.unread().filter_map(Partition::lag).fold(0, i64::saturating_add)
     }
 
     fn is_trailing(&self) -> bool {
@@ -560,11 +508,7 @@ impl Facts<'_> {
 
 /// The shortest pause that counts as trouble for a group of this kind and pace.
 fn pause_max_ms(kind: &str, usual_standing_ms: i64) -> i64 {
-    let least_ms = if kind == "streams" {
-        STREAMS_PAUSE_MS
-    } else {
-        0
-    };
+    let least_ms = if kind == "streams" { STREAMS_PAUSE_MS } else { 0 };
     2 * usual_standing_ms.max(least_ms) + PAUSE_MS
 }
 

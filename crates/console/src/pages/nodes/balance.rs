@@ -23,11 +23,8 @@ pub(in crate::pages) async fn call(cx: &Cx, call: &Call) -> Result<Status, Failu
 
 pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let status = call(&cx, &Call::Describe).await?;
-    let settings: Vec<_> = status
-        .settings
-        .iter()
-        .map(|(name, value)| (&**name, html! { code { (value) } }))
-        .collect();
+    let settings: Vec<_> =
+        status.settings.iter().map(|(name, value)| (&**name, html! { code { (value) } })).collect();
     let body = html! {
         (ui::findings(findings(&status)))
         (ui::card("Load", brokers(&cx, &status)))
@@ -68,18 +65,8 @@ fn findings(status: &Status) -> Vec<ui::Finding> {
         _ => html! { "Left: " (remaining(status)) "." (mode) },
     };
     let factors = status.factors.iter().take(10).map(|(topic, factor)| html! { (link::topic(topic)) " is getting the replication factor " (factor) "." });
-    let notes = [summary]
-        .into_iter()
-        .chain(factors)
-        .map(|it| finding(Level::Info, it));
-    notes
-        .chain(
-            status
-                .obstacles
-                .iter()
-                .map(|it| finding(Level::Warning, html! { (it) })),
-        )
-        .collect()
+    let notes = [summary].into_iter().chain(factors).map(|it| finding(Level::Info, it));
+    notes.chain(status.obstacles.iter().map(|it| finding(Level::Warning, html! { (it) }))).collect()
 }
 
 fn brokers(cx: &Cx, status: &Status) -> Markup {
@@ -94,9 +81,7 @@ fn brokers(cx: &Cx, status: &Status) -> Markup {
     };
     let disk = |it: &&BrokerStatus| {
         let percent = |load: &Load| {
-            it.disk_share(load)
-                .map(|share| format!("{:.0} %", 100.0 * share))
-                .unwrap_or_default()
+            it.disk_share(load).map(|share| format!("{:.0} %", 100.0 * share)).unwrap_or_default()
         };
         known(
             it.disk_share(&it.now)
@@ -112,21 +97,15 @@ fn brokers(cx: &Cx, status: &Status) -> Markup {
         .number("Logs", |it| change(it, |load| fmt::bytes(load.size_bytes)))
         .sorted_by(|it| it.now.size_bytes)
         .column("Disk", disk)
-        .number("Writes", |it| {
-            change(it, |load| fmt::byte_rate(load.write_rate as f64))
-        })
+        .number("Writes", |it| change(it, |load| fmt::byte_rate(load.write_rate as f64)))
         .sorted_by(|it| it.now.write_rate)
         .render()
 }
 
 fn moves(cx: &Cx, status: &Status) -> Markup {
-    let moving = status
-        .moving
-        .iter()
-        .map(|it| (&it.started, Some(it.copied_bytes)));
-    let rows: Vec<(&Move, Option<u64>)> = moving
-        .chain(status.planned.iter().map(|it| (it, None)))
-        .collect();
+    let moving = status.moving.iter().map(|it| (&it.started, Some(it.copied_bytes)));
+    let rows: Vec<(&Move, Option<u64>)> =
+        moving.chain(status.planned.iter().map(|it| (it, None))).collect();
     let progress = |(it, copied): &(&Move, Option<u64>)| match copied {
         Some(copied) => {
             html! { (ui::meter(*copied as f64 / it.size_bytes as f64)) " " (fmt::bytes(*copied)) }
@@ -138,9 +117,7 @@ fn moves(cx: &Cx, status: &Status) -> Markup {
         .column("From", |(it, _)| nodes(&it.before))
         .column("To", |(it, _)| nodes(&it.after))
         .column("Reason", |(it, _)| it.reason.to_string())
-        .number("Size", |(it, _)| {
-            known(it.added().map(|_| fmt::bytes(it.size_bytes)))
-        })
+        .number("Size", |(it, _)| known(it.added().map(|_| fmt::bytes(it.size_bytes))))
         .column("Copied", progress);
     let hidden_count = status.planned_count.saturating_sub(status.planned.len());
     html! {

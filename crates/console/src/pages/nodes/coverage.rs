@@ -54,9 +54,7 @@ impl Coverage {
         let times = (0..).map(|step| sum.start_ms().saturating_add(step * STEP_MS));
         let times = Vec::from_iter(times.take(sum.values.len()));
         for (time, value) in times.into_iter().zip(&mut sum.values) {
-            if parts
-                .iter()
-                .any(|(id, line)| self.0.get(id).is_some_and(|it| it.lacks(*line, time)))
+            if parts.iter().any(|(id, line)| self.0.get(id).is_some_and(|it| it.lacks(*line, time)))
             {
                 *value = None;
             }
@@ -70,15 +68,11 @@ impl Coverage {
         parts: impl Iterator<Item = (i32, Option<&'a Line>)>,
     ) -> Line {
         let parts = Vec::from_iter(parts);
-        let starts = parts
-            .iter()
-            .filter_map(|(_, line)| line.map(Line::start_ms));
+        let starts = parts.iter().filter_map(|(_, line)| line.map(Line::start_ms));
         let last_start_ms = starts.max().unwrap_or_default();
         let mut sum = self.sum(parts);
         let unknown = 0..(last_start_ms - sum.start_ms()) / STEP_MS;
-        unknown
-            .zip(&mut sum.values)
-            .for_each(|(_, value)| *value = None);
+        unknown.zip(&mut sum.values).for_each(|(_, value)| *value = None);
         sum
     }
 }
@@ -86,9 +80,7 @@ impl Coverage {
 impl Known {
     fn lacks(self, line: Option<&Line>, time_ms: i64) -> bool {
         // A value is of the step before its time.
-        let has_served = self
-            .fenced_ms
-            .is_none_or(|fenced| time_ms - STEP_MS < fenced);
+        let has_served = self.fenced_ms.is_none_or(|fenced| time_ms - STEP_MS < fenced);
         let has_gap = line.is_some_and(|it| it.start_ms() <= time_ms && it.at(time_ms).is_none());
         has_served && (has_gap || self.since_ms.is_none_or(|since| time_ms < since))
     }
@@ -102,46 +94,20 @@ mod tests {
     fn sum(since: Option<i64>, fenced: Option<i64>, end: i64, values: &[f32]) -> Vec<f32> {
         let line = |end: i64, values: &[f32]| Line {
             end_ms: end * STEP_MS,
-            values: values
-                .iter()
-                .map(|it| Some(*it).filter(|it| 0.0 <= *it))
-                .collect(),
+            values: values.iter().map(|it| Some(*it).filter(|it| 0.0 <= *it)).collect(),
         };
         let [since_ms, fenced_ms] = [since, fenced].map(|step| step.map(|it| it * STEP_MS));
-        let first = Known {
-            since_ms: Some(0),
-            fenced_ms: None,
-        };
-        let coverage = Coverage(
-            [
-                (1, first),
-                (
-                    2,
-                    Known {
-                        since_ms,
-                        fenced_ms,
-                    },
-                ),
-            ]
-            .into(),
-        );
+        let first = Known { since_ms: Some(0), fenced_ms: None };
+        let coverage = Coverage([(1, first), (2, Known { since_ms, fenced_ms })].into());
         let (steady, second) = (line(6, &[1.0; 6]), line(end, values));
-        let sum = coverage.sum([
-            (1, Some(&steady)),
-            (2, Some(&second).filter(|_| !values.is_empty())),
-        ]);
-        sum.values
-            .into_iter()
-            .map(|it| it.unwrap_or(-1.0))
-            .collect()
+        let sum =
+            coverage.sum([(1, Some(&steady)), (2, Some(&second).filter(|_| !values.is_empty()))]);
+        sum.values.into_iter().map(|it| it.unwrap_or(-1.0)).collect()
     }
 
     #[test]
     fn a_sum_of_sizes_begins_with_its_last_line() {
-        let line = |count| Line {
-            end_ms: 6 * STEP_MS,
-            values: vec![Some(1.0); count],
-        };
+        let line = |count| Line { end_ms: 6 * STEP_MS, values: vec![Some(1.0); count] };
         let (leader, follower) = (line(3), line(2));
         let parts = [(1, Some(&leader)), (2, Some(&follower))];
         let sum = Coverage::default().sum_of_sizes(parts.into_iter());
@@ -150,10 +116,7 @@ mod tests {
 
     #[test]
     fn a_silent_broker_leaves_no_sum() {
-        let line = Line {
-            end_ms: STEP_MS,
-            values: vec![Some(1.0)],
-        };
+        let line = Line { end_ms: STEP_MS, values: vec![Some(1.0)] };
         let coverage = Coverage::default().with_silent(&[(2, Refusal::Failed(String::new()))]);
         assert_eq!(coverage.sum([(1, Some(&line)), (2, None)]).values, [None]);
     }
@@ -161,26 +124,11 @@ mod tests {
     #[test]
     fn a_part_that_is_unknown_leaves_a_gap_and_one_that_is_nothing_does_not() {
         // It has restarted; it has missed a sample; the topic has become busy there.
-        assert_eq!(
-            sum(Some(5), None, 6, &[2.0, 2.0]),
-            [-1.0, -1.0, -1.0, -1.0, 3.0, 3.0]
-        );
-        assert_eq!(
-            sum(Some(0), None, 6, &[2.0, -1.0, 2.0]),
-            [1.0, 1.0, 1.0, 3.0, -1.0, 3.0]
-        );
-        assert_eq!(
-            sum(Some(0), None, 6, &[2.0]),
-            [1.0, 1.0, 1.0, 1.0, 1.0, 3.0]
-        );
+        assert_eq!(sum(Some(5), None, 6, &[2.0, 2.0]), [-1.0, -1.0, -1.0, -1.0, 3.0, 3.0]);
+        assert_eq!(sum(Some(0), None, 6, &[2.0, -1.0, 2.0]), [1.0, 1.0, 1.0, 3.0, -1.0, 3.0]);
+        assert_eq!(sum(Some(0), None, 6, &[2.0]), [1.0, 1.0, 1.0, 1.0, 1.0, 3.0]);
         // It is away, and its history is lost, or kept by another.
-        assert_eq!(
-            sum(None, Some(3), 0, &[]),
-            [-1.0, -1.0, -1.0, 1.0, 1.0, 1.0]
-        );
-        assert_eq!(
-            sum(Some(1), Some(3), 2, &[2.0, 2.0]),
-            [3.0, 3.0, -1.0, 1.0, 1.0, 1.0]
-        );
+        assert_eq!(sum(None, Some(3), 0, &[]), [-1.0, -1.0, -1.0, 1.0, 1.0, 1.0]);
+        assert_eq!(sum(Some(1), Some(3), 2, &[2.0, 2.0]), [3.0, 3.0, -1.0, 1.0, 1.0, 1.0]);
     }
 }

@@ -47,10 +47,7 @@ impl<'a> Disk<'a> {
         directories.map(move |directory| Self {
             node,
             directory,
-            trend: broker
-                .lines
-                .get(&disk_used(&directory.path))
-                .and_then(Line::trend),
+            trend: broker.lines.get(&disk_used(&directory.path)).and_then(Line::trend),
             is_full: broker.full_directories.contains(&directory.path),
         })
     }
@@ -68,10 +65,7 @@ impl<'a> Disk<'a> {
             };
             return Some(finding(Level::Critical, sentence));
         }
-        let forecast = self
-            .trend
-            .filter(|it| TREND_MIN_MS <= it.over_ms)
-            .zip(self.left_ms());
+        let forecast = self.trend.filter(|it| TREND_MIN_MS <= it.over_ms).zip(self.left_ms());
         let forecast = forecast.filter(|(_, left_ms)| *left_ms < 24 * HOUR_MS);
         let level = match (forecast, self.used_share()?) {
             (Some((_, ..HOUR_MS)), _) | (_, 0.98..) => Level::Critical,
@@ -313,49 +307,26 @@ mod tests {
     fn verdict(free_gib: u64, mib_per_second: f64, over_minutes: i64) -> String {
         let directory = Directory {
             path: "/data".to_owned(),
-            space: Some(Space {
-                total_bytes: 100 << 30,
-                usable_bytes: free_gib << 30,
-            }),
+            space: Some(Space { total_bytes: 100 << 30, usable_bytes: free_gib << 30 }),
             ..Directory::default()
         };
-        let trend = Trend {
-            per_second: mib_per_second * 1_048_576.0,
-            over_ms: over_minutes * 60_000,
-        };
-        let disk = Disk {
-            node: 1,
-            directory: &directory,
-            trend: Some(trend),
-            is_full: false,
-        };
+        let trend =
+            Trend { per_second: mib_per_second * 1_048_576.0, over_ms: over_minutes * 60_000 };
+        let disk = Disk { node: 1, directory: &directory, trend: Some(trend), is_full: false };
         texts(disk.finding().as_slice()).concat()
     }
 
     #[test]
     fn growth_that_the_logs_do_not_explain_is_put_down_to_other_files() {
         let blames_others = |log_growth: f32| {
-            let line = |growth| Line {
-                end_ms: 0,
-                values: vec![Some(0.0), Some(growth)],
-            };
+            let line = |growth| Line { end_ms: 0, values: vec![Some(0.0), Some(growth)] };
             let directory = Directory {
-                space: Some(Space {
-                    total_bytes: 1 << 30,
-                    usable_bytes: 1 << 20,
-                }),
+                space: Some(Space { total_bytes: 1 << 30, usable_bytes: 1 << 20 }),
                 ..Directory::default()
             };
             let broker = Broker {
-                status: Some(NodeStatus {
-                    directories: vec![directory],
-                    ..NodeStatus::default()
-                }),
-                lines: [
-                    (disk_used(""), line(1000.0)),
-                    (SIZE.to_owned(), line(log_growth)),
-                ]
-                .into(),
+                status: Some(NodeStatus { directories: vec![directory], ..NodeStatus::default() }),
+                lines: [(disk_used(""), line(1000.0)), (SIZE.to_owned(), line(log_growth))].into(),
                 ..Broker::default()
             };
             other_files(1, &broker).is_some()
@@ -369,10 +340,7 @@ mod tests {
         assert_eq!(verdict(50, 0.1, 15), "");
         assert_eq!(verdict(50, -5.0, 15), "");
         assert_eq!(verdict(50, 100.0, 4), "");
-        assert_eq!(
-            verdict(9, 0.0, 15),
-            "Warning: Node 1 has 9 GiB of 100 GiB free for /data."
-        );
+        assert_eq!(verdict(9, 0.0, 15), "Warning: Node 1 has 9 GiB of 100 GiB free for /data.");
         assert_eq!(
             verdict(50, 2.0, 15),
             "Warning: Node 1 has 50 GiB of 100 GiB free for /data. The disk is full in 7 h if it keeps the growth of the last 15 min, 2 MiB/s."

@@ -31,12 +31,7 @@ const RECENT_VALUES: usize = 30;
 /// The findings of the quorum, of all nodes and of all partitions. Causes come before their effects.
 pub(crate) fn of_cluster(survey: &Survey) -> Vec<Finding> {
     let mut findings = Vec::from_iter(of_quorum(&survey.quorum));
-    findings.extend(
-        survey
-            .node_ids()
-            .into_iter()
-            .flat_map(|id| of_node(survey, id)),
-    );
+    findings.extend(survey.node_ids().into_iter().flat_map(|id| of_node(survey, id)));
     findings.extend(survey.health.findings());
     findings
 }
@@ -47,20 +42,10 @@ pub(super) fn of_node(survey: &Survey, id: i32) -> Vec<Finding> {
     let mut findings = Vec::from_iter(absence.or_else(|| of_voter(survey, id)));
     if let Some(broker) = broker {
         findings.extend(last_words(id, broker, survey.now));
-        let warning = |why| {
-            finding(
-                Level::Warning,
-                html! { (node(id)) " warns that " (why) "." },
-            )
-        };
+        let warning = |why| finding(Level::Warning, html! { (node(id)) " warns that " (why) "." });
         findings.extend(broker.address_warnings.iter().map(warning));
         findings.extend(broker.hung_directories.iter().map(|path| hang(id, path)));
-        findings.extend(
-            broker
-                .scrubs
-                .iter()
-                .filter_map(|it| scrub::finding_of(id, it)),
-        );
+        findings.extend(broker.scrubs.iter().filter_map(|it| scrub::finding_of(id, it)));
         findings.extend(Disk::all(id, broker).filter_map(|disk| disk.finding()));
         if let Some(status) = &broker.status {
             if broker.lacks_directories && !broker.is_kafka() {
@@ -125,11 +110,7 @@ fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
             (node(id)) " does not respond (" (reason.trim_end_matches('.')) "). It is not fenced yet, and leads "
             (counted(leaders, "partition", "partitions")) "."
         };
-        let level = if 0 < leaders {
-            Level::Critical
-        } else {
-            Level::Warning
-        };
+        let level = if 0 < leaders { Level::Critical } else { Level::Warning };
         return Some(finding(level, sentence));
     }
     let stopping = html! { (node(id)) " is shutting down, and hands over its partitions." };
@@ -138,19 +119,13 @@ fn absence(survey: &Survey, id: i32, broker: &Broker) -> Option<Finding> {
 
 /// Why a node has stopped, as far as it has told the others.
 fn last_words(id: i32, broker: &Broker, now: i64) -> Option<Finding> {
-    let (state, is_back) = (
-        broker.last_state.as_ref()?,
-        broker.silence.is_none() && !broker.is_fenced,
-    );
+    let (state, is_back) =
+        (broker.last_state.as_ref()?, broker.silence.is_none() && !broker.is_fenced);
     if let Some(why) = &state.failure {
         let sentence = html! {
             (node(id)) " stopped at " (fmt::time(state.at_ms)) " because " (why.trim_end_matches('.')) "." @if is_back { " It runs again." }
         };
-        let level = if is_back {
-            Level::Info
-        } else {
-            Level::Critical
-        };
+        let level = if is_back { Level::Info } else { Level::Critical };
         return (!is_back || now - state.at_ms < FAILURE_SHOWN_MS)
             .then(|| finding(level, sentence));
     }
@@ -220,11 +195,7 @@ fn of_replicas(id: i32, status: &NodeStatus) -> Vec<Finding> {
             "cannot compact",
             html! { "Such a log grows. The node's log says why." },
         ),
-        (
-            &status.late_transactions,
-            "has a transaction beyond its timeout in",
-            held_up,
-        ),
+        (&status.late_transactions, "has a transaction beyond its timeout in", held_up),
         (
             &status.late_copies,
             "is late with the copies to remote storage of",
@@ -257,9 +228,7 @@ fn of_services(id: i32, status: &NodeStatus, now: i64) -> Vec<Finding> {
         let sentence = html! { (node(id)) " has a certificate that" (verb) " at " (fmt::time(*end)) ", on the listener " (listener) "." };
         findings.push(finding(level, sentence));
     }
-    let age = status
-        .registry_age_ms
-        .filter(|age| REGISTRY_AGE_MAX_MS < *age);
+    let age = status.registry_age_ms.filter(|age| REGISTRY_AGE_MAX_MS < *age);
     if age.is_some() || status.is_registry_unread {
         let sentence = html! {
             (node(id)) " has not read the topic of the " a href=(ui::url("/schemas", &[])) { "schema registry" } " to its end "
@@ -282,19 +251,12 @@ mod tests {
     /// The findings of the brokers 1 and 2 and the voters 1 to 3, after a change to a healthy cluster.
     fn findings(change: impl FnOnce(&mut Survey, &mut Broker, &mut [Voter])) -> Vec<String> {
         let (mut survey, mut second) = (Survey::default(), Broker::default());
-        let mut voters = [1, 2, 3].map(|id| Voter {
-            id,
-            ..Voter::default()
-        });
+        let mut voters = [1, 2, 3].map(|id| Voter { id, ..Voter::default() });
         survey.brokers.insert(1, Broker::default());
         change(&mut survey, &mut second, &mut voters);
         survey.brokers.insert(2, second);
-        survey.quorum = Quorum::Led {
-            leader: 1,
-            epoch: 1,
-            high_watermark: 9,
-            voters: voters.into(),
-        };
+        survey.quorum =
+            Quorum::Led { leader: 1, epoch: 1, high_watermark: 9, voters: voters.into() };
         texts(&of_cluster(&survey))
     }
 
@@ -304,10 +266,7 @@ mod tests {
         let fenced = findings(|survey, broker, voters| {
             (broker.is_fenced, broker.silence) = (true, Some(String::new()));
             voters[1].is_silent = true;
-            let status = NodeStatus {
-                fenced_at: [(2, 1000)].into(),
-                ..NodeStatus::default()
-            };
+            let status = NodeStatus { fenced_at: [(2, 1000)].into(), ..NodeStatus::default() };
             survey.brokers.entry(1).or_default().status = Some(status);
             let share = survey.health.by_node.entry(2).or_default();
             share.troubled.insert(State::UnderMinIsr, 14);
@@ -341,10 +300,7 @@ mod tests {
         );
         let two =
             findings(|_, _, voters| (voters[1].is_silent, voters[2].is_silent) = (true, true));
-        assert!(
-            two[0].starts_with("Critical: The controller quorum has no majority"),
-            "{two:?}"
-        );
+        assert!(two[0].starts_with("Critical: The controller quorum has no majority"), "{two:?}");
     }
 
     #[test]
@@ -357,21 +313,13 @@ mod tests {
                     ..NodeStatus::default()
                 });
                 let values = [vec![Some(0.5)], vec![Some(0.0); refused_ago]].concat();
-                broker
-                    .lines
-                    .insert(REFUSED_CONNECTIONS.to_owned(), Line { end_ms: 0, values });
+                broker.lines.insert(REFUSED_CONNECTIONS.to_owned(), Line { end_ms: 0, values });
             })
         };
-        assert_eq!(
-            alerts(CERTIFICATE_NOTICE_MS, REGISTRY_AGE_MAX_MS, 30),
-            [""; 0]
-        );
+        assert_eq!(alerts(CERTIFICATE_NOTICE_MS, REGISTRY_AGE_MAX_MS, 30), [""; 0]);
         let found = alerts(0, 120_000, 29);
-        let parts = [
-            "last 5 minutes, about 5.",
-            "certificate that has expired",
-            "to its end for 2 min",
-        ];
+        let parts =
+            ["last 5 minutes, about 5.", "certificate that has expired", "to its end for 2 min"];
         assert_eq!(found.len(), parts.len());
         for (sentence, part) in found.iter().zip(parts) {
             assert!(sentence.contains(part), "{sentence}");

@@ -37,13 +37,8 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         if registered.fenced && id != cx.config().node_id {
             return None;
         }
-        let (topics, clients) = (
-            DiskUsage { topic: None },
-            Connections {
-                topic: None,
-                client: None,
-            },
-        );
+        let (topics, clients) =
+            (DiskUsage { topic: None }, Connections { topic: None, client: None });
         Some(tokio::join!(cx.query(id, &topics), cx.query(id, &clients)))
     };
     let (survey, usage) = tokio::join!(Survey::take(&cx), usage);
@@ -100,11 +95,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             p.muted { "This node is only a controller. It has no partitions, and the console has no metrics of it." }
         }
     };
-    Ok(frame(&cx, id)
-        .subtitle(subtitle)
-        .missing(&missing)
-        .live()
-        .body(body))
+    Ok(frame(&cx, id).subtitle(subtitle).missing(&missing).live().body(body))
 }
 
 pub(super) async fn settings(cx: Cx) -> Result<Page, Failure> {
@@ -136,12 +127,8 @@ pub(super) async fn settings(cx: Cx) -> Result<Page, Failure> {
         (ui::card("Settings", settings::table(&cx, Kind::Broker, &name, own)))
         (ui::card("Log levels", settings::table(&cx, Kind::Loggers, &name, loggers)))
     };
-    let set = ui::action(
-        &cx,
-        "Change a setting",
-        "set-config",
-        &[("type", "brokers"), ("name", &name)],
-    );
+    let set =
+        ui::action(&cx, "Change a setting", "set-config", &[("type", "brokers"), ("name", &name)]);
     Ok(frame(&cx, id).subtitle(toggle).actions(set).body(body))
 }
 
@@ -154,10 +141,7 @@ fn node_id(cx: &Cx, operation: Operation, label: &str) -> Result<i32, Failure> {
 }
 
 fn not_found(id: i32) -> Failure {
-    Failure::new(
-        StatusCode::NOT_FOUND,
-        format!("Node {id} is not a registered broker."),
-    )
+    Failure::new(StatusCode::NOT_FOUND, format!("Node {id} is not a registered broker."))
 }
 
 fn frame(cx: &Cx, id: i32) -> Page {
@@ -203,12 +187,8 @@ fn charts(broker: &Broker) -> Markup {
 
 fn listeners(cx: &Cx, id: i32, status: Option<&NodeStatus>) -> Markup {
     const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
-    let endpoints: Vec<Endpoint> = cx
-        .image()
-        .brokers
-        .get(&id)
-        .map(|it| it.endpoints.clone())
-        .unwrap_or_default();
+    let endpoints: Vec<Endpoint> =
+        cx.image().brokers.get(&id).map(|it| it.endpoints.clone()).unwrap_or_default();
     let certificates = status.map_or(&[][..], |it| &it.certificates[..]);
     // A controller's listener may have a certificate, and is not advertised to clients.
     let mut names: Vec<&str> = endpoints.iter().map(|it| &*it.name).collect();

@@ -92,9 +92,7 @@ pub(crate) struct Voter {
 
 impl Survey {
     pub(crate) async fn take(cx: &Cx) -> Self {
-        let history = History {
-            subject: Subject::Node,
-        };
+        let history = History { subject: Subject::Node };
         let (statuses, full, hung, addresses, scrubs, histories, quorum, last_states) = tokio::join!(
             cx.query_all(&Status),
             cx.query_all(&FullDirectories),
@@ -117,9 +115,7 @@ impl Survey {
             let states = last_states.iter().filter(|it| it.node == *id);
             let mut lines = histories.remove(id).unwrap_or_default();
             for (metric, earlier) in states.clone().flat_map(|it| &it.lines) {
-                let line = lines
-                    .get(metric)
-                    .map_or_else(|| earlier.clone(), |it| it.or(earlier));
+                let line = lines.get(metric).map_or_else(|| earlier.clone(), |it| it.or(earlier));
                 lines.insert(metric.clone(), line);
             }
             let broker = Broker {
@@ -162,9 +158,7 @@ impl Survey {
 
     /// The lines of one metric, of the brokers that have it.
     pub(crate) fn lines<'a>(&'a self, metric: &'a str) -> impl Iterator<Item = &'a Line> {
-        self.brokers
-            .values()
-            .filter_map(move |it| it.lines.get(metric))
+        self.brokers.values().filter_map(move |it| it.lines.get(metric))
     }
 
     /// The sum of a metric over all of sordini's brokers.
@@ -173,16 +167,8 @@ impl Survey {
         let known = brokers.clone().map(|(id, broker)| {
             let since_ms = broker.lines.get(metric).map(Line::start_ms);
             // A fencing that nobody has seen was before all samples.
-            let fenced_ms = broker
-                .is_fenced
-                .then(|| self.fenced_at(*id).unwrap_or(i64::MIN));
-            (
-                *id,
-                Known {
-                    since_ms,
-                    fenced_ms,
-                },
-            )
+            let fenced_ms = broker.is_fenced.then(|| self.fenced_at(*id).unwrap_or(i64::MIN));
+            (*id, Known { since_ms, fenced_ms })
         });
         Coverage(known.collect()).sum(brokers.map(|(id, it)| (*id, it.lines.get(metric))))
     }
@@ -190,9 +176,7 @@ impl Survey {
     /// When a fenced broker was fenced, if another one has seen that.
     pub(crate) fn fenced_at(&self, id: i32) -> Option<i64> {
         let statuses = self.brokers.values().filter_map(|it| it.status.as_ref());
-        statuses
-            .filter_map(|it| it.fenced_at.get(&id).copied())
-            .min()
+        statuses.filter_map(|it| it.fenced_at.get(&id).copied()).min()
     }
 
     pub(crate) fn voter(&self, id: i32) -> Option<&Voter> {
@@ -233,14 +217,10 @@ impl Quorum {
         let response = tokio::time::timeout(TIMEOUT, client.any(2, &request)).await;
         let topics = response.into_iter().flatten().flat_map(|it| it.topics);
         let config = cx.config();
-        match topics
-            .flat_map(|it| it.partitions)
-            .find(|it| it.error_code == 0)
-        {
-            Some(quorum) => Self::of(
-                &quorum,
-                config.controller_quorum_fetch_timeout.max(SILENCE_MIN),
-            ),
+        match topics.flat_map(|it| it.partitions).find(|it| it.error_code == 0) {
+            Some(quorum) => {
+                Self::of(&quorum, config.controller_quorum_fetch_timeout.max(SILENCE_MIN))
+            }
             None => {
                 let (image, listener) = (cx.image(), config.controller_listener_name.as_deref());
                 let recorded = image.voters(listener.unwrap_or_default());
@@ -255,20 +235,13 @@ impl Quorum {
 
     fn of(quorum: &describe_quorum_response::PartitionData, timeout: Duration) -> Self {
         // The leader's own entry has the present by its clock.
-        let times = quorum
-            .current_voters
-            .iter()
-            .map(|it| it.last_fetch_timestamp);
+        let times = quorum.current_voters.iter().map(|it| it.last_fetch_timestamp);
         let timeout_ms = i64::try_from(timeout.as_millis()).unwrap_or(i64::MAX);
         let overdue = times.max().unwrap_or(0).saturating_sub(timeout_ms);
         let voter = |state: &ReplicaState| {
             let is_known = 0 <= state.log_end_offset;
-            let lag = is_known.then(|| {
-                quorum
-                    .high_watermark
-                    .saturating_sub(state.log_end_offset)
-                    .max(0)
-            });
+            let lag =
+                is_known.then(|| quorum.high_watermark.saturating_sub(state.log_end_offset).max(0));
             Voter {
                 id: state.replica_id.0,
                 lag,

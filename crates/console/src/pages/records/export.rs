@@ -78,10 +78,7 @@ fn incomplete(search: &Search, why: &str) -> String {
 /// The text is put together by hand, because `serde_json` would round the numbers of a value.
 fn line(topic: &str, hit: &Hit) -> String {
     let headers = hit.headers.iter().map(|(name, value)| {
-        let (name, value) = (
-            members("name", Some(name)),
-            members("value", value.as_ref()),
-        );
+        let (name, value) = (members("name", Some(name)), members("value", value.as_ref()));
         format!("{{{name},{value}}}")
     });
     let mut line = format!(

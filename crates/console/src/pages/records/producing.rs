@@ -44,15 +44,11 @@ impl Record {
     /// `hit` is raw.
     pub(in crate::pages) fn of(hit: &Hit) -> Result<Self, Failure> {
         if hit.headers.len() < hit.header_count {
-            return Err(bad_request(
-                "The record has too many headers for the console.",
-            ));
+            return Err(bad_request("The record has too many headers for the console."));
         }
         let bytes = |data: &Option<_>| data.as_ref().map(record::bytes).transpose();
-        let headers = hit
-            .headers
-            .iter()
-            .map(|(name, value)| Ok((record::bytes(name)?, bytes(value)?)));
+        let headers =
+            hit.headers.iter().map(|(name, value)| Ok((record::bytes(name)?, bytes(value)?)));
         Ok(Self {
             key: bytes(&hit.key)?,
             value: bytes(&hit.value)?,
@@ -61,18 +57,9 @@ impl Record {
     }
 
     fn batch(&self) -> Result<Bytes, Failure> {
-        let headers: Vec<_> = self
-            .headers
-            .iter()
-            .map(|it| (&it.0[..], it.1.as_deref()))
-            .collect();
+        let headers: Vec<_> = self.headers.iter().map(|it| (&it.0[..], it.1.as_deref())).collect();
         let mut builder = Builder::new();
-        builder.push(
-            clock::now(),
-            self.key.as_deref(),
-            self.value.as_deref(),
-            &headers,
-        );
+        builder.push(clock::now(), self.key.as_deref(), self.value.as_deref(), &headers);
         let batch = builder.build().map(|it| it.bytes().clone());
         batch.ok_or_else(|| bad_request("The record is too large for a batch."))
     }
@@ -99,18 +86,13 @@ impl Target {
             (None, Some(key)) => partitioner::of_key(key, count),
             (None, None) => fallback % count.max(1),
         };
-        Ok(Self {
-            topic: topic.to_owned(),
-            partition,
-        })
+        Ok(Self { topic: topic.to_owned(), partition })
     }
 
     /// Returns the offset. It sends the batch once, because a retry could write it twice.
     pub(in crate::pages) async fn produce(&self, cx: &Cx, record: &Record) -> Result<i64, Failure> {
         let leader = (cx.image().partition(&self.topic, self.partition)).map(|it| it.leader);
-        let leader = leader
-            .filter(|it| 0 <= *it)
-            .ok_or_else(client::leaderless)?;
+        let leader = leader.filter(|it| 0 <= *it).ok_or_else(client::leaderless)?;
         let partition = PartitionProduceData::default()
             .with_index(self.partition)
             .with_records(Some(record.batch()?));

@@ -68,36 +68,21 @@ impl Progress {
         let mut groups = token.split('_');
         let totals: Option<Vec<u64>> =
             (groups.next()?.split('.').map(|it| it.parse().ok())).collect();
-        let [
-            offset_count,
-            hit_count,
-            size,
-            undecoded,
-            unreadable,
-            skipped,
-        ] = totals?[..]
-        else {
+        let [offset_count, hit_count, size, undecoded, unreadable, skipped] = totals?[..] else {
             return None;
         };
         let first_hit = match numbers(groups.next()?)?[..] {
             [] => None,
-            [partition, offset, timestamp_ms] => Some(Place {
-                partition: partition.try_into().ok()?,
-                offset,
-                timestamp_ms,
-            }),
+            [partition, offset, timestamp_ms] => {
+                Some(Place { partition: partition.try_into().ok()?, offset, timestamp_ms })
+            }
             _ => return None,
         };
         let mut progress = Self {
             offset_count,
             hit_count,
             first_hit,
-            counts: Counts {
-                size,
-                undecoded,
-                unreadable,
-                skipped,
-            },
+            counts: Counts { size, undecoded, unreadable, skipped },
             ..Self::default()
         };
         for group in groups {
@@ -128,16 +113,8 @@ mod tests {
         let again = |progress: &Progress| Progress::parse(&progress.token()?);
         assert_eq!(again(&progress), Some(progress.clone()));
         progress.set(Span::new(3, 7, i64::MAX));
-        (
-            progress.omitted,
-            progress.hit_count,
-            progress.counts.skipped,
-        ) = (vec![4], 5, 6);
-        progress.first_hit = Some(Place {
-            partition: 3,
-            offset: 6,
-            timestamp_ms: -1,
-        });
+        (progress.omitted, progress.hit_count, progress.counts.skipped) = (vec![4], 5, 6);
+        progress.first_hit = Some(Place { partition: 3, offset: 6, timestamp_ms: -1 });
         assert_eq!(again(&progress), Some(progress.clone()));
         for token in ["", "1.2", "0.0.0.0.0.0__0.-1.5", "0.0.0.0.0.0_x"] {
             assert_eq!(Progress::parse(token), None, "{token}");

@@ -26,17 +26,11 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let topic = cx.params.get("topic");
     let hit = read(&cx, &cx.params, Detail::Preview).await?;
     let mut findings = Vec::from_iter(outcome(&hit));
-    findings.push(finding(
-        Level::Info,
-        groups::passed(&cx, topic, hit.partition, hit.offset).await,
-    ));
+    findings
+        .push(finding(Level::Info, groups::passed(&cx, topic, hit.partition, hit.offset).await));
     let (partition, offset) = (hit.partition.to_string(), hit.offset.to_string());
-    let onward = [
-        ("name", topic),
-        ("from", "offset"),
-        ("partition", &*partition),
-        ("offset", &*offset),
-    ];
+    let onward =
+        [("name", topic), ("from", "offset"), ("partition", &*partition), ("offset", &*offset)];
     let time = DateTime::from_timestamp_millis(hit.timestamp_ms).filter(|_| 0 <= hit.timestamp_ms);
     let subtitle = html! {
         "Topic " (ui::link::topic(topic)) ", partition " (partition)

@@ -67,11 +67,7 @@ pub(super) async fn send(cx: Cx, form: Bytes) -> Result<Redirect, Failure> {
     let target = target(&cx, &params, &hit)?;
     let offset = target.produce(&cx, &Record::of(&hit)?).await?;
     let (partition, offset) = (target.partition.to_string(), offset.to_string());
-    let place = [
-        ("topic", &*target.topic),
-        ("partition", &*partition),
-        ("offset", &*offset),
-    ];
+    let place = [("topic", &*target.topic), ("partition", &*partition), ("offset", &*offset)];
     Ok(Redirect::to(&ui::url("/record/sent", &place)))
 }
 
@@ -88,18 +84,9 @@ pub(super) async fn sent(cx: Cx) -> Result<Page, Failure> {
 
 /// Without a choice, the record stays in its partition. In another topic it goes where the Java client would send its key.
 fn target(cx: &Cx, params: &Params, hit: &Hit) -> Result<Target, Failure> {
-    let (topic, key) = (
-        target_topic(params),
-        hit.key.as_ref().map(record::bytes).transpose()?,
-    );
+    let (topic, key) = (target_topic(params), hit.key.as_ref().map(record::bytes).transpose()?);
     let key = key.as_deref().filter(|_| topic != params.get("topic"));
-    Target::new(
-        cx,
-        topic,
-        params.number("to_partition")?,
-        key,
-        hit.partition,
-    )
+    Target::new(cx, topic, params.number("to_partition")?, key, hit.partition)
 }
 
 fn target_topic(params: &Params) -> &str {
@@ -136,14 +123,9 @@ fn command(cx: &Cx, topic: &str, hit: &Hit, target: &Target) -> String {
         "sordini consume --bootstrap-server {server} --topic {topic} --partition {} --offset {} --max-messages 1",
         hit.partition, hit.offset
     );
-    let mut produce = format!(
-        "sordini produce --bootstrap-server {server} --topic {}",
-        target.topic
-    );
-    for (part, has_it) in [
-        ("key", hit.key.is_some()),
-        ("headers", hit.header_count != 0),
-    ] {
+    let mut produce =
+        format!("sordini produce --bootstrap-server {server} --topic {}", target.topic);
+    for (part, has_it) in [("key", hit.key.is_some()), ("headers", hit.header_count != 0)] {
         if has_it {
             consume += &format!(" --formatter-property print.{part}=true");
             produce += &format!(" --reader-property parse.{part}=true");

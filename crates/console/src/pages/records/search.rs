@@ -33,16 +33,8 @@ const SIZE_MAX: u64 = 1 << 30;
 const BACKOFF: Duration = Duration::from_millis(20);
 
 /// The parameters that say what is searched.
-const PARAMS: [&str; 8] = [
-    "name",
-    "filter",
-    "from",
-    "partition",
-    "offset",
-    "time",
-    "key_as",
-    "value_as",
-];
+const PARAMS: [&str; 8] =
+    ["name", "filter", "from", "partition", "offset", "time", "key_as", "value_as"];
 
 /// The values of the parameters `key_as` and `value_as`. Any other chooses [`Decoder::Automatic`].
 pub(super) const DECODERS: [(&str, Decoder); 4] = [
@@ -343,22 +335,15 @@ impl Search {
                 .map(|it| it.1)
                 .unwrap_or_default()
         };
-        let decoders = Decoders {
-            key: chosen("key_as"),
-            value: chosen("value_as"),
-        };
+        let decoders = Decoders { key: chosen("key_as"), value: chosen("value_as") };
         // An older leader would take newer syntax for text and find nothing. It refuses the newer query.
         match self.syntax {
             Syntax::And if decoders == Decoders::default() => self.query(queries).await,
             Syntax::And | Syntax::Or => {
-                self.query(wrapped(queries, |scan| ScanAs { scan, decoders }))
-                    .await
+                self.query(wrapped(queries, |scan| ScanAs { scan, decoders })).await
             }
             Syntax::Nested => {
-                self.query(wrapped(queries, |scan| {
-                    ScanNested(ScanAs { scan, decoders })
-                }))
-                .await
+                self.query(wrapped(queries, |scan| ScanNested(ScanAs { scan, decoders }))).await
             }
         }
     }
@@ -391,9 +376,7 @@ fn wrapped<Q>(
     wrap: impl Fn(Scan) -> Q,
 ) -> Vec<(i32, Vec<i32>, Q)> {
     let queries = queries.into_iter();
-    queries
-        .map(|(leader, partitions, scan)| (leader, partitions, wrap(scan)))
-        .collect()
+    queries.map(|(leader, partitions, scan)| (leader, partitions, wrap(scan))).collect()
 }
 
 impl Start {
@@ -414,14 +397,10 @@ impl Start {
             "tail" => Ok(Self::Tail),
             "offset" => (params.number("offset")?.map(Self::Offset))
                 .ok_or_else(|| bad_request("Enter the offset to start at.")),
-            "time" => parse_time(params.get("time"))
-                .map(Self::Time)
-                .ok_or_else(|| {
-                    bad_request("Enter the time to start at, in UTC, as in 2030-01-31 03:00.")
-                }),
-            _ => Err(bad_request(
-                "A search starts from newest, oldest, offset, time or tail.",
-            )),
+            "time" => parse_time(params.get("time")).map(Self::Time).ok_or_else(|| {
+                bad_request("Enter the time to start at, in UTC, as in 2030-01-31 03:00.")
+            }),
+            _ => Err(bad_request("A search starts from newest, oldest, offset, time or tail.")),
         }
     }
 }

@@ -72,10 +72,7 @@ fn verdict(search: &Search) -> Finding {
             true => "No record",
             false => "No readable record",
         };
-        return finding(
-            Level::Info,
-            html! { (subject) " matches " (filter) (so_far) "." },
-        );
+        return finding(Level::Info, html! { (subject) " matches " (filter) (so_far) "." });
     };
     let sentence = html! {
         @if progress.hit_count == 1 {
@@ -190,10 +187,7 @@ fn following(search: &Search) -> Markup {
 fn nothing(search: &Search) -> Markup {
     let cx = &search.cx;
     let server = cx.address_of(cx.config().node_id).unwrap_or_default();
-    let command = format!(
-        "sordini produce --bootstrap-server {server} --topic {}",
-        search.topic
-    );
+    let command = format!("sordini produce --bootstrap-server {server} --topic {}", search.topic);
     match search.start {
         Start::Offset(_) | Start::Time(_) => {
             let sentence = html! { "There are no records" (scope(search)) ". Start earlier." };

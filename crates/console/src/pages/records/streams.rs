@@ -63,11 +63,7 @@ impl Stream {
     async fn open(cx: &Cx, headers: &HeaderMap) -> Result<Self, Failure> {
         let slot = cx.stream_slot()?;
         let last_id = headers.get("last-event-id").and_then(|it| it.to_str().ok());
-        let tokens = [
-            last_id.unwrap_or_default(),
-            cx.params.get("last"),
-            cx.params.get("rest"),
-        ];
+        let tokens = [last_id.unwrap_or_default(), cx.params.get("last"), cx.params.get("rest")];
         let token = tokens.into_iter().find(|it| !it.is_empty());
         let search = Search::resume(cx, Detail::Preview, token.unwrap_or_default()).await?;
         let until = cx.params.number("until")?.unwrap_or(u64::MAX);

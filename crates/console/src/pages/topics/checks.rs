@@ -42,9 +42,7 @@ pub(in crate::pages) struct Checks {
 impl Checks {
     /// Of one topic, or of all.
     pub(in crate::pages) async fn gather(cx: &Cx, topic: Option<&str>) -> Self {
-        let query = Check {
-            topic: topic.map(str::to_owned),
-        };
+        let query = Check { topic: topic.map(str::to_owned) };
         let gathered = cx.query_all(&query).await;
         let (mut topics, mut missing) = (HashMap::<_, Vec<_>>::new(), gathered.missing);
         for (node, checked) in gathered.reports {
@@ -55,10 +53,7 @@ impl Checks {
                 ));
             }
             for check in checked.topics {
-                topics
-                    .entry(check.name.clone())
-                    .or_default()
-                    .push((node, check));
+                topics.entry(check.name.clone()).or_default().push((node, check));
             }
         }
         Self { topics, missing }
@@ -68,11 +63,7 @@ impl Checks {
         let (name, mut verdicts) = (&*topic.name, Vec::new());
         let checks = self.topics.get(name).map_or(&[][..], Vec::as_slice);
         let expired = checks.iter().filter_map(|(_, it)| it.expired);
-        verdicts.extend(
-            expired
-                .max_by_key(|it| it.arrived_ms)
-                .map(|it| old_timestamp(name, it)),
-        );
+        verdicts.extend(expired.max_by_key(|it| it.arrived_ms).map(|it| old_timestamp(name, it)));
         let mut kinds = HashSet::new();
         for (node, check) in checks {
             for obstacle in &check.obstacles {
@@ -100,9 +91,7 @@ impl Checks {
         let (image, mut names) = (cx.image(), Vec::from_iter(self.topics.keys()));
         names.sort_unstable();
         let topics = names.into_iter().filter_map(|name| image.topic(name));
-        let all = topics
-            .flat_map(|topic| self.verdicts(cx, topic))
-            .map(|it| it.finding);
+        let all = topics.flat_map(|topic| self.verdicts(cx, topic)).map(|it| it.finding);
         let trouble = all.filter(|it| Level::Warning <= it.level);
         verdicts::headlines(trouble.collect(), "/topics?internal=1&sort=Health")
     }
@@ -115,11 +104,7 @@ pub(in crate::pages) fn hot_percent(count: i64, total: i64) -> Option<i64> {
 }
 
 fn old_timestamp(topic: &str, batch: ExpiredBatch) -> Verdict {
-    let is_in_seconds = batch
-        .timestamp
-        .saturating_mul(1000)
-        .abs_diff(batch.arrived_ms)
-        < YEAR_MS;
+    let is_in_seconds = batch.timestamp.saturating_mul(1000).abs_diff(batch.arrived_ms) < YEAR_MS;
     let producers = ui::url("/topic/producers", &[("name", topic)]);
     let sentence = html! {
         (link::partition(topic, batch.partition)) " has got records that were already older than retention.ms, last at "
@@ -139,17 +124,11 @@ fn old_timestamp(topic: &str, batch: ExpiredBatch) -> Verdict {
 
 fn skew(topic: &str, partition_count: usize, checks: &[(i32, TopicCheck)]) -> Option<Verdict> {
     let (count, index) = checks.iter().map(|(_, it)| it.largest).max()?;
-    let total = checks
-        .iter()
-        .map(|(_, it)| it.offset_count)
-        .fold(0, i64::saturating_add);
+    let total = checks.iter().map(|(_, it)| it.offset_count).fold(0, i64::saturating_add);
     let percent = hot_percent(count, total).filter(|_| SKEWED_PARTITIONS_MIN <= partition_count)?;
     let sentence = html! {
         (link::partition(topic, index)) " has " (percent) " % of the records of " (partition_count) " partitions. One key may be hot, "
         "or the other partitions are new. Only one member of a group can read a partition."
     };
-    Some(Verdict::new(
-        "hot partition",
-        finding(Level::Info, sentence),
-    ))
+    Some(Verdict::new("hot partition", finding(Level::Info, sentence)))
 }

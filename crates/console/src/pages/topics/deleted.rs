@@ -43,16 +43,11 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         .column("Kept until", |row| fmt::time(row.kept_until))
         .sorted_by(|row| row.kept_until)
         .column("Undelete", undelete)
-        .empty(ui::empty(
-            html! { "No deleted topic that you may see is kept." },
-            None,
-        ))
+        .empty(ui::empty(html! { "No deleted topic that you may see is kept." }, None))
         .render();
     let subtitle = html! {
         "A deleted topic can come back while its files are there. " code { "sordini.deleted.topic.retention.ms" }
         " says for how long. A disk that is nearly full loses them earlier."
     };
-    Ok(Page::new(&cx, Section::Topics, "Deleted topics")
-        .subtitle(subtitle)
-        .body(table))
+    Ok(Page::new(&cx, Section::Topics, "Deleted topics").subtitle(subtitle).body(table))
 }

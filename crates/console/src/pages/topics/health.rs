@@ -95,10 +95,9 @@ impl State {
     pub(crate) fn clause(self, count: usize) -> String {
         let (one, many) = match self {
             Self::Healthy => ("partition is healthy", "partitions are healthy"),
-            Self::UnderReplicated => (
-                "partition is under-replicated",
-                "partitions are under-replicated",
-            ),
+            Self::UnderReplicated => {
+                ("partition is under-replicated", "partitions are under-replicated")
+            }
             Self::UnderMinIsr => ("partition refuses acks=all", "partitions refuse acks=all"),
             Self::Offline => ("partition is offline", "partitions are offline"),
         };

@@ -39,21 +39,16 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             "Replicas",
             |row| html! { @for it in &row.description.replicas { div { (replica(it)) } } },
         )
-        .empty(ui::empty(
-            html! { "No partition waits for a leader." },
-            None,
-        ))
+        .empty(ui::empty(html! { "No partition waits for a leader." }, None))
         .render();
     let subtitle = html! {
         "A broker that is away may have more records than those shown: start it if you can. Otherwise elect a replica with "
         code { "sordini leader-election --election-type unclean --replica ID" } "."
     };
-    Ok(
-        Page::new(&cx, Section::Topics, "Partitions without a leader")
-            .subtitle(subtitle)
-            .live()
-            .body(table),
-    )
+    Ok(Page::new(&cx, Section::Topics, "Partitions without a leader")
+        .subtitle(subtitle)
+        .live()
+        .body(table))
 }
 
 fn replica(replica: &Replica) -> Markup {

@@ -26,12 +26,8 @@ use crate::{
 pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
-    let logs = Logs {
-        topic: name.to_owned(),
-    };
-    let history = History {
-        subject: Subject::Topic(name.to_owned()),
-    };
+    let logs = Logs { topic: name.to_owned() };
+    let history = History { subject: Subject::Topic(name.to_owned()) };
     let (logs, history, checks, coverage) = tokio::join!(
         cx.query_all(&logs),
         cx.query_all(&history),
@@ -42,58 +38,34 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
 
     let (image, config) = (cx.image(), cx.config());
     let mut findings = Health::of(&image, &config, [&*topic]).findings();
-    findings.extend(
-        checks
-            .verdicts(&cx, &topic)
-            .into_iter()
-            .map(|it| it.finding),
-    );
+    findings.extend(checks.verdicts(&cx, &topic).into_iter().map(|it| it.finding));
 
     let led = leaders_logs(&topic, &logs);
-    let offsets = led
-        .values()
-        .map(|log| log.high_watermark.saturating_sub(log.start_offset));
+    let offsets = led.values().map(|log| log.high_watermark.saturating_sub(log.start_offset));
     let offsets =
         (led.len() == topic.partitions.len()).then(|| offsets.fold(0, i64::saturating_add));
     let sizes = logs.reports.iter().filter_map(|(_, logs)| logs.size_bytes);
     let first = topic.partitions.values().next();
     let stats = ui::stats(&[
         ("Partitions", html! { (count(topic.partitions.len())) }),
-        (
-            "Replicas",
-            known(first.map(|it| it.factor_after_reassignment())),
-        ),
+        ("Replicas", known(first.map(|it| it.factor_after_reassignment()))),
         ("Offsets retained", known(offsets.map(fmt::count))),
-        (
-            "On all disks",
-            known(sizes.reduce(u64::saturating_add).map(fmt::bytes)),
-        ),
+        ("On all disks", known(sizes.reduce(u64::saturating_add).map(fmt::bytes))),
     ]);
 
     let parts = |metric: &'static str| {
         let reports = &history.reports;
         let line = move |id| reports.iter().find(|it| it.0 == id)?.1.get(metric);
-        super::holders(&topic)
-            .into_iter()
-            .map(move |id| (id, line(id)))
+        super::holders(&topic).into_iter().map(move |id| (id, line(id)))
     };
     let [bytes_in, bytes_out, records_in] =
         [BYTES_IN, BYTES_OUT, RECORDS_IN].map(|metric| coverage.sum(parts(metric)));
     let size = coverage.sum_of_sizes(parts(SIZE));
     // The sum lacks the brokers on which the topic is not among the busiest.
-    let holders = logs
-        .reports
-        .iter()
-        .filter(|(_, it)| it.size_bytes.is_some_and(|size| 0 < size));
-    let samplers = history
-        .reports
-        .iter()
-        .filter(|(_, it)| it.contains_key(SIZE));
+    let holders = logs.reports.iter().filter(|(_, it)| it.size_bytes.is_some_and(|size| 0 < size));
+    let samplers = history.reports.iter().filter(|(_, it)| it.contains_key(SIZE));
     let has_size = !size.values.is_empty() && holders.count() <= samplers.count();
-    let produce = format!(
-        "echo hello | {}",
-        command(&cx, "produce", &format!("--topic {name}"))
-    );
+    let produce = format!("echo hello | {}", command(&cx, "produce", &format!("--topic {name}")));
     let body = html! {
         (ui::findings(findings))
         (stats)
@@ -129,15 +101,9 @@ fn policy(cx: &Cx, topic: &str, config: &TopicConfig) -> Markup {
     let segment = fmt::bytes(config.log.segment_bytes.into());
     let mut facts = vec![
         ("Retention", html! { (disk::retention(config)) }),
-        (
-            "Segments",
-            html! { (segment) " or " (fmt::duration(config.log.segment_ms)) },
-        ),
+        ("Segments", html! { (segment) " or " (fmt::duration(config.log.segment_ms)) }),
         ("Minimum ISR", html! { (config.min_insync_replicas) }),
-        (
-            "Largest batch",
-            html! { (fmt::bytes(config.max_message_bytes as u64)) },
-        ),
+        ("Largest batch", html! { (fmt::bytes(config.max_message_bytes as u64)) }),
     ];
     let demands = schemas::demands(cx, topic).into_iter();
     facts.extend(demands.filter_map(|(title, _, demand)| Some((title, demand?))));

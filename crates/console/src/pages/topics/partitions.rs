@@ -27,11 +27,7 @@ struct Row<'a> {
 pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
-    let logs = cx
-        .query_all(&Logs {
-            topic: name.to_owned(),
-        })
-        .await;
+    let logs = cx.query_all(&Logs { topic: name.to_owned() }).await;
     let (image, config, led) = (cx.image(), cx.config(), leaders_logs(&topic, &logs));
     let rows = health::states(&image, &config, &topic).map(|(index, info, state)| Row {
         index,
@@ -88,11 +84,7 @@ fn actions(cx: &Cx, topic: &str, row: &Row<'_>) -> Markup {
     let (info, index) = (row.info, row.index.to_string());
     let replicas: Vec<String> = info.replicas.iter().map(i32::to_string).collect();
     let replicas = replicas.join(",");
-    let params = [
-        ("topic", topic),
-        ("partition", &index),
-        ("replicas", &replicas),
-    ];
+    let params = [("topic", topic), ("partition", &index), ("replicas", &replicas)];
     let preferred = info.preferred_leader();
     html! {
         @if info.leader != preferred && info.has_leader() && info.isr.contains(&preferred) {

@@ -29,10 +29,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let (page, topic) = frame(&cx)?;
     let name = &*topic.name;
     let first = cx.params.number("partition")?.unwrap_or(0);
-    let writers = Connections {
-        topic: Some(name.to_owned()),
-        client: None,
-    };
+    let writers = Connections { topic: Some(name.to_owned()), client: None };
     let (writers, mut producers) =
         tokio::join!(cx.query_all(&writers), describe(&cx, &topic, first));
     // A silent node is named once.
@@ -41,11 +38,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
         named.any(|(other, why)| other == id && matches!(why, Refusal::Failed(_)))
     };
     producers.missing.retain(|(id, _)| !is_named(id));
-    let rows = producers
-        .reports
-        .into_iter()
-        .flat_map(|(_, it)| it)
-        .collect();
+    let rows = producers.reports.into_iter().flat_map(|(_, it)| it).collect();
     let next = topic.partitions.range(first..).nth(PARTITIONS_MAX);
     let next = next.map(|(index, _)| index.to_string());
     let body = html! {
@@ -62,10 +55,7 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
             }))
         }
     };
-    Ok(page
-        .missing(&writers.missing)
-        .missing(&producers.missing)
-        .body(body))
+    Ok(page.missing(&writers.missing).missing(&producers.missing).body(body))
 }
 
 /// Checks without the denial that a refused request would put into the audit log.
@@ -76,10 +66,7 @@ fn may_read(cx: &Cx, topic: &str) -> bool {
 
 /// Asks the leaders of the partitions from `first` on.
 async fn describe(cx: &Cx, topic: &Topic, first: i32) -> Gathered<Vec<Producer>> {
-    let mut gathered = Gathered {
-        reports: Vec::new(),
-        missing: Vec::new(),
-    };
+    let mut gathered = Gathered { reports: Vec::new(), missing: Vec::new() };
     if !may_read(cx, &topic.name) {
         let refusal = Refusal::Forbidden(format!("READ on the topic {}", topic.name));
         gathered.missing.push((cx.config().node_id, refusal));
@@ -92,19 +79,15 @@ async fn describe(cx: &Cx, topic: &Topic, first: i32) -> Gathered<Vec<Producer>>
             led.push((topic.name.to_string(), *index));
         }
     }
-    let requests = by_leader
-        .into_iter()
-        .map(|(leader, partitions)| async move {
-            let mut client = cx.client();
-            let request = client.describe_producers(&partitions, Some(leader));
-            let outcome = match tokio::time::timeout(TIMEOUT, request).await {
-                Ok(outcome) => outcome.map_err(|err| err.to_string()),
-                Err(_) => Err(format!(
-                    "Node {leader} does not respond: it was silent for {TIMEOUT:?}"
-                )),
-            };
-            (leader, outcome)
-        });
+    let requests = by_leader.into_iter().map(|(leader, partitions)| async move {
+        let mut client = cx.client();
+        let request = client.describe_producers(&partitions, Some(leader));
+        let outcome = match tokio::time::timeout(TIMEOUT, request).await {
+            Ok(outcome) => outcome.map_err(|err| err.to_string()),
+            Err(_) => Err(format!("Node {leader} does not respond: it was silent for {TIMEOUT:?}")),
+        };
+        (leader, outcome)
+    });
     for (leader, outcome) in join_all(requests.collect::<Vec<_>>()).await {
         match outcome {
             Ok(partitions) => {
@@ -123,10 +106,7 @@ async fn describe(cx: &Cx, topic: &Topic, first: i32) -> Gathered<Vec<Producer>>
 fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Markup {
     // Open transactions come first.
     rows.sort_by_key(|(_, it)| {
-        (
-            it.current_txn_start_offset < 0,
-            std::cmp::Reverse(it.last_timestamp),
-        )
+        (it.current_txn_start_offset < 0, std::cmp::Reverse(it.last_timestamp))
     });
     Table::new(cx, "", rows)
         .column("Producer id", |(_, it)| it.producer_id.0)
@@ -134,19 +114,13 @@ fn states(cx: &Cx, topic: &str, mut rows: Vec<Producer>) -> Markup {
         .number("Epoch", |(_, it)| it.producer_epoch)
         .number("Partition", |(index, _)| *index)
         .sorted_by(|(index, _)| *index)
-        .number("Last sequence", |(_, it)| {
-            fmt::count(it.last_sequence.into())
-        })
+        .number("Last sequence", |(_, it)| fmt::count(it.last_sequence.into()))
         .column("Last record", |(_, it)| fmt::time(it.last_timestamp))
         .sorted_by(|(_, it)| it.last_timestamp)
         .column("Open transaction", |(index, it)| {
             let offset = it.current_txn_start_offset;
             let (partition, start) = (index.to_string(), offset.to_string());
-            let params = [
-                ("topic", topic),
-                ("partition", &partition),
-                ("start_offset", &start),
-            ];
+            let params = [("topic", topic), ("partition", &partition), ("start_offset", &start)];
             html! {
                 @if 0 <= offset {
                     "from offset " (link::record(topic, *index, offset)) " "
@@ -168,9 +142,7 @@ fn clients(cx: &Cx, topic: &str, writers: &Gathered<Report>) -> Markup {
     }
     Table::new(cx, "clients", rows)
         .search(|(_, it, _)| &it.client_id)
-        .column("Client", |(_, it, _)| {
-            link::client(&it.client_id, &it.principal)
-        })
+        .column("Client", |(_, it, _)| link::client(&it.client_id, &it.principal))
         .sorted_by(|(_, it, _)| it.client_id.clone())
         .column("Principal", |(_, it, _)| it.principal.clone())
         .column("Address", |(_, it, _)| it.address.to_string())

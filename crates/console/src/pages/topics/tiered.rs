@@ -23,16 +23,10 @@ pub(super) async fn page(cx: Cx) -> Result<Page, Failure> {
     let info = topic.partitions.get(&partition);
     let leader = info.filter(|it| it.has_leader()).map(|it| it.leader);
     let segments = async {
-        let query = RemoteSegments {
-            topic: name.to_owned(),
-            partition,
-            offset,
-        };
+        let query = RemoteSegments { topic: name.to_owned(), partition, offset };
         Some(cx.query(leader?, &query).await)
     };
-    let logs = Logs {
-        topic: name.to_owned(),
-    };
+    let logs = Logs { topic: name.to_owned() };
     let (logs, segments) = tokio::join!(cx.query_all(&logs), segments);
 
     let led = leaders_logs(&topic, &logs);
@@ -77,20 +71,11 @@ fn remote_segments(cx: &Cx, topic: &str, partition: i32, segments: Vec<RemoteSeg
     let last = segments.get(SEGMENTS_MAX - 1);
     let next = last.map(|it| it.end_offset.saturating_add(1).to_string());
     let table = Table::new(cx, "segments", segments)
-        .column("Offsets", |it| {
-            range(it.start_offset, it.end_offset.saturating_add(1))
-        })
+        .column("Offsets", |it| range(it.start_offset, it.end_offset.saturating_add(1)))
         .sorted_by(|it| it.start_offset)
         .column("Newest record", |it| fmt::time(it.max_timestamp_ms))
         .column("State", |it| {
-            ui::badge(
-                if it.state == "copied" {
-                    Level::Good
-                } else {
-                    Level::Info
-                },
-                &it.state,
-            )
+            ui::badge(if it.state == "copied" { Level::Good } else { Level::Info }, &it.state)
         })
         .number("Size", |it| fmt::bytes(it.size_bytes))
         .sorted_by(|it| it.size_bytes)

@@ -54,12 +54,7 @@ pub(super) fn parse(text: &str) -> Result<Filter, Mistake> {
             message: format!("A filter has at most {SIZE_MAX} bytes."),
         });
     }
-    let mut parser = Parser {
-        text,
-        at: 0,
-        term_count: 0,
-        syntax: Syntax::And,
-    };
+    let mut parser = Parser { text, at: 0, term_count: 0, syntax: Syntax::And };
     let condition = match parser.skip_spaces() {
         "" => Condition::All(Vec::new()),
         _ => parser.alternatives(0)?,
@@ -286,11 +281,8 @@ impl<'a> Parser<'a> {
         let word = self.take_within(&mut open);
         match open.last() {
             None => Ok((word.to_owned(), false)),
-            Some(_) => Err(Self {
-                at: self.at - word.len(),
-                ..*self
-            }
-            .mistake("A value with spaces or with a single parenthesis needs quotes.")),
+            Some(_) => Err(Self { at: self.at - word.len(), ..*self }
+                .mistake("A value with spaces or with a single parenthesis needs quotes.")),
         }
     }
 
@@ -394,10 +386,7 @@ impl<'a> Parser<'a> {
     fn mistake(mut self, message: &str) -> Mistake {
         let start = self.at;
         self.take_while(|c| !c.is_whitespace());
-        Mistake {
-            place: start..self.at,
-            message: message.to_owned(),
-        }
+        Mistake { place: start..self.at, message: message.to_owned() }
     }
 }
 
@@ -425,15 +414,9 @@ fn text_term(text: &str) -> Term {
         // A page has one space after a member's name, and shows line breaks as escapes.
         text.replace("\": ", "\":"),
         text.replace("\": ", "\" : "),
-        text.replace("\\n", "\n")
-            .replace("\\r", "\r")
-            .replace("\\t", "\t"),
+        text.replace("\\n", "\n").replace("\\r", "\r").replace("\\t", "\t"),
     ];
-    let byte = |digits: &str| {
-        u8::from_str_radix(digits, 16)
-            .ok()
-            .filter(|_| digits.len() == 2)
-    };
+    let byte = |digits: &str| u8::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 2);
     let of_hex: Option<Vec<u8>> = text.split(' ').map(byte).collect();
     let mut spellings = BTreeSet::from(spellings.map(String::into_bytes));
     spellings.extend(of_hex.filter(|bytes| 1 < bytes.len()));

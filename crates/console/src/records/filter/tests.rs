@@ -38,10 +38,7 @@ fn with_record<T>(value: Option<&[u8]>, look: impl FnOnce(&Candidate<'_>) -> T) 
     let records = builder.build().unwrap().records(usize::MAX).unwrap();
     let look_up = |_, id| schema(id);
     let schemas = Schemas::new(&look_up);
-    look(&Candidate::new(
-        records.views().next().unwrap().unwrap(),
-        &schemas,
-    ))
+    look(&Candidate::new(records.views().next().unwrap().unwrap(), &schemas))
 }
 
 #[track_caller]
@@ -56,9 +53,7 @@ fn check(value: Option<&[u8]>, matching: &[&str], others: &[&str]) {
 }
 
 fn shown(value: &[u8]) -> Data {
-    with_record(Some(value), |it| {
-        it.value.as_ref().unwrap().show(Detail::Preview)
-    })
+    with_record(Some(value), |it| it.value.as_ref().unwrap().show(Detail::Preview))
 }
 
 #[test]
@@ -93,11 +88,7 @@ fn texts_regexes_and_fields_find_json() {
     ];
     check(Some(value), &matching, &others);
     check(None, &["value = null"], &["value != null"]);
-    check(
-        Some(&4711_i64.to_be_bytes()),
-        &["value = 4711"],
-        &["value < 9"],
-    );
+    check(Some(&4711_i64.to_be_bytes()), &["value = 4711"], &["value < 9"]);
 }
 
 #[test]
@@ -149,11 +140,7 @@ fn a_pasted_text_keeps_its_parentheses_and_quotes_keep_anything() {
 
 #[test]
 fn a_batch_that_has_a_text_may_have_records_without_it() {
-    let may_match = |text| {
-        Filter::parse(text)
-            .unwrap()
-            .may_match_within(b"4712 web 4712 app")
-    };
+    let may_match = |text| Filter::parse(text).unwrap().may_match_within(b"4712 web 4712 app");
     assert!(may_match("4712 and not web") && may_match("not (web or app)"));
     assert!(!may_match("(4711 or 4713) and not x"));
 }
@@ -161,11 +148,7 @@ fn a_batch_that_has_a_text_may_have_records_without_it() {
 #[test]
 fn a_regex_that_was_given_up_is_not_negated() {
     let text = (0..900_000_u32).map(|at| b'a' + u8::from(at.count_ones() % 2 == 0));
-    check(
-        Some(&Vec::from_iter(text)),
-        &["not /z/"],
-        &["not /a[ab]{12000}c/"],
-    );
+    check(Some(&Vec::from_iter(text)), &["not /z/"], &["not /a[ab]{12000}c/"]);
 }
 
 #[test]
@@ -182,19 +165,12 @@ fn a_filter_knows_how_much_of_the_grammar_it_uses() {
 
 #[test]
 fn a_record_with_a_schema_is_searched_as_it_is_decoded() {
-    let avro = encoded(
-        1,
-        &[],
-        r#"{"note":null,"order":{"Order":{"id":{"long":4711}}}}"#,
-    );
+    let avro = encoded(1, &[], r#"{"note":null,"order":{"Order":{"id":{"long":4711}}}}"#);
     let matching = ["4711", "value.order.id = 4711", "value.note = null"];
     let others = ["value.order.id != 4711", "value.order.id = null"];
     check(Some(&avro), &matching, &others);
     let protobuf = encoded(2, &[0], r#"{"orderId":"9223372036854775807"}"#);
-    let matching = [
-        "value.order_id = 9223372036854775807",
-        "value.orderId > 9223372036854775806",
-    ];
+    let matching = ["value.order_id = 9223372036854775807", "value.orderId > 9223372036854775806"];
     check(Some(&protobuf), &matching, &["value.orderId < 10"]);
 }
 
@@ -203,13 +179,7 @@ fn whatever_a_page_shows_is_found() {
     let json = br#"{"customer":"AT\u0026T","path":"a\/b","id":4711}"#;
     check(
         Some(json),
-        &[
-            "AT&T",
-            "a/b",
-            "/T&T/",
-            r#""id": 4711"#,
-            r#""customer": "AT&T""#,
-        ],
+        &["AT&T", "a/b", "/T&T/", r#""id": 4711"#, r#""customer": "AT&T""#],
         &["AT&X"],
     );
     check(Some(b"two\nlines"), &[r"two\nlines"], &[]);
@@ -220,34 +190,16 @@ fn whatever_a_page_shows_is_found() {
         &["value.order_id = null"],
     );
     for number in [&(-4711_i32).to_be_bytes()[..], &(-4711_i64).to_be_bytes()] {
-        check(
-            Some(number),
-            &["4711", "value = -4711", "value < 0"],
-            &["4712"],
-        );
+        check(Some(number), &["4711", "value = -4711", "value < 0"], &["4712"]);
     }
     let like_a_schema = 1_700_000_000_000_i64.to_be_bytes();
-    check(
-        Some(&like_a_schema),
-        &["value = 1700000000000"],
-        &["value = 1"],
-    );
+    check(Some(&like_a_schema), &["value = 1700000000000"], &["value = 1"]);
     let logical = encoded(3, &[], r#"{"sum": "\u0004\u00e2", "at": 1000}"#);
-    let matching = [
-        "12.50",
-        "value.sum = 12.5",
-        "value.sum > 9",
-        "value.at < 1970-01-02",
-        "value.at = 1000",
-    ];
-    check(
-        Some(&logical),
-        &matching,
-        &["value.sum = 1250", "value.at > 1000"],
-    );
-    let exported = with_record(Some(&logical), |it| {
-        it.value.as_ref().unwrap().show(Detail::Export)
-    });
+    let matching =
+        ["12.50", "value.sum = 12.5", "value.sum > 9", "value.at < 1970-01-02", "value.at = 1000"];
+    check(Some(&logical), &matching, &["value.sum = 1250", "value.at > 1000"]);
+    let exported =
+        with_record(Some(&logical), |it| it.value.as_ref().unwrap().show(Detail::Export));
     assert!(exported.text.ends_with(r#""at":1000}"#), "{exported:?}");
 }
 
@@ -259,12 +211,7 @@ fn a_value_says_how_it_was_decoded_or_why_it_was_not() {
         (b"[1.50]", "JSON", "[1.50]", None),
         (b"{oops", "UTF-8", "{oops", None),
         (b"\xff\x01", "hex", "ff 01", None),
-        (
-            b"\0\0\0\0\x09",
-            "hex",
-            "00 00 00 00 09",
-            Some("schema 9: unknown"),
-        ),
+        (b"\0\0\0\0\x09", "hex", "00 00 00 00 09", Some("schema 9: unknown")),
     ] {
         let data = shown(value);
         let found = (data.format.name(), &*data.text, data.failure.as_deref());

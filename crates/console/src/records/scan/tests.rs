@@ -20,11 +20,7 @@ fn query(filter: &str, order: Order, hits_max: usize) -> Scan {
 }
 
 fn scan(query: &Scan, span: Span, bytes: Vec<u8>, is_late: &dyn Fn() -> bool) -> Found {
-    let long = |_, _| {
-        Ok(Arc::new(
-            Schema::parse(Format::Avro, "\"long\"", &[]).unwrap(),
-        ))
-    };
+    let long = |_, _| Ok(Arc::new(Schema::parse(Format::Avro, "\"long\"", &[]).unwrap()));
     let scanner = Scanner {
         query,
         filter: &Filter::parse(&query.filter).unwrap(),
@@ -35,9 +31,7 @@ fn scan(query: &Scan, span: Span, bytes: Vec<u8>, is_late: &dyn Fn() -> bool) ->
 }
 
 fn batch(base_offset: i64, codec: Compression, values: &[&[u8]]) -> Batch {
-    let mut builder = Builder::new()
-        .base_offset(base_offset)
-        .compression(codec, None);
+    let mut builder = Builder::new().base_offset(base_offset).compression(codec, None);
     for (at, value) in (0..).zip(values) {
         // Timestamps go up and down.
         builder.push((base_offset + at) * 7 % 5, None, Some(value), &[]);
@@ -49,9 +43,7 @@ fn batch(base_offset: i64, codec: Compression, values: &[&[u8]]) -> Batch {
 fn a_number_is_found_in_avro_although_the_batch_lacks_its_digits() {
     let batch = batch(0, Compression::None, &[b"x", b"\0\0\0\0\x01\xce\x49"]);
     let query = query("4711", Order::OldestFirst, 10);
-    let found = scan(&query, Span::new(0, 0, 2), batch.bytes().to_vec(), &|| {
-        false
-    });
+    let found = scan(&query, Span::new(0, 0, 2), batch.bytes().to_vec(), &|| false);
     assert_eq!(found.hits[0].value.as_ref().unwrap().text, "4711");
 }
 

@@ -38,10 +38,7 @@ pub(crate) enum Change {
 
 impl Proposer {
     pub(super) async fn change(&mut self, change: Change) -> Result<(), Error> {
-        let (voters, level) = (
-            self.config.voters.clone(),
-            self.images.current().kraft_version(),
-        );
+        let (voters, level) = (self.config.voters.clone(), self.images.current().kraft_version());
         let mut ids = voters.membership.voter_set().ids();
         match change {
             Change::AddLearner(node) => {
@@ -56,12 +53,7 @@ impl Proposer {
             }
             Change::Promote(node) => {
                 // Leadership was lost and regained meanwhile.
-                if !voters
-                    .membership
-                    .voter_set()
-                    .addresses
-                    .contains_key(&node.voter_id)
-                {
+                if !voters.membership.voter_set().addresses.contains_key(&node.voter_id) {
                     return Err(self.not_controller());
                 }
                 ids.insert(node.voter_id);
@@ -95,10 +87,7 @@ impl Proposer {
             return Ok(());
         }
         if 1 < voter_set.sets.len()
-            && let Some(set) = voter_set
-                .sets
-                .iter()
-                .rfind(|it| it.contains(&self.config.node_id))
+            && let Some(set) = voter_set.sets.iter().rfind(|it| it.contains(&self.config.node_id))
         {
             self.set_voters(set.clone()).await?;
         }
@@ -115,22 +104,16 @@ impl Proposer {
         let updated = own.into_iter().chain(node);
         let updated =
             updated.filter_map(|it| Some((it.voter_id, address_of(it, &voters.node.settings)?)));
-        let addresses: BTreeMap<NodeId, String> = voter_set
-            .addresses
-            .clone()
-            .into_iter()
-            .chain(updated)
-            .collect();
+        let addresses: BTreeMap<NodeId, String> =
+            voter_set.addresses.clone().into_iter().chain(updated).collect();
         if voter_set.is_dynamic && addresses == voter_set.addresses {
             return Ok(());
         }
-        self.change_membership(ChangeMembers::SetNodes(nodes_at(addresses)))
-            .await
+        self.change_membership(ChangeMembers::SetNodes(nodes_at(addresses))).await
     }
 
     async fn set_voters(&self, ids: BTreeSet<NodeId>) -> Result<(), Error> {
-        self.change_membership(ChangeMembers::ReplaceAllVoters(ids))
-            .await
+        self.change_membership(ChangeMembers::ReplaceAllVoters(ids)).await
     }
 
     async fn remove_learners(&self) -> Result<(), Error> {
@@ -139,11 +122,8 @@ impl Proposer {
         let ids = voter_set.addresses.keys().copied();
         let learners: BTreeSet<NodeId> = ids.filter(|id| !voter_set.is_voter(*id)).collect();
         if !learners.is_empty() {
-            self.change_membership(ChangeMembers::RemoveNodes(learners.clone()))
-                .await?;
-            learners
-                .into_iter()
-                .for_each(|id| voters.membership.forget(id));
+            self.change_membership(ChangeMembers::RemoveNodes(learners.clone())).await?;
+            learners.into_iter().for_each(|id| voters.membership.forget(id));
         }
         Ok(())
     }
@@ -152,8 +132,7 @@ impl Proposer {
         &self,
         change: ChangeMembers<NodeId, openraft::BasicNode>,
     ) -> Result<(), Error> {
-        self.commit(self.raft.change_membership(change, true))
-            .await?;
+        self.commit(self.raft.change_membership(change, true)).await?;
         self.config.voters.membership.refresh();
         Ok(())
     }

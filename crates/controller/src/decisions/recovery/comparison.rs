@@ -52,18 +52,12 @@ impl<'a> Comparison<'a> {
             return Err(Wait::Best(leader));
         }
         // The start offset of a log that diverges may belong to other records.
-        let prefixes = members
-            .iter()
-            .filter_map(|id| self.log_of(*id))
-            .filter(|log| log.is_prefix_of(best));
-        match best
-            .start_offset
-            .zip(prefixes.filter_map(|log| log.start_offset).max())
-        {
-            Some((own, start_offset)) if own < start_offset => Err(Wait::Deletion {
-                best: leader,
-                start_offset,
-            }),
+        let prefixes =
+            members.iter().filter_map(|id| self.log_of(*id)).filter(|log| log.is_prefix_of(best));
+        match best.start_offset.zip(prefixes.filter_map(|log| log.start_offset).max()) {
+            Some((own, start_offset)) if own < start_offset => {
+                Err(Wait::Deletion { best: leader, start_offset })
+            }
             _ => Ok(leader),
         }
     }
@@ -76,10 +70,7 @@ impl<'a> Comparison<'a> {
         let members = last_synced_isr(self.partition);
         let rank = |id| match is_in_isr_or_elr(self.partition, id) {
             true => 0,
-            false => members
-                .iter()
-                .position(|it| *it == id)
-                .unwrap_or(usize::MAX),
+            false => members.iter().position(|it| *it == id).unwrap_or(usize::MAX),
         };
         let logs = || self.logs.iter().copied().filter(|(id, _)| may_lead(*id));
         let mut ranked = Vec::from_iter(logs());
@@ -88,34 +79,21 @@ impl<'a> Comparison<'a> {
         let best = ranked.reduce(|best, next| if next.beats(best) { next } else { best })?;
         let equal = logs().filter(|(_, log)| log.offset == best.offset && log.is_prefix_of(best));
         equal.min_by_key(|(id, log)| {
-            (
-                !self.image.is_active(*id),
-                !members.contains(id),
-                Reverse(log.start_offset),
-            )
+            (!self.image.is_active(*id), !members.contains(id), Reverse(log.start_offset))
         })
     }
 
     pub(super) fn log_of(&self, id: i32) -> Option<&'a LogEnd> {
-        self.logs
-            .iter()
-            .find(|(it, _)| *it == id)
-            .map(|(_, log)| *log)
+        self.logs.iter().find(|(it, _)| *it == id).map(|(_, log)| *log)
     }
 
     /// Whether a replica has reported that has every committed record, unless its disk is a snapshot.
     pub(super) fn has_complete_log(&self) -> bool {
-        self.logs
-            .iter()
-            .any(|(id, _)| is_in_isr_or_elr(self.partition, *id))
+        self.logs.iter().any(|(id, _)| is_in_isr_or_elr(self.partition, *id))
     }
 
     pub(super) fn is_directory_online(&self, id: i32) -> bool {
-        let directory = self
-            .image
-            .brokers
-            .get(&id)
-            .zip(self.partition.directory_of(id));
+        let directory = self.image.brokers.get(&id).zip(self.partition.directory_of(id));
         directory.is_none_or(|(broker, directory)| may_be_online(directory, &broker.log_dirs))
     }
 
@@ -128,12 +106,9 @@ impl<'a> Comparison<'a> {
                 members.to_vec(),
                 partition.replicas.clone(),
             ];
-            return Err(self.wait_for_any(
-                ranks
-                    .into_iter()
-                    .find(|it| !it.is_empty())
-                    .unwrap_or_default(),
-            ));
+            return Err(
+                self.wait_for_any(ranks.into_iter().find(|it| !it.is_empty()).unwrap_or_default())
+            );
         }
         let has_log = |id: &i32| self.log_of(*id).is_some();
         let intact = self.replicas(|id| {
@@ -166,10 +141,7 @@ impl<'a> Comparison<'a> {
     }
 
     fn wait_for_any(&self, awaited: Vec<i32>) -> Wait {
-        match awaited
-            .into_iter()
-            .partition::<Vec<_>, _>(|id| self.is_directory_online(*id))
-        {
+        match awaited.into_iter().partition::<Vec<_>, _>(|id| self.is_directory_online(*id)) {
             (online, offline) if online.is_empty() => Wait::LostLog(offline),
             (online, _) => Wait::AnyOf(online),
         }
@@ -181,20 +153,12 @@ impl<'a> Comparison<'a> {
             self.image.config(ResourceKind::Topic, &self.topic.name),
             self.image.configs_of(&Resource::all_brokers()),
         ];
-        let value = configs
-            .into_iter()
-            .find_map(|it| it?.get("min.insync.replicas"));
+        let value = configs.into_iter().find_map(|it| it?.get("min.insync.replicas"));
         value.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
     }
 
     fn replicas(&self, is_wanted: impl Fn(i32) -> bool) -> Vec<i32> {
-        Vec::from_iter(
-            self.partition
-                .replicas
-                .iter()
-                .copied()
-                .filter(|id| is_wanted(*id)),
-        )
+        Vec::from_iter(self.partition.replicas.iter().copied().filter(|id| is_wanted(*id)))
     }
 }
 
@@ -214,10 +178,9 @@ impl fmt::Display for Wait {
                 f,
                 "broker {best}, which must first advance its log start offset to {start_offset}"
             ),
-            Self::LostLog(ids) => write!(
-                f,
-                "its log, which is missing or unusable on the brokers {ids:?}"
-            ),
+            Self::LostLog(ids) => {
+                write!(f, "its log, which is missing or unusable on the brokers {ids:?}")
+            }
             Self::Diverged => f.write_str(
                 "an operator, because its logs diverge, and each may have acknowledged records",
             ),

@@ -50,14 +50,8 @@ impl Description {
             Ok(leader) => format!("the election of broker {leader}, which is due"),
             Err(wait) => wait.to_string(),
         };
-        let replicas = partition
-            .replicas
-            .iter()
-            .map(|id| Replica::of(image, &logs, *id));
-        Some(Self {
-            waits_for,
-            replicas: replicas.collect(),
-        })
+        let replicas = partition.replicas.iter().map(|id| Replica::of(image, &logs, *id));
+        Some(Self { waits_for, replicas: replicas.collect() })
     }
 
     /// The value of `tag::UNCLEAN_ELECTION` in a response: `waits_for`, then for each replica its id, state, end offset (-1 without a log),
@@ -95,17 +89,10 @@ impl Description {
                 given_up: field.try_get_i64().ok()?,
             };
             let log = (0 <= log.end_offset).then_some(log);
-            Some(Replica {
-                broker_id,
-                state,
-                log,
-            })
+            Some(Replica { broker_id, state, log })
         };
         let replicas = std::iter::from_fn(replica).collect();
-        Some(Self {
-            waits_for,
-            replicas,
-        })
+        Some(Self { waits_for, replicas })
     }
 }
 
@@ -131,28 +118,20 @@ impl Replica {
             last_epoch: log.last_epoch().unwrap_or(-1),
             given_up: log.lacks(logs.logs.iter().map(|(_, it)| *it)),
         });
-        Self {
-            broker_id: id,
-            state: format!("{role}{condition}"),
-            log,
-        }
+        Self { broker_id: id, state: format!("{role}{condition}"), log }
     }
 }
 
 /// A log message that counts the leaderless partitions, and says what the first few wait for. `None` if there are none.
 pub fn summary(image: &ClusterImage, reports: &Reports) -> Option<String> {
     const NAMED_MAX: usize = 5;
-    let partitions = image
-        .topics()
-        .flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
+    let partitions =
+        image.topics().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     let mut offline = partitions.filter(|(_, (_, it))| !it.has_leader());
-    let named = offline
-        .by_ref()
-        .take(NAMED_MAX)
-        .filter_map(|(topic, (index, _))| {
-            let waits_for = Description::of(image, reports, topic, *index)?.waits_for;
-            Some(format!("{}-{index} waits for {waits_for}", topic.name))
-        });
+    let named = offline.by_ref().take(NAMED_MAX).filter_map(|(topic, (index, _))| {
+        let waits_for = Description::of(image, reports, topic, *index)?.waits_for;
+        Some(format!("{}-{index} waits for {waits_for}", topic.name))
+    });
     let named: Vec<String> = named.collect();
     let count = named.len() + offline.count();
     (0 < count).then(|| format!("partitions without a leader: {count}. {}", named.join(". ")))

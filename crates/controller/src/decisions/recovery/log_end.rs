@@ -22,12 +22,7 @@ impl LogEnd {
     pub fn new(offset: i64, mut epochs: Vec<(i32, i64)>) -> LogEnd {
         epochs.retain(|(_, first)| *first < offset);
         epochs.drain(..epochs.len().saturating_sub(EPOCHS_MAX));
-        LogEnd {
-            offset,
-            start_offset: None,
-            high_watermark: None,
-            epochs,
-        }
+        LogEnd { offset, start_offset: None, high_watermark: None, epochs }
     }
 
     /// The epoch of the last record before `offset`, if it is known.
@@ -62,16 +57,9 @@ impl LogEnd {
             *known = known.start.min(range.start)..known.end.max(range.end);
         }
         // Records before the first epoch were deleted by retention, or are too old to be reported.
-        let (first_epoch, start) = self
-            .epochs
-            .first()
-            .copied()
-            .unwrap_or((i32::MAX, self.offset));
+        let (first_epoch, start) = self.epochs.first().copied().unwrap_or((i32::MAX, self.offset));
         let lacking = all.into_iter().map(|(epoch, range)| {
-            let own = self
-                .ranges()
-                .find(|(it, _)| *it == epoch)
-                .map(|(_, it)| it.end);
+            let own = self.ranges().find(|(it, _)| *it == epoch).map(|(_, it)| it.end);
             let end = own.or((epoch < first_epoch).then_some(start)).unwrap_or(0);
             range.end.saturating_sub(range.start.max(end)).max(0)
         });
@@ -79,16 +67,8 @@ impl LogEnd {
     }
 
     fn ranges(&self) -> impl Iterator<Item = (i32, Range<i64>)> {
-        let ends = self
-            .epochs
-            .iter()
-            .skip(1)
-            .map(|(_, first)| *first)
-            .chain([self.offset]);
-        self.epochs
-            .iter()
-            .zip(ends)
-            .map(|((epoch, first), end)| (*epoch, *first..end))
+        let ends = self.epochs.iter().skip(1).map(|(_, first)| *first).chain([self.offset]);
+        self.epochs.iter().zip(ends).map(|((epoch, first), end)| (*epoch, *first..end))
     }
 
     /// `field` gets the end offset, a byte with the number of epochs, and each epoch with its first offset. `offsets` gets the start offset
@@ -111,12 +91,7 @@ impl LogEnd {
         let epoch = |_| Some((field.try_get_i32().ok()?, field.try_get_i64().ok()?));
         let epochs = (0..count).map(epoch).collect::<Option<_>>()?;
         let mut log = LogEnd::new(offset, epochs);
-        let mut next = || {
-            offsets
-                .try_get_i64()
-                .ok()
-                .filter(|it| (0..=offset).contains(it))
-        };
+        let mut next = || offsets.try_get_i64().ok().filter(|it| (0..=offset).contains(it));
         (log.start_offset, log.high_watermark) = (next(), next());
         Some((0 <= offset).then_some(log))
     }

@@ -73,10 +73,7 @@ impl Reports {
             Some((*key, report))
         };
         let logs = self.of(image, id).into_iter().flat_map(|it| &it.logs);
-        BrokerReport {
-            logs: logs.filter_map(deletion).collect(),
-            synced: BTreeMap::new(),
-        }
+        BrokerReport { logs: logs.filter_map(deletion).collect(), synced: BTreeMap::new() }
     }
 
     /// The partitions whose whole ISR has synced since their last change.
@@ -89,10 +86,7 @@ impl Reports {
         partitions.filter(|(topic, index, partition)| {
             let synced_in = |id| self.of(image, id)?.synced.get(&(topic.id, *index));
             awaits_sync(partition)
-                && partition
-                    .isr
-                    .iter()
-                    .all(|id| synced_in(*id) == Some(&partition.partition_epoch))
+                && partition.isr.iter().all(|id| synced_in(*id) == Some(&partition.partition_epoch))
         })
     }
 
@@ -118,23 +112,14 @@ impl Reports {
         let (mut logs, mut lost, mut missing) = (Vec::new(), Vec::new(), Vec::new());
         let replicas = partition.replicas.iter();
         for &id in replicas.filter(|id| image.brokers.contains_key(id)) {
-            let report = self
-                .of(image, id)
-                .and_then(|it| it.logs.get(&(topic.id, index)));
+            let report = self.of(image, id).and_then(|it| it.logs.get(&(topic.id, index)));
             match report.filter(|it| it.leader_epoch == partition.leader_epoch) {
                 Some(Report { log: Some(log), .. }) => logs.push((id, log)),
                 Some(_) => lost.push(id),
                 None => missing.push(id),
             }
         }
-        Comparison {
-            image,
-            topic,
-            partition,
-            logs,
-            lost,
-            missing,
-        }
+        Comparison { image, topic, partition, logs, lost, missing }
     }
 
     /// The report of the registered process.

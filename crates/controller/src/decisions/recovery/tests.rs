@@ -14,9 +14,7 @@ const MIN_ISR_1: &str = "set topic:orders min.insync.replicas=1";
 
 /// These brokers register in this way, and are unfenced.
 fn back(how: &str, ids: &[i32]) -> String {
-    let lines = ids
-        .iter()
-        .map(|id| format!("register {id} {how}\n unfence {id}"));
+    let lines = ids.iter().map(|id| format!("register {id} {how}\n unfence {id}"));
     Vec::from_iter(lines).join("\n")
 }
 
@@ -195,11 +193,7 @@ fn a_replica_that_has_caught_up_ends_a_reassignment_as_it_joins() {
 /// Broker 3 registers, and exits again.
 #[test]
 fn an_election_waits_beyond_the_last_synced_isr_only_if_its_last_disk_is_old_or_empty() {
-    for (how, log, leader) in [
-        ("tail", "8 0:0", 2),
-        ("old", "8 0:0", -1),
-        ("tail", "none", -1),
-    ] {
+    for (how, log, leader) in [("tail", "8 0:0", 2), ("old", "8 0:0", -1), ("tail", "none", -1)] {
         check(&format!(
             "{CLUSTER}
              fence 3
@@ -258,11 +252,7 @@ fn directories_of_different_registrations_are_an_old_disk() {
     let loss = |other| of(7, &[last]).and(other).loss(Some((7, last)), Uuid::nil());
     assert_eq!(loss(of(7, &[])), Loss::None);
     assert_eq!(loss(of(5, &[])), Loss::Disk);
-    assert_eq!(
-        loss(of(5, &[last])),
-        Loss::None,
-        "the process has died between two notes"
-    );
+    assert_eq!(loss(of(5, &[last])), Loss::None, "the process has died between two notes");
 }
 
 #[test]
@@ -330,10 +320,9 @@ fn without_a_last_synced_isr_logs_that_diverge_before_the_last_leaders_epoch_wai
 
 #[test]
 fn a_leader_that_an_earlier_release_has_listed_as_provisional_stays_and_leaves_the_list() {
-    for (event, isr) in [
-        ("synced 1 orders-0\n synced 2 orders-0", "[1, 2]"),
-        ("fence 2", "[1] eligible [2]"),
-    ] {
+    for (event, isr) in
+        [("synced 1 orders-0\n synced 2 orders-0", "[1, 2]"), ("fence 2", "[1] eligible [2]")]
+    {
         check(&format!(
             "{CLUSTER}
              fence 3
@@ -409,10 +398,7 @@ fn a_later_epoch_beats_the_last_member_only_if_it_is_known_as_committed() {
 
 #[test]
 fn fields_round_trip_and_a_truncated_one_is_harmless() {
-    let report = |log| Report {
-        leader_epoch: 50,
-        log,
-    };
+    let report = |log| Report { leader_epoch: 50, log };
     let epochs = (0..50).map(|epoch| (epoch, i64::from(epoch))).collect();
     let (id, mut log) = (Uuid::from_u128(7), LogEnd::new(60, epochs));
     (log.start_offset, log.high_watermark) = (Some(3), Some(55));
@@ -428,16 +414,9 @@ fn fields_round_trip_and_a_truncated_one_is_harmless() {
     assert!(
         (0..logs.len()).all(|end| decode(&[(tag::LOG_REPORTS, logs.slice(..end))]).logs.len() < 2)
     );
-    for topics in [
-        None,
-        Some(BTreeSet::new()),
-        Some([Uuid::from_u128(7)].into()),
-    ] {
-        let intact = Intact {
-            broker_epoch: 9,
-            incarnation_ids: [Uuid::from_u128(8)].into(),
-            topics,
-        };
+    for topics in [None, Some(BTreeSet::new()), Some([Uuid::from_u128(7)].into())] {
+        let intact =
+            Intact { broker_epoch: 9, incarnation_ids: [Uuid::from_u128(8)].into(), topics };
         assert_eq!(Intact::decode(&intact.encode()), Some(intact));
     }
 }

@@ -198,21 +198,12 @@ pub fn choose(deletion: &Deletion, reports: &[Report], responding: &[i32]) -> Ve
 
 /// Chooses the best readable copy. `why` is the reason that no copy is complete.
 fn choose_remains(index: i32, state: &LastState, reports: &[&Report], why: &str) -> Choice {
-    let own = reports
-        .iter()
-        .filter(|it| state.replicas.contains(&it.holder.broker_id));
-    let copies: Vec<_> = own
-        .filter_map(|it| Some((*it, it.copies.get(&index)?)))
-        .collect();
-    let readable = copies
-        .iter()
-        .filter_map(|(report, copy)| Some((*report, copy.readable()?)));
+    let own = reports.iter().filter(|it| state.replicas.contains(&it.holder.broker_id));
+    let copies: Vec<_> = own.filter_map(|it| Some((*it, it.copies.get(&index)?))).collect();
+    let readable = copies.iter().filter_map(|(report, copy)| Some((*report, copy.readable()?)));
     let best = readable.max_by_key(|(_, it)| (it.last_epoch, it.end_offset, it.size_bytes));
     let extent = |it: &LogCopy| {
-        format!(
-            "{} bytes from offset {} to {}",
-            it.size_bytes, it.start_offset, it.end_offset
-        )
+        format!("{} bytes from offset {} to {}", it.size_bytes, it.start_offset, it.end_offset)
     };
     let mut loss = format!("Partition {index} has no complete copy: {why}.");
     if let Some((_, longest)) = copies.iter().max_by_key(|(_, it)| it.end_offset) {
@@ -244,10 +235,7 @@ fn choose_complete(
         own.filter_map(move |it| Some((*it, it.copies.get(&index)?)))
     };
     // In the order of the replicas, so that the preferred leader wins a tie.
-    let complete = state
-        .replicas
-        .iter()
-        .filter(|id| state.complete.contains(id));
+    let complete = state.replicas.iter().filter(|id| state.complete.contains(id));
     let copies: Vec<_> = complete.clone().flat_map(|id| of_broker(*id)).collect();
     let committed = copies.iter().map(|(_, copy)| copy.high_watermark).max();
     let mut usable = copies.clone();
@@ -320,18 +308,10 @@ mod tests {
     }
 
     fn report((broker_id, epoch, end_offset, high_watermark): Known) -> Report {
-        let copy = LogCopy {
-            last_epoch: Some(epoch),
-            end_offset,
-            high_watermark,
-            ..LogCopy::default()
-        };
+        let copy =
+            LogCopy { last_epoch: Some(epoch), end_offset, high_watermark, ..LogCopy::default() };
         Report {
-            holder: Holder {
-                broker_id,
-                broker_epoch: 1,
-                directory: Uuid::nil(),
-            },
+            holder: Holder { broker_id, broker_epoch: 1, directory: Uuid::nil() },
             deletion: deletion(50),
             kept_until: 0,
             keeps_remote: false,
@@ -342,20 +322,13 @@ mod tests {
     fn chosen(reports: &[Report]) -> Result<(Vec<i32>, Option<i32>), String> {
         let choice = choose(&deletion(50), reports, &[1, 2, 4]).remove(0);
         choice.loss.map_or(Ok(()), Err)?;
-        Ok((
-            choice.isr.iter().map(|it| it.broker_id).collect(),
-            choice.absent_leader,
-        ))
+        Ok((choice.isr.iter().map(|it| it.broker_id).collect(), choice.absent_leader))
     }
 
     #[test]
     fn the_longest_copies_of_the_last_isr_are_chosen() {
         let cases: [(&[Known], &[i32], Option<i32>); 5] = [
-            (
-                &[(3, 6, 9, 9), (2, 6, 9, 9), (1, 6, 9, 8)],
-                &[1, 2, 3],
-                None,
-            ),
+            (&[(3, 6, 9, 9), (2, 6, 9, 9), (1, 6, 9, 8)], &[1, 2, 3], None),
             (&[(1, 6, 8, 8), (2, 6, 9, 8), (3, 6, 9, 8)], &[2, 3], None),
             // The tail of a former leader is longer, but the current one has replaced it.
             (&[(1, 5, 12, 5), (2, 6, 9, 5)], &[2], None),

@@ -87,12 +87,7 @@ fn brokers_that_reach_the_controller_and_not_each_other_stay_unfenced() {
 #[test]
 fn a_witness_that_reaches_neither_neighbour_fences_no_broker() {
     let deaf = [(1, 2), (1, 3), (APART, 2), (APART, 3)];
-    check(
-        3,
-        APART,
-        &deaf.map(|(from, to)| Fault::Block(from, to)),
-        &[],
-    );
+    check(3, APART, &deaf.map(|(from, to)| Fault::Block(from, to)), &[]);
 }
 
 #[test]
@@ -174,10 +169,7 @@ fn a_report_counts_only_from_a_neighbour_about_the_registered_process_until_it_i
         evidence.take(&image, witnesses[0], last, 600);
         evidence.verdicts(&image, APART, 600).len()
     };
-    let earlier = Report {
-        broker_epoch: EPOCH - 1,
-        ..report(2)
-    };
+    let earlier = Report { broker_epoch: EPOCH - 1, ..report(2) };
     assert_eq!(count([1, 3], report(2), &[report(2)]), 1);
     assert_eq!(count([1, 3], report(2), &[]), 0);
     assert_eq!(count([4, 5], report(2), &[report(2)]), 0);
@@ -216,11 +208,7 @@ fn only_complete_reports_are_decoded() {
 }
 
 fn report(broker_id: i32) -> Report {
-    Report {
-        broker_id,
-        broker_epoch: EPOCH,
-        silent_ms: SILENCE_MS,
-    }
+    Report { broker_id, broker_epoch: EPOCH, silent_ms: SILENCE_MS }
 }
 
 fn ids(image: &ClusterImage, id: i32) -> Vec<i32> {
@@ -235,10 +223,7 @@ fn cluster(count: i32, change: impl Fn(&mut RegisterBrokerRecord)) -> ClusterIma
             broker_id,
             broker_epoch: EPOCH,
             fenced: false,
-            features: vec![BrokerFeature {
-                name: FEATURE.to_owned(),
-                ..BrokerFeature::default()
-            }],
+            features: vec![BrokerFeature { name: FEATURE.to_owned(), ..BrokerFeature::default() }],
             ..RegisterBrokerRecord::default()
         };
         change(&mut record);
@@ -305,10 +290,8 @@ fn simulate(
                 } else if probe.due_at <= now && probe.is_connected {
                     let silent_ms = probe.wait.get_or_insert(Wait::begin(now)).look(now);
                     probe.due_at = now + LOOK_INTERVAL_MS as i64;
-                    probe.report = (OVERDUE_MS <= silent_ms).then_some(Report {
-                        silent_ms,
-                        ..report(*other)
-                    });
+                    probe.report =
+                        (OVERDUE_MS <= silent_ms).then_some(Report { silent_ms, ..report(*other) });
                 }
                 if probe.report != before {
                     *heartbeat_at = now;

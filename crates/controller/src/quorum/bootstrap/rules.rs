@@ -39,10 +39,7 @@ pub(crate) fn initial_state<'a>(others: impl IntoIterator<Item = &'a VoterStatus
         // A voter that has lost its log too still knows how far that went.
         end = end.max(other.last_log_id).max(other.lost_end);
     }
-    InitialState {
-        term,
-        lost_end: end.filter(|last| 0 < last.index),
-    }
+    InitialState { term, lost_end: end.filter(|last| 0 < last.index) }
 }
 
 /// Whether a voter can join one that has been `alone`. It must have no metadata, and wait for no more than that one has.

@@ -72,12 +72,7 @@ enum Outcome {
 
 impl Campaign {
     pub(crate) fn new(election: &Arc<Election>, observer: &Arc<Observer>, member: Member) -> Self {
-        Self {
-            election: election.clone(),
-            observer: observer.clone(),
-            member,
-            attempts: 0,
-        }
+        Self { election: election.clone(), observer: observer.clone(), member, attempts: 0 }
     }
 
     /// Runs for as long as Raft does.
@@ -111,8 +106,7 @@ impl Campaign {
             // A leader that has lost its majority to Apache Kafka never learns of its successor from Raft.
             let is_outnumbered =
                 leader.is_none() && voter_set.ids().into_iter().any(|id| peers.is_kafka(id));
-            self.observer
-                .set_enabled(!is_voter || is_unknown || is_outnumbered);
+            self.observer.set_enabled(!is_voter || is_unknown || is_outnumbered);
             election.state().end_election();
             let timer = async {
                 match leader.filter(|id| *id != node.id) {
@@ -139,12 +133,7 @@ impl Campaign {
         };
         self.election.state().note_leader_lost(term);
         // The leader sends nothing to a node that was removed.
-        if let Some(address) = self
-            .election
-            .membership
-            .address_of(leader)
-            .filter(|_| is_voter)
-        {
+        if let Some(address) = self.election.membership.address_of(leader).filter(|_| is_voter) {
             warn!(target: LOG, leader, epoch = term, "the active controller, at {address}, {why}");
         }
     }
@@ -221,9 +210,7 @@ impl Campaign {
         let (node, membership) = (&election.node, &election.membership);
         let rank = membership.voter_set().ids().range(..node.id).count();
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
-        let delay = election
-            .state()
-            .campaign_delay(rank, self.attempts, election.now());
+        let delay = election.state().campaign_delay(rank, self.attempts, election.now());
         match self.wait_for_leader(delay).await {
             Outcome::NoLeader => (),
             outcome => return outcome,
@@ -243,9 +230,7 @@ impl Campaign {
         let (term, mut rejections) = (member.term(), election.rejections.subscribe());
         let is_lost = |rejections: &Rejections| {
             term <= rejections.term
-                && !membership
-                    .voter_set()
-                    .is_majority(|id| !rejections.ids.contains(&id))
+                && !membership.voter_set().is_majority(|id| !rejections.ids.contains(&id))
         };
         let outcome = tokio::select! {
             outcome = self.wait_for_leader(node.timeouts().election) => outcome,
@@ -261,9 +246,7 @@ impl Campaign {
     /// If a majority grants the pre-vote, returns the highest term among them.
     async fn pre_vote(&self) -> Option<u64> {
         let (node, membership) = (&self.election.node, &self.election.membership);
-        let request = PreVoteRequest {
-            last_log_id: self.member.log.last(),
-        };
+        let request = PreVoteRequest { last_log_id: self.member.log.last() };
         let (lost_leader, mut responses) = (self.member.elected(), JoinSet::new());
         for id in membership.others() {
             let (client, mut timeout) = (self.election.client.clone(), node.timeouts().election);
@@ -273,26 +256,15 @@ impl Campaign {
                     .min(LOST_LEADER_TIMEOUT.saturating_mul(2u32.saturating_pow(self.attempts)));
             }
             responses.spawn(async move {
-                (
-                    id,
-                    client
-                        .send(id, RequestBody::PreVote(request), timeout)
-                        .await,
-                )
+                (id, client.send(id, RequestBody::PreVote(request), timeout).await)
             });
         }
         let (mut granted, mut highest_term) = (BTreeSet::from([node.id]), self.member.term());
-        while !membership
-            .voter_set()
-            .is_majority(|id| granted.contains(&id))
-        {
+        while !membership.voter_set().is_majority(|id| granted.contains(&id)) {
             let Ok((id, response)) = responses.join_next().await? else {
                 continue;
             };
-            let status = response
-                .ok()
-                .and_then(|it| it.body.into_status())
-                .unwrap_or_default();
+            let status = response.ok().and_then(|it| it.body.into_status()).unwrap_or_default();
             if self.election.peers.is_kafka(id)
                 || status.leader.is_some() && ATTEMPTS_UNTIL_OBSERVING <= self.attempts
             {

@@ -49,10 +49,7 @@ async fn statuses(election: &Election) -> BTreeMap<NodeId, Option<VoterStatus>> 
         let client = election.client.clone();
         async move { (id, client.status(id).await) }
     };
-    let responses: JoinSet<_> = ids
-        .filter(|id| *id != election.node.id)
-        .map(request)
-        .collect();
+    let responses: JoinSet<_> = ids.filter(|id| *id != election.node.id).map(request).collect();
     responses.join_all().await.into_iter().collect()
 }
 

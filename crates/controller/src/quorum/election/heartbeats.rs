@@ -38,11 +38,7 @@ pub(crate) struct Heartbeats {
 
 impl Heartbeats {
     pub(crate) fn new(election: &Arc<Election>, member: Member) -> Self {
-        Self {
-            election: election.clone(),
-            member,
-            interval: election.node.timeouts().fetch / 5,
-        }
+        Self { election: election.clone(), member, interval: election.node.timeouts().fetch / 5 }
     }
 
     /// Sends heartbeats whenever this node leads, for as long as Raft runs.

@@ -35,10 +35,7 @@ pub(super) struct ElectionState {
 
 impl ElectionState {
     pub(super) fn new(timeouts: Timeouts) -> Self {
-        Self {
-            timeouts,
-            ..Self::default()
-        }
+        Self { timeouts, ..Self::default() }
     }
 
     /// Whether the leader of `term`, which is another node, counts as alive.
@@ -101,9 +98,7 @@ impl ElectionState {
     /// The rest of an election timeout that has begun at `since`.
     fn time_left(&self, since: Option<Duration>, now: Duration) -> Duration {
         since.map_or(Duration::ZERO, |at| {
-            self.timeouts
-                .election
-                .saturating_sub(now.saturating_sub(at))
+            self.timeouts.election.saturating_sub(now.saturating_sub(at))
         })
     }
 }

@@ -91,28 +91,23 @@ impl IdentityStore {
     /// Takes generation 0 unless the node has an identity. A single voter needs no file until there are others.
     pub(crate) fn init_own(&self) {
         let mut known = lock(&self.current);
-        Arc::make_mut(&mut known)
-            .own
-            .get_or_insert(self.first_identity());
+        Arc::make_mut(&mut known).own.get_or_insert(self.first_identity());
     }
 
     /// Gives a voter's new Raft log its identity, which replaces the earlier ones at once.
     pub(crate) async fn renew(self: &Arc<Self>) -> Result<(), Error> {
-        self.update(|store, known| store.choose_own(known, true, 0))
-            .await
+        self.update(|store, known| store.choose_own(known, true, 0)).await
     }
 
     /// For the new Raft log of a learner in `term`. An earlier leader may have registered another log, and told no other node.
     pub(crate) async fn renew_as_learner(self: &Arc<Self>, term: u64) -> Result<(), Error> {
-        self.update(move |store, known| store.choose_own(known, false, generation_in(term)))
-            .await
+        self.update(move |store, known| store.choose_own(known, false, generation_in(term))).await
     }
 
     /// For a Raft log that was made from a log of Apache Kafka, on a node that had reached `term`.
     pub(crate) async fn renew_after(self: &Arc<Self>, term: u64) -> Result<(), Error> {
         let least = generation_in(term.saturating_add(1));
-        self.update(move |store, known| store.choose_own(known, true, least))
-            .await
+        self.update(move |store, known| store.choose_own(known, true, least)).await
     }
 
     /// Writes what [`Self::renew_after`] will, so that no crash leaves the Raft log without it. No message carries it yet. Blocks.
@@ -120,9 +115,7 @@ impl IdentityStore {
         let folder = lock(&self.folder);
         let mut known = Identities::clone(&self.current());
         self.choose_own(&mut known, true, generation_in(term.saturating_add(1)));
-        folder
-            .iter()
-            .try_for_each(|(disk, dir)| known.write(&**disk, dir))
+        folder.iter().try_for_each(|(disk, dir)| known.write(&**disk, dir))
     }
 
     /// Registers the Raft log that has last responded for the learner `id`, if it is in `directory`. Returns whether the table has that
@@ -150,15 +143,10 @@ impl IdentityStore {
         let (id, known) = (self.node.id, self.current());
         let is_due =
             (known.table.get(&id)).is_none_or(|it| has_older_leader && Some(*it) != known.own);
-        let has_caught_up = || {
-            self.node
-                .member()
-                .is_some_and(|it| it.log.lost_end().is_none())
-        };
+        let has_caught_up = || self.node.member().is_some_and(|it| it.log.lost_end().is_none());
         match known.own {
             Some(own) if is_due && self.has_vote() && has_caught_up() => {
-                self.update(move |store, known| known.register(id, own, store.is_needed()))
-                    .await
+                self.update(move |store, known| known.register(id, own, store.is_needed())).await
             }
             _ => Ok(()),
         }
@@ -171,10 +159,7 @@ impl IdentityStore {
         theirs: Option<&Arc<Identities>>,
     ) -> Result<(), String> {
         let id = self.node.id;
-        if let Some(theirs) = theirs
-            .filter(|it| it.table != self.current().table)
-            .cloned()
-        {
+        if let Some(theirs) = theirs.filter(|it| it.table != self.current().table).cloned() {
             let merged = self
                 .update(move |store, known| known.merge(id, (sender, &theirs), store.is_needed()));
             merged.await.map_err(|err| error_chain(&err))?;
@@ -194,10 +179,7 @@ impl IdentityStore {
     }
 
     fn first_identity(&self) -> Identity {
-        Identity {
-            generation: 0,
-            directory: self.node.directory_id(),
-        }
+        Identity { generation: 0, directory: self.node.directory_id() }
     }
 
     fn choose_own(&self, known: &mut Identities, is_voter: bool, generation_min: u64) {
@@ -245,10 +227,8 @@ impl IdentityStore {
             Ok(())
         });
         written.await.inspect_err(|err| {
-            self.node.fail(format!(
-                "the voters' identities cannot be written: {}",
-                error_chain(err)
-            ));
+            self.node
+                .fail(format!("the voters' identities cannot be written: {}", error_chain(err)));
         })
     }
 

@@ -49,13 +49,10 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Vec<Vec<u8>>>, 
         // The owner was written first, with the first entry, so the database is empty.
         return Ok(None);
     }
-    let purged = pairs
-        .iter()
-        .find(|(key, _)| key == &[PURGE])
-        .and_then(|&(_, mut value)| {
-            value.try_get_u64().ok()?;
-            value.try_get_u64().ok()
-        });
+    let purged = pairs.iter().find(|(key, _)| key == &[PURGE]).and_then(|&(_, mut value)| {
+        value.try_get_u64().ok()?;
+        value.try_get_u64().ok()
+    });
     // A table that was compacted may still exist, and hold entries that were purged since.
     let is_needed = |key: &[u8]| match key {
         [ENTRY, index @ ..] => {
@@ -83,8 +80,7 @@ pub(super) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
         let (current, others): (Vec<_>, Vec<_>) = names.iter().partition(|name| *name == "CURRENT");
         for name in current.iter().chain(&others) {
             let path = dir.join(name);
-            disk.remove_file(&path)
-                .map_err(|err| Error::io("remove", &path, err))?;
+            disk.remove_file(&path).map_err(|err| Error::io("remove", &path, err))?;
         }
         match disk.remove_dir(&dir) {
             Err(err) if err.kind() != io::ErrorKind::NotFound => {
@@ -108,9 +104,7 @@ fn names(disk: &dyn Disk, dir: &Path) -> Result<Vec<String>, Error> {
 }
 
 fn load(disk: &dyn Disk, path: &Path) -> Result<Vec<u8>, Error> {
-    let file = disk
-        .open_to_read(path)
-        .map_err(|err| Error::io("open", path, err))?;
+    let file = disk.open_to_read(path).map_err(|err| Error::io("open", path, err))?;
     let read = || {
         let size = usize::try_from(file.size()?).map_err(io::Error::other)?;
         let mut bytes = vec![0; size];
@@ -132,10 +126,8 @@ mod tests {
     fn a_database_of_tables_and_logs_becomes_records_in_their_order() {
         let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/released");
         let records = read(&*storage::disk::real(), &dir).unwrap().unwrap();
-        let records: Vec<Record> = records
-            .iter()
-            .map(|bytes| Record::decode(bytes).unwrap())
-            .collect();
+        let records: Vec<Record> =
+            records.iter().map(|bytes| Record::decode(bytes).unwrap()).collect();
         let entries = records.iter().filter_map(|record| match record {
             Record::Entry(entry) => Some(entry.log_id.index),
             _ => None,

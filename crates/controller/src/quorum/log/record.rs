@@ -86,19 +86,12 @@ fn parse(mut bytes: &[u8]) -> Option<Record> {
         BASE => {
             let end_offset = bytes.try_get_i64().ok()?;
             let (applied, membership) = serde_json::from_slice(bytes).ok()?;
-            Record::Base(Base {
-                applied,
-                membership,
-                end_offset,
-            })
+            Record::Base(Base { applied, membership, end_offset })
         }
         ENTRY => {
             let index = bytes.try_get_u64().ok()?;
             let term = bytes.try_get_u64().ok()?;
-            Record::Entry(Entry {
-                log_id: log_id(term, index),
-                payload: payload(bytes)?,
-            })
+            Record::Entry(Entry { log_id: log_id(term, index), payload: payload(bytes)? })
         }
         TRUNCATE => Record::Truncate(bytes.try_get_u64().ok()?),
         PURGE => Record::Purge(get_log_id(&mut bytes)?),
@@ -116,10 +109,8 @@ pub(super) fn span(entry: &Entry) -> Result<i64, Error> {
     let batches = batches
         .of_term(entry.log_id.leader_id.term)
         .map_err(|err| Error::Corrupt(format!("Raft entry {}: {err}", entry.log_id)))?;
-    let spans = batches
-        .iter()
-        .flatten()
-        .map(|batch| i64::from(batch.header().last_offset_delta) + 1);
+    let spans =
+        batches.iter().flatten().map(|batch| i64::from(batch.header().last_offset_delta) + 1);
     Ok(spans.sum())
 }
 

@@ -63,8 +63,7 @@ impl Content {
             Record::Truncate(index) => {
                 self.memberships.retain(|it| index_of(it) < index);
                 let kept = index.saturating_sub(self.first);
-                self.entries
-                    .truncate(usize::try_from(kept).unwrap_or(usize::MAX));
+                self.entries.truncate(usize::try_from(kept).unwrap_or(usize::MAX));
             }
             Record::Purge(last) => {
                 self.memberships.retain(|it| last.index < index_of(it));
@@ -87,11 +86,7 @@ impl Content {
         let term_of = |id: Option<LogId>| id.map_or(0, |id| id.leader_id.term);
         let (mut end, mut last_term) = (self.end(), term_of(self.last()));
         let voted = self.vote.map_or(0, |vote| vote.leader_id.term);
-        let committed = self
-            .base
-            .as_ref()
-            .and_then(|it| it.applied)
-            .max(self.purged);
+        let committed = self.base.as_ref().and_then(|it| it.applied).max(self.purged);
         for record in records {
             match record {
                 Record::Entry(entry) => {
@@ -212,9 +207,7 @@ impl State {
 
     pub(super) fn append(&mut self, records: Vec<Record>) -> Result<(), Error> {
         self.content.check(&records).map_err(|why| {
-            Error::Corrupt(format!(
-                "{why}. This is a bug in sordini. Nothing has been written"
-            ))
+            Error::Corrupt(format!("{why}. This is a bug in sordini. Nothing has been written"))
         })?;
         let bytes: Vec<Vec<u8>> = records.iter().map(Record::encode).collect();
         let places = self.journal.append(&bytes)?;
@@ -259,10 +252,7 @@ mod tests {
     #[test]
     fn a_record_that_breaks_an_invariant_is_not_written() {
         let entry = |term, index| {
-            Record::Entry(Entry {
-                log_id: log_id(term, index),
-                payload: EntryPayload::Blank,
-            })
+            Record::Entry(Entry { log_id: log_id(term, index), payload: EntryPayload::Blank })
         };
         let (disk, dir) = (storage::disk::real(), tempfile::tempdir().unwrap());
         let mut state = State::create(&*disk, &dir.path().join("journal"), &[]).unwrap();
@@ -272,9 +262,7 @@ mod tests {
             end_offset: 1,
         });
         let vote = |term| Record::Vote(Vote::new(term, 1));
-        state
-            .append(vec![vote(3), entry(1, 0), entry(2, 1), entry(3, 2), base])
-            .unwrap();
+        state.append(vec![vote(3), entry(1, 0), entry(2, 1), entry(3, 2), base]).unwrap();
         let size = state.journal.size();
         for (records, why) in [
             (vec![entry(3, 3), entry(3, 5)], "in the place of entry 4"),

@@ -77,12 +77,8 @@ impl VoterSet {
 /// `host:port` of the listener by which this node reaches a voter.
 pub(crate) fn address_of(voter: &VoterNode, settings: &Settings) -> Option<String> {
     let mut endpoints = voter.endpoints.iter();
-    let endpoint = endpoints.find(|it| {
-        settings
-            .listener
-            .as_ref()
-            .is_none_or(|name| *name == it.name)
-    })?;
+    let endpoint =
+        endpoints.find(|it| settings.listener.as_ref().is_none_or(|name| *name == it.name))?;
     Some(host_and_port(&endpoint.host, endpoint.port.into()))
 }
 
@@ -95,10 +91,8 @@ mod tests {
 
     #[test]
     fn addresses_come_from_the_membership_then_the_configuration_then_the_metadata() {
-        let settings = Settings {
-            voters: [(1, "file:1".to_owned())].into(),
-            ..Settings::default()
-        };
+        let settings =
+            Settings { voters: [(1, "file:1".to_owned())].into(), ..Settings::default() };
         let recorded = [1, 2].map(|voter_id| VoterNode {
             voter_id,
             endpoints: vec![VoterEndpoint {
@@ -110,10 +104,7 @@ mod tests {
         });
         let addresses = |membership| {
             let voter_set = VoterSet::new(&settings, &membership, &recorded);
-            (
-                Vec::from_iter(voter_set.addresses.into_values()),
-                voter_set.is_dynamic,
-            )
+            (Vec::from_iter(voter_set.addresses.into_values()), voter_set.is_dynamic)
         };
         assert_eq!(
             addresses(membership_of([1, 2, 3])),
@@ -126,10 +117,7 @@ mod tests {
     #[test]
     fn a_change_needs_a_majority_of_the_old_and_of_the_new_voters() {
         let mut voter_set = VoterSet::configured(&Settings::default());
-        assert!(
-            !voter_set.is_majority(|_| true),
-            "an observer knows no voters"
-        );
+        assert!(!voter_set.is_majority(|_| true), "an observer knows no voters");
         voter_set.sets = vec![[1, 2, 3].into(), [1, 2].into()];
         assert!(voter_set.is_majority(|id| id != 3));
         assert!(!voter_set.is_majority(|id| id != 2));

@@ -70,10 +70,7 @@ impl Committed {
     pub(crate) fn save(&self) -> Result<Position, Error> {
         let position = self.position();
         if position != *lock(&self.saved) {
-            let line = format!(
-                "{} {} {}\n",
-                self.cluster_id, position.epoch, position.end_offset
-            );
+            let line = format!("{} {} {}\n", self.cluster_id, position.epoch, position.end_offset);
             let written = storage::checkpoint::replace(&*self.disk, &self.path, line.as_bytes());
             written.map_err(|err| Error::io("write", &self.path, err))?;
             *lock(&self.saved) = position;
@@ -88,15 +85,9 @@ pub(crate) fn covers(log: Position, committed: Position) -> bool {
 }
 
 fn parse(text: &str, cluster_id: &str) -> Option<Position> {
-    let numbers = text
-        .trim_end()
-        .strip_prefix(cluster_id)?
-        .strip_prefix(' ')?;
+    let numbers = text.trim_end().strip_prefix(cluster_id)?.strip_prefix(' ')?;
     let (epoch, end_offset) = numbers.split_once(' ')?;
-    Some(Position {
-        epoch: epoch.parse().ok()?,
-        end_offset: end_offset.parse().ok()?,
-    })
+    Some(Position { epoch: epoch.parse().ok()?, end_offset: end_offset.parse().ok()? })
 }
 
 #[cfg(test)]

@@ -106,19 +106,15 @@ impl Inherited {
     /// Starts `term` in the log, as its elected leader. Returns the whole log as a snapshot.
     pub(crate) fn lead(&self, term: u64) -> Result<Option<Offer>, Error> {
         let mut vote_state = lock(&self.vote_state);
-        let (Some(own), Ok(epoch)) = (
-            vote_state.as_mut().filter(|it| it.term == term),
-            i32::try_from(term),
-        ) else {
+        let (Some(own), Ok(epoch)) =
+            (vote_state.as_mut().filter(|it| it.term == term), i32::try_from(term))
+        else {
             return Ok(None);
         };
         let mut image = self.log.load(&self.cluster_id)?;
         let voters: Vec<NodeId> = self.membership.voter_ids().collect();
         let abort = abort_transaction(&image, now())?;
-        for batch in [leader_change(self.node_id, &voters, now())]
-            .iter()
-            .chain(&abort)
-        {
+        for batch in [leader_change(self.node_id, &voters, now())].iter().chain(&abort) {
             replay(&mut image, batch, self.log.append(batch, epoch)?, epoch)?;
         }
         self.log.flush()?;
@@ -185,13 +181,8 @@ impl Inherited {
         }
         self.log.flush()?;
         let vote = Vote::new(own.term, self.node_id);
-        let journal = RaftLog::seed(
-            self.log.shared_disk(),
-            self.log.dir(),
-            &self.owner(),
-            base,
-            &vote,
-        )?;
+        let journal =
+            RaftLog::seed(self.log.shared_disk(), self.log.dir(), &self.owner(), base, &vote)?;
         *vote_state = None;
         Ok(Some(journal))
     }
@@ -207,44 +198,30 @@ impl Inherited {
     /// Discards an observer's log, because the leader is adding this node.
     pub(crate) fn replace_as_learner(&self, committed: LogId) -> Result<Option<Opened>, Error> {
         let mut vote_state = lock(&self.vote_state);
-        vote_state
-            .take()
-            .map(|own| self.discard_log(own, Start::Learner(committed)))
-            .transpose()
+        vote_state.take().map(|own| self.discard_log(own, Start::Learner(committed))).transpose()
     }
 
     fn discard_log(&self, own: VoteState, start: Start) -> Result<Opened, Error> {
         self.keep_copy()?;
         let vote = Some(Vote::new(own.term, self.node_id));
         // Create the Raft log first: without it, an empty metadata log would look like a node that has never voted or acknowledged.
-        let journal = RaftLog::join(
-            self.log.shared_disk(),
-            self.log.dir(),
-            &self.owner(),
-            vote,
-            start,
-        )?;
+        let journal =
+            RaftLog::join(self.log.shared_disk(), self.log.dir(), &self.owner(), vote, start)?;
         quorum_state::seal(self.log.disk(), self.log.dir())?;
         self.log.clear()?;
         Ok(journal)
     }
 
     fn persist_vote(&self, own: &mut VoteState, term: u64, candidate: NodeId) -> Result<(), Error> {
-        let state = QuorumState {
-            epoch: term,
-            voters: self.membership.voter_ids().collect(),
-        };
+        let state = QuorumState { epoch: term, voters: self.membership.voter_ids().collect() };
         state.write(self.log.disk(), self.log.dir(), self.node_id, candidate)?;
         own.term = term;
         Ok(())
     }
 
     fn keep_copy(&self) -> Result<(), Error> {
-        let (disk, dir, image) = (
-            self.log.disk(),
-            self.log.dir(),
-            self.log.load(&self.cluster_id)?,
-        );
+        let (disk, dir, image) =
+            (self.log.disk(), self.log.dir(), self.log.load(&self.cluster_id)?);
         let path = SnapshotFile::write_copy(disk, dir, &image)?;
         info!(target: LOG, path = %path.display(), "a copy of the metadata that Apache Kafka has left here is kept");
         Ok(())
@@ -262,8 +239,5 @@ fn position(epoch: i32, end_offset: i64) -> Position {
 
 /// The end of a log that has exactly the records up to `base`.
 pub(crate) fn position_of(base: &Base) -> Option<Position> {
-    base.applied.map(|id| Position {
-        epoch: id.leader_id.term,
-        end_offset: base.end_offset,
-    })
+    base.applied.map(|id| Position { epoch: id.leader_id.term, end_offset: base.end_offset })
 }

@@ -44,13 +44,7 @@ impl<'a> KafkaVoter<'a> {
         membership: &'a MembershipState,
         id: NodeId,
     ) -> Self {
-        Self {
-            node,
-            peers,
-            membership,
-            id,
-            connection: None,
-        }
+        Self { node, peers, membership, id, connection: None }
     }
 
     /// Tells the voter that this node leads in `term`. If the voter is in a later epoch, returns the term to which this node must
@@ -76,10 +70,7 @@ impl<'a> KafkaVoter<'a> {
         let timeout = node.timeouts().fetch;
         let mut peer = match self.connection.take().and_then(Peer::if_open) {
             Some(peer) => peer,
-            None => remote
-                .connect_as_kafka(timeout)
-                .await
-                .map_err(io::Error::other)?,
+            None => remote.connect_as_kafka(timeout).await.map_err(io::Error::other)?,
         };
         let voter_set = self.membership.voter_set();
         let own = voter_set.addresses.get(&node.id);

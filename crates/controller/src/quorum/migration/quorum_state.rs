@@ -36,13 +36,10 @@ impl QuorumState {
             return Ok(None);
         };
         let voters = state["currentVoters"].as_array().into_iter().flatten();
-        let mut voters: Vec<NodeId> = voters
-            .filter_map(|it| it["voterId"].as_i64()?.try_into().ok())
-            .collect();
+        let mut voters: Vec<NodeId> =
+            voters.filter_map(|it| it["voterId"].as_i64()?.try_into().ok()).collect();
         voters.sort_unstable();
-        let epoch = state["leaderEpoch"]
-            .as_i64()
-            .and_then(|it| i32::try_from(it).ok());
+        let epoch = state["leaderEpoch"].as_i64().and_then(|it| i32::try_from(it).ok());
         Ok(Some(QuorumState {
             epoch: epoch.map_or(0, |it| u64::try_from(it).unwrap_or(0)),
             voters,

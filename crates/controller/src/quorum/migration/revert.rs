@@ -34,10 +34,7 @@ use crate::{
 pub(crate) const FILES_MAX: usize = 16;
 
 /// A retention that removes no snapshot.
-pub(crate) const HISTORY: History = History {
-    bytes: u64::MAX,
-    ms: -1,
-};
+pub(crate) const HISTORY: History = History { bytes: u64::MAX, ms: -1 };
 
 /// What [`revert`] has done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,20 +89,11 @@ fn revert_in(
     identity: &Identity,
     newest_metadata_version: i16,
 ) -> Result<Reverted, Error> {
-    let log = open_log(
-        directory,
-        disk.clone(),
-        &storage::config::Config::default(),
-        HISTORY,
-    )?;
+    let log = open_log(directory, disk.clone(), &storage::config::Config::default(), HISTORY)?;
     let marker = directory.path().join(LOG_NAME).join(REVERTING);
     let mut reverted = Reverted::Unchanged;
     if let Some((journal, _)) = RaftLog::open(disk.clone(), log.dir())? {
-        check_owner(
-            &journal,
-            &log,
-            &owner(identity.node_id, &identity.cluster_id),
-        )?;
+        check_owner(&journal, &log, &owner(identity.node_id, &identity.cluster_id))?;
         let is_resumed = disk.size(&marker).is_ok();
         if is_resumed {
             // The interrupted attempt may have appended a LeaderChange record, which is in no Raft entry.
@@ -117,18 +105,13 @@ fn revert_in(
             let marked = storage::checkpoint::replace(&**disk, &marker, &[]);
             marked.map_err(|err| Error::io("write", &marker, err))?;
             write(&log, &journal, &batches, identity.node_id)?;
-            reverted = Reverted::Written {
-                end_offset: image.offset + 1,
-                epoch: image.epoch,
-            };
+            reverted = Reverted::Written { end_offset: image.offset + 1, epoch: image.epoch };
         }
         quorum_state::unseal(log.disk(), log.dir())?;
         journal.remove()?;
     }
     if disk.size(&marker).is_ok() {
-        let removed = disk
-            .remove_file(&marker)
-            .and_then(|()| disk.sync_dir(log.dir()));
+        let removed = disk.remove_file(&marker).and_then(|()| disk.sync_dir(log.dir()));
         removed.map_err(|err| Error::io("remove", &marker, err))?;
     }
     log.close()?;
@@ -141,9 +124,7 @@ fn missing_batches(
     journal: &RaftLog,
     identity: &Identity,
 ) -> Result<(ClusterImage, Vec<(Batch, i32)>), Error> {
-    let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(
-        &identity.cluster_id,
-    ))));
+    let images = Arc::new(Images::new(Arc::new(ClusterImage::empty(&identity.cluster_id))));
     let state = State::open(images, log.clone(), journal.clone(), true)?;
     let mut batches = Vec::new();
     for entry in journal.entries_after(state.applied())? {
@@ -152,12 +133,7 @@ fn missing_batches(
             let valid = normal
                 .of_term(term)
                 .map_err(|err| Error::Corrupt(format!("Raft entry {}: {err}", entry.log_id)))?;
-            batches.extend(
-                valid
-                    .into_iter()
-                    .flatten()
-                    .map(|batch| (batch, epoch(term))),
-            );
+            batches.extend(valid.into_iter().flatten().map(|batch| (batch, epoch(term))));
         }
     }
     let mut image = ClusterImage::clone(state.image());
@@ -166,9 +142,7 @@ fn missing_batches(
     let written_epoch = batches.last().map_or(image.epoch, |(_, epoch)| *epoch);
     if (0..last_epoch).contains(&written_epoch) {
         let voters: Vec<NodeId> = journal.membership().voter_ids().collect();
-        let vote = journal
-            .vote()
-            .filter(|it| epoch(it.leader_id.term) == last_epoch);
+        let vote = journal.vote().filter(|it| epoch(it.leader_id.term) == last_epoch);
         let leader = vote.and_then(|it| it.leader_id.voted_for).unwrap_or(-1);
         batches.push((leader_change(leader, &voters, now()), last_epoch));
     }
@@ -224,16 +198,9 @@ fn write(
     }
     log.flush()?;
     let vote = journal.vote().unwrap_or_default().leader_id;
-    let state = QuorumState {
-        epoch: vote.term,
-        voters: journal.membership().voter_ids().collect(),
-    };
-    state.write(
-        log.disk(),
-        log.dir(),
-        node_id,
-        vote.voted_for.unwrap_or(node_id),
-    )
+    let state =
+        QuorumState { epoch: vote.term, voters: journal.membership().voter_ids().collect() };
+    state.write(log.disk(), log.dir(), node_id, vote.voted_for.unwrap_or(node_id))
 }
 
 fn epoch(term: u64) -> i32 {

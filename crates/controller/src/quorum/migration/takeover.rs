@@ -74,14 +74,7 @@ pub(crate) async fn run(
     directories: BTreeMap<NodeId, Uuid>,
 ) -> Result<Opened, Error> {
     let (sender, mut states) = watch::channel(BTreeMap::new());
-    let poll = |id| {
-        poll(
-            voters.clone(),
-            id,
-            directories.get(&id).copied(),
-            sender.clone(),
-        )
-    };
+    let poll = |id| poll(voters.clone(), id, directories.get(&id).copied(), sender.clone());
     let _polls: JoinSet<()> = voters.membership.others().into_iter().map(poll).collect();
     let (mut gap, mut next_warning) = (EPOCH_GAP, Instant::now() + WARNING_INTERVAL);
     // This node's own vote state, and when another candidate has last changed it.
@@ -89,23 +82,16 @@ pub(crate) async fn run(
     loop {
         let (term, position) =
             run_blocking(&inherited, |it| it.vote_state().ok_or(Error::Stopped)).await?;
-        if known
-            .replace((term, position))
-            .is_some_and(|it| it != (term, position))
-        {
+        if known.replace((term, position)).is_some_and(|it| it != (term, position)) {
             followed_at = Some(Instant::now());
         }
         let others = states.borrow_and_update().clone();
         let committed = run_blocking(&inherited, |it| it.committed().save()).await?;
         // A sordini leader that has served everything up to `committed` has proven that its log is complete. The polled states may lag
         // behind the Fetch.
-        let is_proven = voters
-            .observer
-            .watch_leader()
-            .borrow()
-            .as_ref()
-            .is_some_and(|it| !it.is_kafka)
-            && covers(inherited.committed().fetched(), committed);
+        let is_proven =
+            voters.observer.watch_leader().borrow().as_ref().is_some_and(|it| !it.is_kafka)
+                && covers(inherited.committed().fetched(), committed);
         let required = match is_proven {
             true => Position::default(),
             false => committed,
@@ -235,19 +221,13 @@ async fn campaign(
         "sordini runs a majority of the voters, and this one has the newest log: taking over"
     );
     let vote = |voters: Voters, id| async move {
-        voters
-            .client
-            .request_takeover_vote(id, term, position)
-            .await
-            .is_ok()
+        voters.client.request_takeover_vote(id, term, position).await.is_ok()
     };
     if !has_majority(voters, vote).await {
         return Ok(None);
     }
-    let Some(Offer {
-        snapshot_file,
-        base,
-    }) = run_blocking(inherited, move |it| it.lead(term)).await?
+    let Some(Offer { snapshot_file, base }) =
+        run_blocking(inherited, move |it| it.lead(term)).await?
     else {
         return Ok(None);
     };
@@ -266,13 +246,7 @@ async fn campaign(
     };
     let accept = |voters: Voters, id| {
         let snapshot = snapshot.clone();
-        async move {
-            voters
-                .client
-                .send_snapshot(id, Vote::new(term, own), &snapshot)
-                .await
-                .is_ok()
-        }
+        async move { voters.client.send_snapshot(id, Vote::new(term, own), &snapshot).await.is_ok() }
     };
     let is_committed = has_majority(voters, accept).await;
     let finish = move |it: &Inherited| match is_committed {
@@ -291,18 +265,10 @@ where
         let agrees = agrees(voters.clone(), id);
         async move { agrees.await.then_some(id) }
     };
-    let mut requests: JoinSet<Option<NodeId>> = voters
-        .membership
-        .others()
-        .into_iter()
-        .map(request)
-        .collect();
+    let mut requests: JoinSet<Option<NodeId>> =
+        voters.membership.others().into_iter().map(request).collect();
     let mut agreed = vec![voters.node.id];
-    while !voters
-        .membership
-        .voter_set()
-        .is_majority(|id| agreed.contains(&id))
-    {
+    while !voters.membership.voter_set().is_majority(|id| agreed.contains(&id)) {
         match requests.join_next().await {
             Some(id) => agreed.extend(id.ok().flatten()),
             None => return false,
@@ -330,16 +296,10 @@ fn warn_of_no_leader(
         Some(ReportedState::Member { log: Some(log), .. }) => Some(log.position),
         _ => None,
     };
-    let (present, absent): (Vec<NodeId>, Vec<NodeId>) = voters
-        .membership
-        .others()
-        .into_iter()
-        .partition(|id| end_of(id).is_some());
+    let (present, absent): (Vec<NodeId>, Vec<NodeId>) =
+        voters.membership.others().into_iter().partition(|id| end_of(id).is_some());
     let ends: Vec<Position> = present.iter().filter_map(end_of).chain([own]).collect();
-    let is_majority = voters
-        .membership
-        .voter_set()
-        .is_majority(|id| !absent.contains(&id));
+    let is_majority = voters.membership.voter_set().is_majority(|id| !absent.contains(&id));
     if is_majority && !ends.iter().any(|end| covers(*end, committed)) {
         let newest = ends.into_iter().max().unwrap_or(own);
         let advice = match absent.is_empty() {
@@ -366,12 +326,7 @@ fn warn_of_no_leader(
         None if voters.peers.is_kafka(id) => format!("node {id} runs Apache Kafka"),
         None => format!("node {id} does not respond"),
     };
-    let others: Vec<String> = voters
-        .membership
-        .others()
-        .into_iter()
-        .map(describe)
-        .collect();
+    let others: Vec<String> = voters.membership.others().into_iter().map(describe).collect();
     warn!(
         target: LOG,
         "there is no active controller, and one program must run a majority of the voters {:?} to elect one: {}. Start the missing voters",
@@ -391,13 +346,7 @@ mod tests {
     fn the_newest_log_of_a_majority_takes_over() {
         let waiting = |term, position| ReportedState::Waiting { term, position };
         assert_eq!(
-            step_of(
-                2,
-                [
-                    (1, ReportedState::Unavailable),
-                    (3, ReportedState::Observer)
-                ]
-            ),
+            step_of(2, [(1, ReportedState::Unavailable), (3, ReportedState::Observer)]),
             Step::Wait
         );
         assert_eq!(step_of(2, [(1, waiting(9, at(7, 99)))]), Step::Campaign(9));
@@ -418,33 +367,18 @@ mod tests {
         let last = log_id(7, 60);
         let member = |begins, position| ReportedState::Member {
             voters: None,
-            log: Some(Box::new(MemberLog {
-                last,
-                position,
-                base: base(begins),
-            })),
+            log: Some(Box::new(MemberLog { last, position, base: base(begins) })),
         };
-        assert_eq!(
-            step_of(2, [(1, member(OWN, at(8, 120)))]),
-            Step::ContinueAfter(base(OWN))
-        );
-        assert_eq!(
-            step_of(2, [(1, member(at(7, 90), OWN))]),
-            Step::Replace(last, OWN)
-        );
+        assert_eq!(step_of(2, [(1, member(OWN, at(8, 120)))]), Step::ContinueAfter(base(OWN)));
+        assert_eq!(step_of(2, [(1, member(at(7, 90), OWN))]), Step::Replace(last, OWN));
         assert_eq!(step_of(2, [(1, member(at(7, 90), at(7, 99)))]), Step::Wait);
     }
 
     #[test]
     fn no_node_campaigns_with_a_log_below_what_it_has_seen_committed() {
         let (term, position) = (7, at(7, 50));
-        let step = |committed| {
-            step_after(
-                committed,
-                2,
-                [(1, ReportedState::Waiting { term, position })],
-            )
-        };
+        let step =
+            |committed| step_after(committed, 2, [(1, ReportedState::Waiting { term, position })]);
         assert_eq!(step(OWN), Step::Campaign(7));
         for committed in [at(7, 101), at(6, 101), at(8, 90)] {
             assert_eq!(step(committed), Step::Wait);

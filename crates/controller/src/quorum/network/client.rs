@@ -38,10 +38,7 @@ impl Client {
     /// Fails with `Unsupported` if the node's release lacks this request.
     pub(crate) async fn describe(&self, id: NodeId, with_log: bool) -> io::Result<Description> {
         let request = RequestBody::Describe { with_log };
-        match self
-            .call(id, request, self.node.timeouts().election)
-            .await?
-        {
+        match self.call(id, request, self.node.timeouts().election).await? {
             ResponseBody::Describe(description) => Ok(description),
             _ => Err(io::ErrorKind::InvalidData.into()),
         }
@@ -78,9 +75,7 @@ impl Client {
         loop {
             let chunk = snapshots.read_chunk(vote, snapshot, position).await?;
             let (size, end) = (chunk.size, chunk.position + chunk.bytes.len() as u64);
-            let response = self
-                .call(id, RequestBody::InstallSnapshot(chunk), timeout)
-                .await;
+            let response = self.call(id, RequestBody::InstallSnapshot(chunk), timeout).await;
             let is_refused =
                 (response.as_ref()).is_err_and(|err| err.kind() == io::ErrorKind::Other);
             if is_refused
@@ -164,27 +159,17 @@ impl Client {
     ) -> io::Result<Response> {
         let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
         self.check_not_replaced()?;
-        self.identities
-            .register_own(false)
-            .await
-            .map_err(io::Error::other)?;
-        let request = Request {
-            header: self.header(id),
-            body,
-        };
+        self.identities.register_own(false).await.map_err(io::Error::other)?;
+        let request = Request { header: self.header(id), body };
         let response = connection.send(&request, &self.node.monitor).await?;
-        self.check_response(id, &request.body, &response)
-            .map_err(invalid)?;
+        self.check_response(id, &request.body, &response).map_err(invalid)?;
         let header = &response.header;
         if header.sender == id
             && !header.cluster_id.is_empty()
             && header.cluster_id == request.header.cluster_id
         {
             let identities = header.identities.as_ref();
-            self.identities
-                .verify(id, identities)
-                .await
-                .map_err(invalid)?;
+            self.identities.verify(id, identities).await.map_err(invalid)?;
             if let Ok(peer) = self.peers.get(id) {
                 peer.set_identity(identities.and_then(|it| it.own));
             }
@@ -217,10 +202,7 @@ impl Client {
     /// A replaced Raft log sends nothing, because voters of earlier releases would count it.
     fn check_not_replaced(&self) -> io::Result<()> {
         match self.identities.is_replaced() && self.node.member().is_some() {
-            true => Err(io::Error::new(
-                io::ErrorKind::NotConnected,
-                "this node has no vote",
-            )),
+            true => Err(io::Error::new(io::ErrorKind::NotConnected, "this node has no vote")),
             false => Ok(()),
         }
     }
@@ -245,24 +227,17 @@ impl Client {
             | ResponseBody::AppendEntries(_) => None,
         };
         if response.header.sender != id {
-            return Err(format!(
-                "node {} responds at its address",
-                response.header.sender
-            ));
+            return Err(format!("node {} responds at its address", response.header.sender));
         }
         if !ours.is_empty() && !theirs.is_empty() && ours != theirs {
-            return Err(format!(
-                "it belongs to the cluster {theirs}, and this node to {ours}"
-            ));
+            return Err(format!("it belongs to the cluster {theirs}, and this node to {ours}"));
         }
         if request.needs_cluster_id() && theirs.is_empty() {
             return Err("its response has no cluster id".to_owned());
         }
         let (member, voter_set) = (self.node.member(), self.membership.voter_set());
         // A node without a Raft log only gets back the vote that it has sent.
-        let own_term = member
-            .as_ref()
-            .map_or(request.term().unwrap_or(0), Member::term);
+        let own_term = member.as_ref().map_or(request.term().unwrap_or(0), Member::term);
         // At `kraft.version` 1 the others may have added a voter that this node does not know yet.
         let may_change = voter_set.is_dynamic
             || member.is_some_and(|it| 0 < it.images.current().kraft_version());

@@ -355,19 +355,13 @@ impl Request {
         let request = match key {
             QUORUM_CONTROL => match body.try_get_u8()? {
                 0 => RequestBody::Status,
-                1 => RequestBody::PreVote(PreVoteRequest {
-                    last_log_id: optional_log_id(body)?,
-                }),
-                2 => RequestBody::Describe {
-                    with_log: flag(body)?,
-                },
+                1 => RequestBody::PreVote(PreVoteRequest { last_log_id: optional_log_id(body)? }),
+                2 => RequestBody::Describe { with_log: flag(body)? },
                 3 => RequestBody::TakeoverVote {
                     term: body.try_get_u64()?,
                     position: position(body)?,
                 },
-                4 => RequestBody::Resign {
-                    term: body.try_get_u64()?,
-                },
+                4 => RequestBody::Resign { term: body.try_get_u64()? },
                 _ => return Err(Malformed::new("an unknown kind of request")),
             },
             QUORUM_VOTE => RequestBody::Vote(VoteRequest {
@@ -414,18 +408,9 @@ impl Request {
             _ => return Err(Malformed::new("an unknown API key")),
         };
         end(body)?;
-        let header = RequestHeader {
-            sender,
-            recipient,
-            cluster_id,
-            voters,
-            is_dynamic,
-            identities,
-        };
-        let request = Request {
-            header,
-            body: request,
-        };
+        let header =
+            RequestHeader { sender, recipient, cluster_id, voters, is_dynamic, identities };
+        let request = Request { header, body: request };
         match request.fits(version) {
             true => Ok(request),
             false => Err(Malformed::new("a request of a later version")),
@@ -512,15 +497,8 @@ impl Decoded {
             _ => return Err(Malformed::new("an unknown kind of response")),
         };
         end(body)?;
-        let header = ResponseHeader {
-            sender,
-            cluster_id,
-            identities,
-        };
-        Ok(Decoded::Response(Response {
-            header,
-            body: response,
-        }))
+        let header = ResponseHeader { sender, cluster_id, identities };
+        Ok(Decoded::Response(Response { header, body: response }))
     }
 }
 

@@ -104,9 +104,7 @@ impl Peers {
     pub(crate) fn new(node: &LocalNode) -> Self {
         Self {
             node_id: node.id,
-            caller: node
-                .security
-                .caller(&format!("sordini-controller-{}", node.id)),
+            caller: node.security.caller(&format!("sordini-controller-{}", node.id)),
             nodes: Mutex::default(),
             overrides: Mutex::default(),
         }

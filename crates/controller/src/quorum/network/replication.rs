@@ -64,27 +64,17 @@ impl RaftNetwork<TypeConfig> for Target {
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<NodeId>, RpcError> {
-        let Network {
-            node,
-            peers,
-            client,
-            election,
-        } = &self.network;
+        let Network { node, peers, client, election } = &self.network;
         let (term, leader_term_min) = (request.vote.leader_id.term, election.leader_term_min());
         if term < leader_term_min {
             // openraft steps down only for a higher vote.
-            return Ok(AppendEntriesResponse::HigherVote(Vote::new(
-                leader_term_min,
-                self.id,
-            )));
+            return Ok(AppendEntriesResponse::HigherVote(Vote::new(leader_term_min, self.id)));
         }
         let (member, prev) = (node.member(), request.prev_log_id);
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
         let is_whole_log = member.as_ref().is_some_and(|it| it.log.last() <= last);
         if let Some(member) = member.as_ref().filter(|_| !request.entries.is_empty()) {
-            self.wait_until_sendable(member, last)
-                .await
-                .map_err(unreachable)?;
+            self.wait_until_sendable(member, last).await.map_err(unreachable)?;
         }
         // openraft's replication task outlives the leadership, and may have read entries of the next leader.
         if (member.as_ref())
@@ -128,13 +118,9 @@ impl RaftNetwork<TypeConfig> for Target {
         let (client, election) = (&self.network.client, &self.network.election);
         let (term, sent_at) = (request.vote.leader_id.term, Instant::now());
         if !election.is_candidate_in(term) {
-            return Err(unreachable(io::Error::other(
-                "this node is no candidate in this term",
-            )));
+            return Err(unreachable(io::Error::other("this node is no candidate in this term")));
         }
-        let response = client
-            .call(self.id, RequestBody::Vote(request), option.hard_ttl())
-            .await;
+        let response = client.call(self.id, RequestBody::Vote(request), option.hard_ttl()).await;
         if !matches!(&response, Ok(ResponseBody::Vote(it)) if it.vote_granted) {
             election.note_rejection(term, self.id);
         } else if let Ok(peer) = self.network.peers.get(self.id) {

@@ -109,9 +109,7 @@ impl Server {
         let identities = header.identities.as_ref();
         let is_of_cluster =
             !header.cluster_id.is_empty() && header.cluster_id == self.node.cluster_id();
-        self.identities
-            .verify(header.sender, identities.filter(|_| is_of_cluster))
-            .await?;
+        self.identities.verify(header.sender, identities.filter(|_| is_of_cluster)).await?;
         let is_from_older_leader =
             identities.is_none() && matches!(request.body, RequestBody::AppendEntries(_));
         let registered = self.identities.register_own(is_from_older_leader);
@@ -172,10 +170,7 @@ impl Server {
         match (self.node.state(), body) {
             (NodeState::Stopped, _) => Err("it is stopping".to_owned()),
             (state, Describe { with_log }) => Ok(ResponseBody::Describe(Description {
-                state: self
-                    .describe(state, with_log)
-                    .await
-                    .map_err(|err| err.to_string())?,
+                state: self.describe(state, with_log).await.map_err(|err| err.to_string())?,
                 directory: self.node.directory_id(),
             })),
             (NodeState::Member(member), body) => {
@@ -193,8 +188,7 @@ impl Server {
                 // If this id is a voter, it has voted and acknowledged entries on another disk.
                 let is_voter = header.voters.contains(&self.node.id);
                 if let Some(committed) = request.leader_commit.filter(|_| !is_voter) {
-                    self.observer
-                        .note_added_as_learner(request.vote.leader_id.term, committed);
+                    self.observer.note_added_as_learner(request.vote.leader_id.term, committed);
                 }
                 Err("it has no log yet".to_owned())
             }
@@ -222,17 +216,11 @@ impl Server {
                         // The position is read first, because `last` must not be behind it.
                         let (position, base) = (log.position()?, log.base());
                         let last = log.last().unwrap_or(last);
-                        Ok(Box::new(MemberLog {
-                            last,
-                            position,
-                            base,
-                        }))
+                        Ok(Box::new(MemberLog { last, position, base }))
                     })
                 };
                 ReportedState::Member {
-                    voters: voter_set
-                        .is_dynamic
-                        .then(|| Vec::from_iter(voter_set.ids())),
+                    voters: voter_set.is_dynamic.then(|| Vec::from_iter(voter_set.ids())),
                     log: match last {
                         Some(last) => Some(read(last).await?),
                         None => None,
@@ -253,15 +241,13 @@ impl Server {
         if let Some(term) = request.term()
             && !validation::is_plausible_term(own, term)
         {
-            return Err(format!(
-                "epoch {term} is too far ahead of its own epoch {own}"
-            ));
+            return Err(format!("epoch {term} is too far ahead of its own epoch {own}"));
         }
         match request {
             RequestBody::Status => Ok(ResponseBody::Status(election.status(member, None).await)),
-            RequestBody::PreVote(request) => Ok(ResponseBody::Status(
-                election.status(member, Some(request)).await,
-            )),
+            RequestBody::PreVote(request) => {
+                Ok(ResponseBody::Status(election.status(member, Some(request)).await))
+            }
             RequestBody::Vote(request) => {
                 election.vote(member, request).await.map(ResponseBody::Vote)
             }
@@ -298,9 +284,8 @@ impl Server {
         // A leader of an earlier term may have other entries. Raft's response deposes it.
         let ids = request.entries.iter().map(|entry| entry.log_id);
         if member.term() <= vote.leader_id.term
-            && let Some(index) = member
-                .log
-                .first_conflict(request.prev_log_id.into_iter().chain(ids))
+            && let Some(index) =
+                member.log.first_conflict(request.prev_log_id.into_iter().chain(ids))
             && let Ok(Some(committed)) = member.raft.with_raft_state(|it| it.committed).await
             && index <= committed.index
         {
@@ -345,10 +330,7 @@ impl Server {
         let known = member.vote();
         let (term, leader) = (known.leader_id.term, known.leader_id.voted_for);
         if known.committed && term == vote.leader_id.term && leader != Some(sender) {
-            return Err(format!(
-                "node {} leads in epoch {term}",
-                leader.unwrap_or(-1)
-            ));
+            return Err(format!("node {} leads in epoch {term}", leader.unwrap_or(-1)));
         }
         if term <= vote.leader_id.term {
             self.election.note_leader_contact(vote);
@@ -379,10 +361,10 @@ async fn dispatch_to_takeover(waiting: Waiting, sender: NodeId, request: Request
     };
     match is_accepted.map_err(|err| err.to_string())? {
         true => Ok(response),
-        false => Err(
-            "it has Apache Kafka's metadata log, and waits for a takeover that has all of it"
-                .to_owned(),
-        ),
+        false => {
+            Err("it has Apache Kafka's metadata log, and waits for a takeover that has all of it"
+                .to_owned())
+        }
     }
 }
 

@@ -42,10 +42,7 @@ use crate::quorum::{
 
 const NEWEST: i16 = *VERSIONS.end();
 
-const POSITION: Position = Position {
-    epoch: 7,
-    end_offset: 130,
-};
+const POSITION: Position = Position { epoch: 7, end_offset: 130 };
 
 const CLUSTER: &str = "Epf03KCDRG26zMUBfbeQpw";
 
@@ -71,9 +68,8 @@ fn version_1_supports_only_a_static_quorum() {
     let head = [&[0, 0, 0, 1, 0, 0, 0, 2, 0, 22], CLUSTER.as_bytes()].concat();
     let voters = [0, 0, 0, 3, 0, 0, 0, 1, 0, 0, 0, 2, 0, 0, 0, 3];
     assert_eq!(status.encode(1), [&head[..], &voters, &[0]].concat());
-    let snapshot = with_header(request(RequestBody::InstallSnapshot(chunk())), |it| {
-        it.identities = None
-    });
+    let snapshot =
+        with_header(request(RequestBody::InstallSnapshot(chunk())), |it| it.identities = None);
     let decoded = Request::decode(QUORUM_INSTALL_SNAPSHOT, 1, snapshot.encode(1)).unwrap();
     assert_eq!(format!("{decoded:?}"), format!("{snapshot:?}"));
     assert!(!with_header(status, |it| it.is_dynamic = true).fits(1));
@@ -83,10 +79,7 @@ fn version_1_supports_only_a_static_quorum() {
 #[test]
 fn only_version_4_has_the_tail_of_a_snapshot() {
     let tail = Bytes::from_static(b"tail");
-    let with_tail = request(RequestBody::InstallSnapshot(SnapshotChunk {
-        tail,
-        ..chunk()
-    }));
+    let with_tail = request(RequestBody::InstallSnapshot(SnapshotChunk { tail, ..chunk() }));
     let without = request(RequestBody::InstallSnapshot(chunk()));
     for (version, expected) in [(3, &without), (4, &with_tail)] {
         let decoded = Request::decode(QUORUM_INSTALL_SNAPSHOT, version, with_tail.encode(version));
@@ -152,10 +145,7 @@ fn a_count_is_checked_before_memory_is_allocated() {
 /// These requests would make openraft panic, or could not be applied to the metadata log.
 #[test]
 fn a_request_that_no_correct_voter_sends_is_refused() {
-    let vote = |term, node, committed| Vote {
-        committed,
-        ..Vote::new(term, node)
-    };
+    let vote = |term, node, committed| Vote { committed, ..Vote::new(term, node) };
     let append = |vote, prev, entries| {
         RequestBody::AppendEntries(AppendEntriesRequest {
             vote,
@@ -164,26 +154,14 @@ fn a_request_that_no_correct_voter_sends_is_refused() {
             entries,
         })
     };
-    let entry = |term, index, payload| Entry {
-        log_id: log_id(term, index),
-        payload,
-    };
+    let entry = |term, index, payload| Entry { log_id: log_id(term, index), payload };
     let valid = vote(7, 1, true);
     let prev = Some(log_id(6, 41));
     let blank = || entry(7, 42, EntryPayload::Blank);
-    assert!(
-        is_refused(append(vote(7, 2, true), prev, vec![blank()])),
-        "a vote for another node"
-    );
-    assert!(
-        is_refused(append(vote(7, 1, false), prev, vec![blank()])),
-        "not elected"
-    );
+    assert!(is_refused(append(vote(7, 2, true), prev, vec![blank()])), "a vote for another node");
+    assert!(is_refused(append(vote(7, 1, false), prev, vec![blank()])), "not elected");
     assert!(is_refused(append(vote(0, 1, true), None, vec![])), "term 0");
-    assert!(
-        is_refused(append(vote(1 << 31, 1, true), None, vec![])),
-        "no epoch"
-    );
+    assert!(is_refused(append(vote(1 << 31, 1, true), None, vec![])), "no epoch");
     let of_later_term = entry(8, 42, EntryPayload::Blank);
     assert!(is_refused(append(valid, prev, vec![of_later_term])));
     let of_earlier_term = entry(5, 42, EntryPayload::Blank);
@@ -194,39 +172,19 @@ fn a_request_that_no_correct_voter_sends_is_refused() {
     assert!(is_refused(append(valid, prev, vec![entry(7, 42, garbage)])));
     let voters = EntryPayload::Membership(membership_of([1]));
     assert!(is_refused(append(valid, prev, vec![entry(7, 42, voters)])));
-    assert!(is_refused(append(
-        valid,
-        None,
-        vec![entry(0, 0, EntryPayload::Blank)]
-    )));
+    assert!(is_refused(append(valid, None, vec![entry(0, 0, EntryPayload::Blank)])));
 
     let blanks = |count| (0..count).map(|at| entry(7, 42 + at as u64, EntryPayload::Blank));
-    assert!(!is_refused(append(
-        valid,
-        prev,
-        blanks(ENTRIES_MAX).collect()
-    )));
-    assert!(is_refused(append(
-        valid,
-        prev,
-        blanks(ENTRIES_MAX + 1).collect()
-    )));
+    assert!(!is_refused(append(valid, prev, blanks(ENTRIES_MAX).collect())));
+    assert!(is_refused(append(valid, prev, blanks(ENTRIES_MAX + 1).collect())));
 
     let status = |vote, last| RequestBody::Vote(VoteRequest::new(vote, last));
     assert!(is_refused(status(vote(7, 2, false), None)));
     assert!(is_refused(status(vote(7, 1, true), None)));
-    assert!(
-        is_refused(status(vote(7, 1, false), Some(log_id(7, 3)))),
-        "its own term"
-    );
+    assert!(is_refused(status(vote(7, 1, false), Some(log_id(7, 3)))), "its own term");
 
-    let chunk = |position, size| {
-        RequestBody::InstallSnapshot(SnapshotChunk {
-            position,
-            size,
-            ..chunk()
-        })
-    };
+    let chunk =
+        |position, size| RequestBody::InstallSnapshot(SnapshotChunk { position, size, ..chunk() });
     assert!(is_refused(chunk(0, 4)), "larger than the snapshot");
     assert!(is_refused(chunk(u64::MAX, u64::MAX)));
 }
@@ -238,10 +196,9 @@ fn the_commit_index_is_capped_at_the_last_entry_of_the_request() {
         vote: Vote::new_committed(7, 1),
         prev_log_id: prev,
         leader_commit: commit,
-        entries: Vec::from_iter(entries.iter().map(|id| Entry {
-            log_id: *id,
-            payload: EntryPayload::Blank,
-        })),
+        entries: Vec::from_iter(
+            entries.iter().map(|id| Entry { log_id: *id, payload: EntryPayload::Blank }),
+        ),
     };
     let (prev, last) = (log_id(6, 41), log_id(7, 42));
     for (commit, known) in [
@@ -325,11 +282,7 @@ fn a_response_from_another_process_is_ignored() {
     let voters = second_of_three(Some(CLUSTER));
     let newer = |vote| ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(vote));
     let fault = |response: &Response| {
-        voters
-            .client
-            .check_response(1, &heartbeat(), response)
-            .err()
-            .unwrap_or_default()
+        voters.client.check_response(1, &heartbeat(), response).err().unwrap_or_default()
     };
 
     assert_eq!(fault(&response(newer(Vote::new(8, 3)))), "");
@@ -367,12 +320,8 @@ async fn a_voter_without_a_common_version_is_reported_as_such() {
 
     // A request in an unsupported version gets the same response.
     let voters = second_of_three(None);
-    let request = [
-        &QUORUM_CONTROL.to_be_bytes()[..],
-        &[0, 99, 0, 0, 0, 7, 0, 0],
-        b"anything",
-    ]
-    .concat();
+    let request =
+        [&QUORUM_CONTROL.to_be_bytes()[..], &[0, 99, 0, 0, 0, 7, 0, 0], b"anything"].concat();
     let body = voters.handle(request.into()).await.unwrap();
     assert_eq!(&body[..], [0, 0, 0, 8, 0, 0, 0, 7, 0, 1, 0, 4]);
 }
@@ -383,19 +332,10 @@ async fn error_after(responses: Vec<Bytes>) -> String {
     let address = listener.local_addr().unwrap().to_string();
     let addresses = [(1, address), (2, String::new()), (3, String::new())];
     let cluster_id = Some(CLUSTER.to_owned());
-    let voters = Voters::new(
-        2,
-        cluster_id,
-        addresses.into(),
-        Timeouts::default(),
-        &Security::default(),
-    )
-    .unwrap();
-    voters
-        .peers
-        .get(1)
-        .unwrap()
-        .set_program(Some(Software::Sordini));
+    let voters =
+        Voters::new(2, cluster_id, addresses.into(), Timeouts::default(), &Security::default())
+            .unwrap();
+    voters.peers.get(1).unwrap().set_program(Some(Software::Sordini));
     let served = async {
         let (mut socket, _) = listener.accept().await.unwrap();
         for body in responses {
@@ -424,50 +364,30 @@ fn heartbeat() -> RequestBody {
 /// See the head of `bootstrap::rules`.
 #[test]
 fn a_voter_without_a_log_promises_what_a_lost_one_may_have_promised() {
-    let status = |term, last_log_id| VoterStatus {
-        term,
-        last_log_id,
-        ..VoterStatus::default()
-    };
+    let status = |term, last_log_id| VoterStatus { term, last_log_id, ..VoterStatus::default() };
     let first = Some(LogId::default());
     for (others, term, lost_end) in [
         // A new cluster: no voter has a log, or an election of the first leader is under way.
         (vec![status(0, None), status(0, None)], 0, None),
         (vec![status(0, first), status(3, first)], 3, None),
         // One other voter has no log either. The third has one.
-        (
-            vec![status(0, None), status(4, Some(log_id(4, 17)))],
-            4,
-            Some(log_id(4, 17)),
-        ),
+        (vec![status(0, None), status(4, Some(log_id(4, 17)))], 4, Some(log_id(4, 17))),
         // The longest log is not the one with the newest end, and the highest term may have had no leader.
         (
-            vec![
-                status(9, Some(log_id(2, 99))),
-                status(5, Some(log_id(5, 40))),
-            ],
+            vec![status(9, Some(log_id(2, 99))), status(5, Some(log_id(5, 40)))],
             9,
             Some(log_id(5, 40)),
         ),
     ] {
-        assert_eq!(
-            initial_state(&others),
-            InitialState { term, lost_end },
-            "{others:?}"
-        );
+        assert_eq!(initial_state(&others), InitialState { term, lost_end }, "{others:?}");
     }
 }
 
 #[test]
 fn the_diagnosis_names_the_voters_that_an_election_waits_for() {
-    let full = |index| VoterStatus {
-        last_log_id: Some(log_id(4, index)),
-        ..VoterStatus::default()
-    };
-    let empty = VoterStatus {
-        lost_end: Some(log_id(4, 17)),
-        ..VoterStatus::default()
-    };
+    let full =
+        |index| VoterStatus { last_log_id: Some(log_id(4, index)), ..VoterStatus::default() };
+    let empty = VoterStatus { lost_end: Some(log_id(4, 17)), ..VoterStatus::default() };
     let why = |own: &VoterStatus, others: [Option<&VoterStatus>; 2]| {
         let others = others.map(|it| it.cloned());
         diagnosis::obstacle(1, own.clone(), BTreeMap::from_iter((2..).zip(others)))
@@ -497,14 +417,8 @@ fn is_refused(body: RequestBody) -> bool {
 }
 
 fn identities() -> Arc<Identities> {
-    let journal = Identity {
-        generation: 2,
-        directory: Uuid::from_u128(7),
-    };
-    Arc::new(Identities {
-        own: Some(journal),
-        table: [(1, journal)].into(),
-    })
+    let journal = Identity { generation: 2, directory: Uuid::from_u128(7) };
+    Arc::new(Identities { own: Some(journal), table: [(1, journal)].into() })
 }
 
 fn request(body: RequestBody) -> Request {
@@ -556,10 +470,7 @@ fn requests() -> Vec<Request> {
     let mut batch = Builder::new();
     batch.push(0, None, Some(b"record"), &[]);
     let batch = batch.build().expect("one record").bytes().clone();
-    let entry = |term, index, payload| Entry {
-        log_id: log_id(term, index),
-        payload,
-    };
+    let entry = |term, index, payload| Entry { log_id: log_id(term, index), payload };
     let entries = vec![
         entry(0, 0, EntryPayload::Membership(membership_of([1, 2, 3]))),
         entry(1, 1, EntryPayload::Blank),
@@ -574,9 +485,7 @@ fn requests() -> Vec<Request> {
     let requests = [
         RequestBody::Status,
         RequestBody::PreVote(PreVoteRequest { last_log_id: None }),
-        RequestBody::PreVote(PreVoteRequest {
-            last_log_id: Some(log_id(6, 41)),
-        }),
+        RequestBody::PreVote(PreVoteRequest { last_log_id: Some(log_id(6, 41)) }),
         RequestBody::Vote(VoteRequest::new(Vote::new(7, 1), Some(log_id(6, 41)))),
         RequestBody::AppendEntries(AppendEntriesRequest {
             vote: Vote::new_committed(7, 1),
@@ -592,10 +501,7 @@ fn requests() -> Vec<Request> {
         }),
         RequestBody::InstallSnapshot(chunk()),
         RequestBody::Describe { with_log: true },
-        RequestBody::TakeoverVote {
-            term: 1007,
-            position: POSITION,
-        },
+        RequestBody::TakeoverVote { term: 1007, position: POSITION },
         RequestBody::Resign { term: 7 },
     ];
     requests.into_iter().map(request).collect()
@@ -605,10 +511,7 @@ fn responses() -> Vec<(i16, ResponseBody)> {
     let described = |state| {
         (
             QUORUM_CONTROL,
-            ResponseBody::Describe(Description {
-                directory: Uuid::from_u128(9),
-                state,
-            }),
+            ResponseBody::Describe(Description { directory: Uuid::from_u128(9), state }),
         )
     };
     let log = MemberLog {
@@ -623,22 +526,10 @@ fn responses() -> Vec<(i16, ResponseBody)> {
     vec![
         (QUORUM_CONTROL, ResponseBody::Accepted),
         described(ReportedState::Observer),
-        described(ReportedState::Waiting {
-            term: 7,
-            position: POSITION,
-        }),
-        described(ReportedState::Member {
-            voters: None,
-            log: None,
-        }),
-        described(ReportedState::Member {
-            voters: Some(vec![1, 4]),
-            log: Some(Box::new(log)),
-        }),
-        (
-            QUORUM_VOTE,
-            ResponseBody::Refused("node 1 belongs to another cluster".to_owned()),
-        ),
+        described(ReportedState::Waiting { term: 7, position: POSITION }),
+        described(ReportedState::Member { voters: None, log: None }),
+        described(ReportedState::Member { voters: Some(vec![1, 4]), log: Some(Box::new(log)) }),
+        (QUORUM_VOTE, ResponseBody::Refused("node 1 belongs to another cluster".to_owned())),
         (QUORUM_CONTROL, ResponseBody::Status(VoterStatus::default())),
         (
             QUORUM_CONTROL,
@@ -653,31 +544,18 @@ fn responses() -> Vec<(i16, ResponseBody)> {
         ),
         (
             QUORUM_VOTE,
-            ResponseBody::Vote(VoteResponse::new(
-                Vote::new(7, 1),
-                Some(log_id(6, 41)),
-                true,
-            )),
+            ResponseBody::Vote(VoteResponse::new(Vote::new(7, 1), Some(log_id(6, 41)), true)),
         ),
-        (
-            QUORUM_APPEND_ENTRIES,
-            ResponseBody::AppendEntries(AppendEntriesResponse::Success),
-        ),
+        (QUORUM_APPEND_ENTRIES, ResponseBody::AppendEntries(AppendEntriesResponse::Success)),
         (
             QUORUM_APPEND_ENTRIES,
             ResponseBody::AppendEntries(AppendEntriesResponse::PartialSuccess(Some(log_id(6, 41)))),
         ),
-        (
-            QUORUM_APPEND_ENTRIES,
-            ResponseBody::AppendEntries(AppendEntriesResponse::Conflict),
-        ),
+        (QUORUM_APPEND_ENTRIES, ResponseBody::AppendEntries(AppendEntriesResponse::Conflict)),
         (
             QUORUM_APPEND_ENTRIES,
             ResponseBody::AppendEntries(AppendEntriesResponse::HigherVote(Vote::new(8, 3))),
         ),
-        (
-            QUORUM_INSTALL_SNAPSHOT,
-            ResponseBody::InstallSnapshot(Vote::new_committed(7, 1)),
-        ),
+        (QUORUM_INSTALL_SNAPSHOT, ResponseBody::InstallSnapshot(Vote::new_committed(7, 1))),
     ]
 }

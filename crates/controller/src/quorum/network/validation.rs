@@ -22,10 +22,7 @@ pub(crate) fn is_plausible_term(own: u64, term: u64) -> bool {
 pub(super) fn is_possible_vote(vote: &Vote, is_voter: impl Fn(NodeId) -> bool, own: u64) -> bool {
     let term = vote.leader_id.term;
     is_plausible_term(own, term)
-        && vote
-            .leader_id
-            .voted_for
-            .map_or(*vote == Vote::default(), is_voter)
+        && vote.leader_id.voted_for.map_or(*vote == Vote::default(), is_voter)
 }
 
 /// Whether this can be the response to the entries after `prev`, up to `last`.

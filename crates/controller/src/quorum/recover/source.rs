@@ -69,9 +69,7 @@ impl Source {
             source.check_cluster(&found)?;
         }
         source.read_snapshot(&files);
-        let segments = files
-            .iter()
-            .filter(|it| it.extension().is_some_and(|it| it == "log"));
+        let segments = files.iter().filter(|it| it.extension().is_some_and(|it| it == "log"));
         for segment in segments.filter(|_| path.is_dir()) {
             if let Err(err) = source.read_segment(segment) {
                 source.damage.push(format!("{}: {err}", segment.display()));
@@ -82,9 +80,7 @@ impl Source {
             match source.read_journal(&journal) {
                 Err(err @ (Error::Setup(_) | Error::Io { .. })) => return Err(err),
                 // The error's own text has advice for a startup, which is wrong here.
-                Err(_) => source
-                    .damage
-                    .push(format!("{} is damaged", journal.display())),
+                Err(_) => source.damage.push(format!("{} is damaged", journal.display())),
                 Ok(()) => (),
             }
         }
@@ -118,10 +114,7 @@ impl Source {
         let id_of = |file: &Path| {
             let name = file.file_name()?.to_str()?;
             // The copy that a takeover keeps may have uncommitted records, so it is used only if the operator names that very file.
-            let name = name
-                .strip_suffix(".replaced")
-                .filter(|_| file == self.path)
-                .unwrap_or(name);
+            let name = name.strip_suffix(".replaced").filter(|_| file == self.path).unwrap_or(name);
             SnapshotFile::named(Path::new(""), name).map(|it| it.id())
         };
         let named = files.iter().filter_map(|file| Some((id_of(file)?, file)));
@@ -157,11 +150,7 @@ impl Source {
             let size = size.ok_or_else(|| Error::Corrupt("its last batch is torn".to_owned()))?;
             let batches = Batch::split(bytes.split_to(size));
             for batch in batches.map_err(|err| Error::Corrupt(err.to_string()))? {
-                self.add(
-                    &batch,
-                    batch.header().base_offset,
-                    batch.header().leader_epoch,
-                )?;
+                self.add(&batch, batch.header().base_offset, batch.header().leader_epoch)?;
             }
         }
         Ok(())
@@ -194,9 +183,7 @@ impl Source {
             else {
                 continue;
             };
-            let batches = normal
-                .of_term(term)
-                .map_err(|err| Error::Corrupt(err.to_string()))?;
+            let batches = normal.of_term(term).map_err(|err| Error::Corrupt(err.to_string()))?;
             for batch in batches.into_iter().flatten() {
                 self.add(&batch, offset, i32::try_from(term).unwrap_or(i32::MAX))?;
                 offset = offset.saturating_add(i64::from(batch.header().last_offset_delta) + 1);
@@ -212,9 +199,7 @@ impl Source {
         }
         let next = self.image.offset + 1;
         if next < offset || i64::MAX / 2 < offset {
-            return Err(Error::Corrupt(format!(
-                "the offsets from {next} to {offset} are missing"
-            )));
+            return Err(Error::Corrupt(format!("the offsets from {next} to {offset} are missing")));
         }
         let mut image = self.image.clone();
         replay(&mut image, batch, offset, epoch)?;

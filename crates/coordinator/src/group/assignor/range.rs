@@ -26,11 +26,7 @@ pub(super) fn assign(members: &[Subscriber<'_>], counts: &BTreeMap<Uuid, i32>) -
         .into_iter()
         .map(|(topic, subscribers)| {
             let count = counts.get(&topic).copied().unwrap_or(0);
-            let rest = Rest {
-                next: 0,
-                quota: count / subscribers,
-                larger: count % subscribers,
-            };
+            let rest = Rest { next: 0, quota: count / subscribers, larger: count % subscribers };
             (topic, rest)
         })
         .collect();

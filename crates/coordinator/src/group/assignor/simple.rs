@@ -21,16 +21,11 @@ pub(in crate::group) fn assign(
     let mut assigned = vec![Partitions::new(); members.len()];
     let mut by_subscription: BTreeMap<&BTreeSet<Uuid>, Vec<usize>> = BTreeMap::new();
     for (index, member) in members.iter().enumerate() {
-        by_subscription
-            .entry(member.topics)
-            .or_default()
-            .push(index);
+        by_subscription.entry(member.topics).or_default().push(index);
     }
     if by_subscription.len() == 1 {
         let everybody: Vec<usize> = (0..members.len()).collect();
-        let read = available
-            .iter()
-            .filter(|(topic, _)| members[0].topics.contains(topic));
+        let read = available.iter().filter(|(topic, _)| members[0].topics.contains(topic));
         share_out(members, &everybody, &list(read), &mut assigned);
         return assigned;
     }
@@ -38,12 +33,7 @@ pub(in crate::group) fn assign(
         let readers = members.iter().enumerate();
         let readers = readers.filter(|(_, member)| member.topics.contains(topic.0));
         let readers: Vec<usize> = readers.map(|(index, _)| index).collect();
-        share_out(
-            members,
-            &readers,
-            &list(std::iter::once(topic)),
-            &mut assigned,
-        );
+        share_out(members, &readers, &list(std::iter::once(topic)), &mut assigned);
     }
     assigned
 }
@@ -66,10 +56,8 @@ fn share_out(
     let sharing = readers.len().div_ceil(partitions.len());
     let total = sharing * partitions.len();
     let (least, mut with_more) = (total / readers.len(), total % readers.len());
-    let mut free: BTreeMap<(Uuid, i32), usize> = partitions
-        .iter()
-        .map(|partition| (*partition, sharing))
-        .collect();
+    let mut free: BTreeMap<(Uuid, i32), usize> =
+        partitions.iter().map(|partition| (*partition, sharing)).collect();
 
     // How many partitions each reader still needs, and which readers may have one more than that.
     let mut wanted: Vec<usize> = Vec::with_capacity(readers.len());
@@ -141,9 +129,7 @@ mod tests {
     }
 
     fn partitions(counts: &[i32]) -> Partitions {
-        let topics = (1..)
-            .map(topic)
-            .zip(counts.iter().map(|count| (0..*count).collect()));
+        let topics = (1..).map(topic).zip(counts.iter().map(|count| (0..*count).collect()));
         topics.collect()
     }
 
@@ -157,12 +143,7 @@ mod tests {
             let members: Vec<Subscriber<'_>> = subscriptions
                 .iter()
                 .zip(before)
-                .map(|(topics, before)| Subscriber {
-                    id: "",
-                    instance_id: None,
-                    topics,
-                    before,
-                })
+                .map(|(topics, before)| Subscriber { id: "", instance_id: None, topics, before })
                 .collect();
             assign(&members, available)
         };
@@ -207,18 +188,12 @@ mod tests {
     #[test]
     fn members_of_different_subscriptions_share_topic_by_topic() {
         let available = partitions(&[2, 1]);
-        let subscriptions = [
-            BTreeSet::from([topic(1)]),
-            BTreeSet::from([topic(1), topic(2)]),
-        ];
+        let subscriptions = [BTreeSet::from([topic(1)]), BTreeSet::from([topic(1), topic(2)])];
         let nothing = vec![Partitions::new(); 2];
         let assigned = check(&subscriptions, &available, &nothing);
         let expected = [
             Partitions::from([(topic(1), BTreeSet::from([0]))]),
-            Partitions::from([
-                (topic(1), BTreeSet::from([1])),
-                (topic(2), BTreeSet::from([0])),
-            ]),
+            Partitions::from([(topic(1), BTreeSet::from([1])), (topic(2), BTreeSet::from([0]))]),
         ];
         assert_eq!(assigned, expected);
     }

@@ -151,13 +151,8 @@ fn different_topics(
             subscribers.entry(*topic).or_default().push(index);
         }
     }
-    let mut shares = Shares {
-        sizes: given.iter().map(size).collect(),
-        given,
-        subscribers,
-        steps: 0,
-        steps_max,
-    };
+    let mut shares =
+        Shares { sizes: given.iter().map(size).collect(), given, subscribers, steps: 0, steps_max };
     shares.hand_out(free);
     while shares.even_out() && !shares.is_enough() {}
     shares.even_out_along_chains();
@@ -186,18 +181,13 @@ impl Shares {
         by_topic.sort_by_key(|partitions| self.subscribers[&partitions[0].0].len());
         for partitions in by_topic {
             let readers = &self.subscribers[&partitions[0].0];
-            let mut by_size: BTreeSet<(usize, usize)> = readers
-                .iter()
-                .map(|&index| (self.sizes[index], index))
-                .collect();
+            let mut by_size: BTreeSet<(usize, usize)> =
+                readers.iter().map(|&index| (self.sizes[index], index)).collect();
             for (topic, partition) in partitions {
                 let Some((size, member)) = by_size.pop_first() else {
                     break;
                 };
-                self.given[member]
-                    .entry(*topic)
-                    .or_default()
-                    .insert(*partition);
+                self.given[member].entry(*topic).or_default().insert(*partition);
                 self.sizes[member] = size + 1;
                 by_size.insert((size + 1, member));
             }
@@ -214,15 +204,10 @@ impl Shares {
             }
             let of_topic = |given: &Partitions| given.contains_key(topic);
             self.steps += readers.len();
-            let mut takers: BTreeSet<(usize, usize)> = readers
-                .iter()
-                .map(|&index| (self.sizes[index], index))
-                .collect();
-            let mut givers: BTreeSet<(usize, usize)> = takers
-                .iter()
-                .filter(|(_, index)| of_topic(&self.given[*index]))
-                .copied()
-                .collect();
+            let mut takers: BTreeSet<(usize, usize)> =
+                readers.iter().map(|&index| (self.sizes[index], index)).collect();
+            let mut givers: BTreeSet<(usize, usize)> =
+                takers.iter().filter(|(_, index)| of_topic(&self.given[*index])).copied().collect();
             while let (Some(&most), Some(&least)) = (givers.last(), takers.first()) {
                 if most.0 < least.0 + 2 {
                     break;
@@ -454,9 +439,8 @@ mod tests {
         let mut different = String::new();
         let mut same = String::new();
         for member in 0..1000 {
-            let topics: Vec<String> = (0..10)
-                .map(|it| ((member + it * 7) % 100).to_string())
-                .collect();
+            let topics: Vec<String> =
+                (0..10).map(|it| ((member + it * 7) % 100).to_string()).collect();
             different += &format!("m{member:04} {}\n", topics.join(" "));
             same += &format!("m{member:04} 1 2 3 4 5 6 7 8 9 10\n");
         }
@@ -471,14 +455,9 @@ mod tests {
             }
             // One topic grows, one member goes.
             group.members.pop();
-            let again = Assignor::Uniform.assign(&group.subscribers(), |it| {
-                count + i32::from(it == topic(1)) * 10
-            });
-            let moved = group
-                .members
-                .iter()
-                .zip(&again)
-                .filter(|(it, now)| it.3 != ***now);
+            let again = Assignor::Uniform
+                .assign(&group.subscribers(), |it| count + i32::from(it == topic(1)) * 10);
+            let moved = group.members.iter().zip(&again).filter(|(it, now)| it.3 != ***now);
             assert!(moved.count() < 30);
         }
     }

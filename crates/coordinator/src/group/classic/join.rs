@@ -103,11 +103,7 @@ impl GroupCoordinator {
             debug_assert!(joined.append.is_empty());
             joined.responses
         };
-        Effects {
-            append: vec![record],
-            then: Some(Then::new(then)),
-            ..Effects::default()
-        }
+        Effects { append: vec![record], then: Some(Then::new(then)), ..Effects::default() }
     }
 }
 
@@ -154,11 +150,7 @@ impl ClassicGroup {
         let members = self.members.values();
         let common = protocols::common(members.map(|member| member.protocols()));
         let mut own = join.protocols.iter();
-        own.any(|protocol| {
-            common
-                .as_ref()
-                .is_none_or(|it| it.contains(&*protocol.name))
-        })
+        own.any(|protocol| common.as_ref().is_none_or(|it| it.contains(&*protocol.name)))
     }
 
     fn join_anew(&mut self, turn: &mut Turn<'_>, ticket: Ticket, join: &Join) {
@@ -309,10 +301,8 @@ impl ClassicGroup {
         member: Member,
     ) {
         let protocol = self.protocol.as_deref().unwrap_or_default();
-        let mut response = self
-            .joined(old_id)
-            .with_member_id((**id).to_owned().into())
-            .with_members(Vec::new());
+        let mut response =
+            self.joined(old_id).with_member_id((**id).to_owned().into()).with_members(Vec::new());
         let leads = self.is_leader(old_id);
         if SKIP_ASSIGNMENT <= version && leads {
             let others = self.members.iter().filter(|(known, _)| *known != old_id);
@@ -326,13 +316,8 @@ impl ClassicGroup {
         // and computes no assignment, which no other member would receive.
 
         let mut record = self.record(&turn.group_id, |_, member| member.assignment.clone());
-        if let GroupRecord::GroupMetadata {
-            value: Some(value), ..
-        } = &mut record
-        {
-            let GroupMetadataValue {
-                members, leader, ..
-            } = value;
+        if let GroupRecord::GroupMetadata { value: Some(value), .. } = &mut record {
+            let GroupMetadataValue { members, leader, .. } = value;
             members.retain(|known| *known.member_id != **old_id);
             members.push(member.record(id, protocol, member.assignment.clone()));
             if leads {
@@ -347,10 +332,7 @@ impl ClassicGroup {
 
 /// A client's reason for something, as much of it as clients of Kafka send.
 pub(super) fn cut(reason: &str) -> &str {
-    let end = reason
-        .char_indices()
-        .nth(255)
-        .map_or(reason.len(), |(at, _)| at);
+    let end = reason.char_indices().nth(255).map_or(reason.len(), |(at, _)| at);
     &reason[..end]
 }
 

@@ -120,11 +120,7 @@ impl ClassicGroup {
 
     fn initial_delay_ms(&self, turn: &Turn<'_>) -> i32 {
         let delay_ms = turn.config.initial_rebalance_delay_ms;
-        if self.pending_join.is_empty() {
-            delay_ms
-        } else {
-            delay_ms.max(COMING_MS)
-        }
+        if self.pending_join.is_empty() { delay_ms } else { delay_ms.max(COMING_MS) }
     }
 
     /// Begins the next generation with the members that have joined.

@@ -81,9 +81,7 @@ impl Group {
 impl ClassicGroup {
     pub(in crate::group) fn member_views(&self) -> Vec<MemberView> {
         let members = self.members.iter().map(|(id, member)| {
-            let assignment = self
-                .is_of_consumers()
-                .then(|| Assignment::decode(&member.assignment));
+            let assignment = self.is_of_consumers().then(|| Assignment::decode(&member.assignment));
             MemberView {
                 id: Arc::clone(id),
                 instance_id: member.instance_id.as_deref().map(str::to_owned),
@@ -103,10 +101,7 @@ impl ClassicGroup {
     /// Metadata are shown when there is an assignment that they have led to.
     fn described(&self, group_id: &str) -> DescribedGroup {
         let text = |text: Option<&str>| text.unwrap_or_default().to_owned().into();
-        let protocol = self
-            .protocol
-            .as_deref()
-            .filter(|_| self.state == State::Stable);
+        let protocol = self.protocol.as_deref().filter(|_| self.state == State::Stable);
         let members = self.members.iter().map(|(id, member)| {
             let instance_id = member.instance_id.as_deref();
             let metadata = protocol.and_then(|protocol| member.metadata(protocol));

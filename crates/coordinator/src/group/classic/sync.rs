@@ -105,9 +105,8 @@ impl ClassicGroup {
     /// an empty part.
     fn assign(&mut self, turn: &mut Turn<'_>, sync: &SyncGroupRequest) {
         let given = sync.assignments.iter();
-        let given: HashMap<&str, &Bytes> = given
-            .map(|given| (&*given.member_id, &given.assignment))
-            .collect();
+        let given: HashMap<&str, &Bytes> =
+            given.map(|given| (&*given.member_id, &given.assignment)).collect();
         let part = |id: &str| given.get(id).copied().cloned().unwrap_or_default();
         let record = self.record(&turn.group_id, |id, _| part(id));
         turn.effects.append.push(record);

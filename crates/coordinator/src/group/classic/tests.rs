@@ -58,10 +58,7 @@ impl Bench {
         self.waiting.clear();
         for (offset, (key, value)) in (0..).zip(self.log.clone()) {
             let record = GroupCoordinator::decode(key, value).expect("a record");
-            let origin = Origin {
-                offset,
-                producer: None,
-            };
+            let origin = Origin { offset, producer: None };
             self.machine.replay(record.expect("a known one"), origin);
         }
         self.with_env(|machine, env| machine.classic_loaded(env));
@@ -109,12 +106,7 @@ impl Bench {
     }
 
     fn carry_out(&mut self, effects: Effects<GroupCoordinator>) {
-        let Effects {
-            append,
-            responses,
-            then,
-            ..
-        } = effects;
+        let Effects { append, responses, then, .. } = effects;
         let failure = match append.is_empty() {
             true => None,
             false => self.failure.take(),
@@ -131,10 +123,7 @@ impl Bench {
             let (key, value) = GroupCoordinator::encoded(&record).unwrap();
             self.log.push((key.clone(), value.clone()));
             let record = GroupCoordinator::decode(key, value).expect("what was encoded");
-            let origin = Origin {
-                offset: 0,
-                producer: None,
-            };
+            let origin = Origin { offset: 0, producer: None };
             self.machine.replay(record.expect("a known one"), origin);
         }
         for (ticket, response) in responses {
@@ -151,10 +140,7 @@ impl Bench {
     fn give(&mut self, ticket: &Ticket, response: Outcome<GroupCoordinator>) {
         let number = ticket.number();
         // Every ticket gets exactly one response.
-        assert!(
-            self.waiting.remove(&number),
-            "{response:?} was not waited for"
-        );
+        assert!(self.waiting.remove(&number), "{response:?} was not waited for");
         self.answered.push((number, response));
     }
 

@@ -53,10 +53,7 @@ impl GroupCoordinator {
             }
             let tombstones = group.tombstones(&group_id);
             let effects = Self::join_first(ticket, join, env);
-            return Effects {
-                append: [tombstones, effects.append].concat(),
-                ..effects
-            };
+            return Effects { append: [tombstones, effects.append].concat(), ..effects };
         }
         match self.join_step(&group_id, &join, env) {
             Ok((response, effects)) => effects.with_response(ticket, Response::Join(response)),
@@ -75,11 +72,8 @@ impl GroupCoordinator {
             return Err(refusal(ErrorCode::UnknownMemberId, ""));
         };
         let has_id = !join.member_id.is_empty();
-        let member_id: Arc<str> = if has_id {
-            group.member_id(&join.member_id)
-        } else {
-            Arc::from(new_member_id(env))
-        };
+        let member_id: Arc<str> =
+            if has_id { group.member_id(&join.member_id) } else { Arc::from(new_member_id(env)) };
         group.check_size(&member_id, env.config.groups.consumer_max_size)?;
         let inconsistent = || refusal(ErrorCode::InconsistentGroupProtocol, "");
         let (Some(first), true) = (join.protocols.first(), group.suits(join)) else {
@@ -162,10 +156,7 @@ impl GroupCoordinator {
         let classic = member.about.classic.as_deref();
         let (session_timeout_ms, name) = classic.map_or((0, ""), |classic| {
             let first = classic.protocols.first();
-            (
-                classic.session_timeout_ms,
-                first.map_or("", |(name, _)| &**name),
-            )
+            (classic.session_timeout_ms, first.map_or("", |(name, _)| &**name))
         });
         let other = |said: Option<&str>, known: &str| said.is_some_and(|said| said != known);
         if other(sync.protocol_type.as_deref(), CONSUMER)
@@ -179,12 +170,7 @@ impl GroupCoordinator {
             return Err(ErrorCode::RebalanceInProgress);
         }
         self.cancel_timer(&group_id, Timer::Sync(Arc::clone(&member_id)));
-        self.set_timer(
-            &group_id,
-            Timer::Session(member_id),
-            session_timeout_ms,
-            env,
-        );
+        self.set_timer(&group_id, Timer::Session(member_id), session_timeout_ms, env);
         Ok(SyncGroupResponse::default()
             .with_protocol_type(sync.protocol_type)
             .with_protocol_name(sync.protocol_name)
@@ -202,11 +188,8 @@ impl GroupCoordinator {
             heartbeat.group_instance_id.as_deref(),
             heartbeat.generation_id,
         )?;
-        let session_timeout_ms = member
-            .about
-            .classic
-            .as_ref()
-            .map_or(0, |it| it.session_timeout_ms);
+        let session_timeout_ms =
+            member.about.classic.as_ref().map_or(0, |it| it.session_timeout_ms);
         let timer = Timer::Session(Arc::clone(&member_id));
         self.set_timer(&group_id, timer, session_timeout_ms, env);
         let has_a_step = match member.current.state {
@@ -315,12 +298,7 @@ impl GroupCoordinator {
         if generation != member.current.epoch {
             return Err(ErrorCode::IllegalGeneration);
         }
-        Ok((
-            group_id,
-            Arc::clone(member_id),
-            member.clone(),
-            group.target_epoch,
-        ))
+        Ok((group_id, Arc::clone(member_id), member.clone(), group.target_epoch))
     }
 
     /// Starts the rebalance timeout within which the member must rejoin. It runs from the first time the member is told.
@@ -361,11 +339,7 @@ impl ConsumerGroup {
     }
 
     fn joining(&self, join: &JoinGroupRequest, member_id: &Arc<str>) -> Result<Speaker, Refusal> {
-        let known = || {
-            self.members
-                .get(member_id)
-                .map_or_else(Speaker::new, Speaker::known)
-        };
+        let known = || self.members.get(member_id).map_or_else(Speaker::new, Speaker::known);
         let Some(instance_id) = join.group_instance_id.as_deref() else {
             return Ok(known());
         };

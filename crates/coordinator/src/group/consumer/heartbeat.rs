@@ -116,10 +116,7 @@ impl GroupCoordinator {
         let owned = request.topic_partitions.as_ref().map(|topics| {
             let mut owned = Partitions::new();
             for topic in topics {
-                owned
-                    .entry(topic.topic_id)
-                    .or_default()
-                    .extend(&topic.partitions);
+                owned.entry(topic.topic_id).or_default().extend(&topic.partitions);
             }
             owned
         });
@@ -156,11 +153,7 @@ impl GroupCoordinator {
         let (mut records, follow) = (arrival.records, step.follow);
         records.extend(step.records);
         let then = move |machine: &mut Self, env: &mut Env<'_>| {
-            let responses = if upgrades {
-                machine.upgraded(&group_id, env)
-            } else {
-                Vec::new()
-            };
+            let responses = if upgrades { machine.upgraded(&group_id, env) } else { Vec::new() };
             if let Some(access) = access
                 && let Some(Group::Consumer(group)) = machine.groups.get_mut(&group_id)
             {
@@ -301,21 +294,14 @@ impl ConsumerGroup {
         owned: Option<&Partitions>,
         env: &Env<'_>,
     ) -> Result<Step, Refusal> {
-        let Speaker {
-            member,
-            is_new,
-            replaces,
-        } = speaker;
+        let Speaker { member, is_new, replaces } = speaker;
         let mut records = Vec::new();
         let mut current = Arc::clone(&member.current);
         if let Some(replaced) = &replaces {
             records.extend(member::tombstones(group_id, replaced));
             records.push(member.about.record(group_id, member_id));
             let nothing = Partitions::new();
-            let target = self
-                .targets
-                .get(replaced)
-                .map_or(&nothing, |target| &**target);
+            let target = self.targets.get(replaced).map_or(&nothing, |target| &**target);
             records.push(target_record(group_id, member_id, target));
             current = Arc::new(current.returning());
             records.push(current.record(group_id, member_id));
@@ -398,32 +384,17 @@ impl ConsumerGroup {
                 current = Arc::new(next);
             }
         }
-        Ok(Step {
-            records,
-            current,
-            follow: Follow {
-                resolve,
-                hashed: looked,
-            },
-        })
+        Ok(Step { records, current, follow: Follow { resolve, hashed: looked } })
     }
 }
 
 impl Speaker {
     pub(super) fn new() -> Self {
-        Self {
-            member: Member::default(),
-            is_new: true,
-            replaces: None,
-        }
+        Self { member: Member::default(), is_new: true, replaces: None }
     }
 
     pub(super) fn known(member: &Member) -> Self {
-        Self {
-            member: member.clone(),
-            is_new: false,
-            replaces: None,
-        }
+        Self { member: member.clone(), is_new: false, replaces: None }
     }
 
     /// Is it a member that speaks for itself?
@@ -438,11 +409,7 @@ impl Speaker {
     }
 
     pub(super) fn replacing(id: &Arc<str>, member: &Member) -> Self {
-        Self {
-            member: member.clone(),
-            is_new: false,
-            replaces: Some(Arc::clone(id)),
-        }
+        Self { member: member.clone(), is_new: false, replaces: Some(Arc::clone(id)) }
     }
 }
 
@@ -476,19 +443,13 @@ fn about(before: &About, client: &Client, request: &ConsumerGroupHeartbeatReques
 }
 
 pub(super) fn same_or_new(before: &Arc<str>, text: &str) -> Arc<str> {
-    if **before == *text {
-        Arc::clone(before)
-    } else {
-        Arc::from(text)
-    }
+    if **before == *text { Arc::clone(before) } else { Arc::from(text) }
 }
 
 fn same_partitions(a: &Owned, b: &Owned) -> bool {
     let keys = |owned: &Owned| -> Vec<(Uuid, Vec<i32>)> {
         let topics = owned.iter();
-        topics
-            .map(|(topic, it)| (*topic, it.keys().copied().collect()))
-            .collect()
+        topics.map(|(topic, it)| (*topic, it.keys().copied().collect())).collect()
     };
     a == b || keys(a) == keys(b)
 }

@@ -183,13 +183,11 @@ impl About {
 impl Current {
     pub(in crate::group) fn record(&self, group_id: &str, member_id: &str) -> GroupRecord {
         let partitions = |owned: &Owned| {
-            let topics = owned
-                .iter()
-                .map(|(topic_id, partitions)| AssignedPartitions {
-                    topic_id: *topic_id,
-                    partitions: partitions.keys().copied().collect(),
-                    assignment_epochs: Some(partitions.values().copied().collect()),
-                });
+            let topics = owned.iter().map(|(topic_id, partitions)| AssignedPartitions {
+                topic_id: *topic_id,
+                partitions: partitions.keys().copied().collect(),
+                assignment_epochs: Some(partitions.values().copied().collect()),
+            });
             topics.collect()
         };
         GroupRecord::ConsumerGroupCurrentMemberAssignment {
@@ -230,11 +228,7 @@ impl Current {
     /// The state of a static member that has left temporarily. Its partitions are kept for its instance id without
     /// their assignment epochs, which a real broker forgets too.
     pub(in crate::group) fn away(&self) -> Self {
-        let mut current = Self {
-            epoch: AWAY,
-            revoking: Owned::new(),
-            ..self.clone()
-        };
+        let mut current = Self { epoch: AWAY, revoking: Owned::new(), ..self.clone() };
         for epoch in current.assigned.values_mut().flat_map(BTreeMap::values_mut) {
             *epoch = 0;
         }
@@ -243,11 +237,7 @@ impl Current {
 
     /// The state of the member that returns with that instance id.
     pub(in crate::group) fn returning(&self) -> Self {
-        Self {
-            epoch: 0,
-            previous_epoch: 0,
-            ..self.clone()
-        }
+        Self { epoch: 0, previous_epoch: 0, ..self.clone() }
     }
 }
 
@@ -255,18 +245,9 @@ impl Current {
 pub(in crate::group) fn tombstones(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     let key = || member_key(group_id, member_id);
     [
-        GroupRecord::ConsumerGroupCurrentMemberAssignment {
-            key: key(),
-            value: None,
-        },
-        GroupRecord::ConsumerGroupTargetAssignmentMember {
-            key: key(),
-            value: None,
-        },
-        GroupRecord::ConsumerGroupMemberMetadata {
-            key: key(),
-            value: None,
-        },
+        GroupRecord::ConsumerGroupCurrentMemberAssignment { key: key(), value: None },
+        GroupRecord::ConsumerGroupTargetAssignmentMember { key: key(), value: None },
+        GroupRecord::ConsumerGroupMemberMetadata { key: key(), value: None },
     ]
 }
 

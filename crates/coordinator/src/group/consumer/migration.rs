@@ -58,10 +58,7 @@ impl GroupCoordinator {
         let group = match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => return Ok(Arrival::default()),
             None if joins => {
-                return Ok(Arrival {
-                    group: Some(ConsumerGroup::default()),
-                    ..Arrival::default()
-                });
+                return Ok(Arrival { group: Some(ConsumerGroup::default()), ..Arrival::default() });
             }
             None => return Err(not_found("Consumer group", group_id)),
             Some(Group::Share(_) | Group::Streams(_)) => {
@@ -80,11 +77,7 @@ impl GroupCoordinator {
             }
             append.extend(records);
         }
-        Ok(Arrival {
-            group: Some(upgraded),
-            records: append,
-            upgrades,
-        })
+        Ok(Arrival { group: Some(upgraded), records: append, upgrades })
     }
 
     /// Starts the sessions of the classic members of a group that has just been upgraded. Members that had a request
@@ -128,21 +121,13 @@ fn upgrade(
         return Err(refused("the online upgrade is disabled"));
     }
     if !group.is_of_consumers() {
-        return Err(refused(
-            "the group does not use the consumer embedded protocol",
-        ));
+        return Err(refused("the group does not use the consumer embedded protocol"));
     }
     if groups.consumer_max_size < group.member_count() {
-        return Err(refused(
-            "the group size exceeds the consumer group maximum size",
-        ));
+        return Err(refused("the group size exceeds the consumer group maximum size"));
     }
     let epoch = group.generation();
-    let mut upgraded = ConsumerGroup {
-        epoch,
-        target_epoch: epoch,
-        ..ConsumerGroup::default()
-    };
+    let mut upgraded = ConsumerGroup { epoch, target_epoch: epoch, ..ConsumerGroup::default() };
     let mut targets = BTreeMap::new();
     for portrait in group.portraits() {
         let malformed = || refused("the embedded consumer protocol is malformed");
@@ -182,10 +167,7 @@ fn upgrade(
             assigned: owned.collect::<Owned>(),
             revoking: Owned::new(),
         };
-        let member = Member {
-            about: Arc::new(about),
-            current: Arc::new(current),
-        };
+        let member = Member { about: Arc::new(about), current: Arc::new(current) };
         targets.insert(Arc::clone(portrait.id), target);
         upgraded.subscriptions.add(&member.about);
         upgraded.members.insert(Arc::clone(portrait.id), member);
@@ -193,9 +175,8 @@ fn upgrade(
 
     let hash = upgraded.hash(&BTreeMap::new(), &BTreeMap::new(), env.image);
     let members = || upgraded.members.iter();
-    let mut records: Vec<GroupRecord> = members()
-        .map(|(id, member)| member.about.record(group_id, id))
-        .collect();
+    let mut records: Vec<GroupRecord> =
+        members().map(|(id, member)| member.about.record(group_id, id)).collect();
     records.push(epoch_record(group_id, epoch, hash));
     let targets = targets.iter();
     records.extend(targets.map(|(id, target)| target_record(group_id, id, target)));
@@ -241,9 +222,7 @@ fn downgrade<'a>(
     };
     let metadata = |member: &'a Member, protocol: &str| {
         let mut protocols = protocols(member);
-        protocols
-            .find(|(name, _)| **name == *protocol)
-            .map(|(_, metadata)| metadata)
+        protocols.find(|(name, _)| **name == *protocol).map(|(_, metadata)| metadata)
     };
     let names = |member| protocols(member).map(|(name, _)| &**name);
     let common = protocols::common(members.clone().map(|(_, member)| names(member)));
@@ -266,9 +245,7 @@ fn downgrade<'a>(
     });
     let leader = members.clone().next().map(|(id, _)| (**id).to_owned());
     GroupRecord::GroupMetadata {
-        key: GroupMetadataKey {
-            group: group_id.to_owned(),
-        },
+        key: GroupMetadataKey { group: group_id.to_owned() },
         value: Some(GroupMetadataValue {
             protocol_type: CONSUMER.to_owned(),
             generation,

@@ -70,12 +70,7 @@ impl Current {
         };
         // Waiting for the same is no step.
         let previous_epoch = self.previous_epoch;
-        let is_step = |next: &Self| {
-            Self {
-                previous_epoch,
-                ..next.clone()
-            } != *self
-        };
+        let is_step = |next: &Self| Self { previous_epoch, ..next.clone() } != *self;
         Ok(next.filter(is_step))
     }
 
@@ -131,11 +126,8 @@ impl Current {
     fn unsubscribe(&self, goal: Goal<'_>) -> Self {
         let mut assigned = self.assigned.clone();
         let mut revoking = self.revoking.clone();
-        let unread: Vec<Uuid> = assigned
-            .keys()
-            .filter(|topic| !goal.subscribed.contains(topic))
-            .copied()
-            .collect();
+        let unread: Vec<Uuid> =
+            assigned.keys().filter(|topic| !goal.subscribed.contains(topic)).copied().collect();
         if unread.is_empty() {
             return self.clone();
         }
@@ -149,13 +141,7 @@ impl Current {
             revoking = self.revoking.clone();
             self.state
         };
-        Self {
-            epoch: self.epoch,
-            previous_epoch: self.epoch,
-            state,
-            assigned,
-            revoking,
-        }
+        Self { epoch: self.epoch, previous_epoch: self.epoch, state, assigned, revoking }
     }
 }
 

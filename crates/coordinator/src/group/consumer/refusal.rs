@@ -35,11 +35,7 @@ pub(super) fn validate(
             if request.rebalance_timeout_ms == UNCHANGED {
                 return invalid("RebalanceTimeoutMs must be provided in first request.");
             }
-            if request
-                .topic_partitions
-                .as_ref()
-                .is_none_or(|it| !it.is_empty())
-            {
+            if request.topic_partitions.as_ref().is_none_or(|it| !it.is_empty()) {
                 return invalid("TopicPartitions must be empty when (re-)joining.");
             }
             if request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none()

@@ -123,11 +123,7 @@ impl Resolved {
             .filter(|topic| is_match(&topic.name))
             .map(|topic| Arc::clone(&topic.name))
             .collect();
-        Self {
-            topics: topics.into_iter().collect(),
-            version: image.offset,
-            timestamp: now,
-        }
+        Self { topics: topics.into_iter().collect(), version: image.offset, timestamp: now }
     }
 
     pub(super) fn has(&self, topic: &str) -> bool {
@@ -158,17 +154,11 @@ impl Resolved {
 }
 
 pub(super) fn tombstone(group_id: &str, pattern: &str) -> GroupRecord {
-    GroupRecord::ConsumerGroupRegularExpression {
-        key: key(group_id, pattern),
-        value: None,
-    }
+    GroupRecord::ConsumerGroupRegularExpression { key: key(group_id, pattern), value: None }
 }
 
 fn key(group_id: &str, pattern: &str) -> RegularExpressionKey {
-    RegularExpressionKey {
-        group_id: group_id.to_owned(),
-        regular_expression: pattern.to_owned(),
-    }
+    RegularExpressionKey { group_id: group_id.to_owned(), regular_expression: pattern.to_owned() }
 }
 
 #[cfg(test)]
@@ -191,11 +181,7 @@ mod tests {
             ("\\Qa.b", "a.b", true),
             ("a\\.\\Q.\\E", "a..", true),
         ] {
-            assert_eq!(
-                whole(pattern).unwrap().is_match(name),
-                want,
-                "{pattern} {name}"
-            );
+            assert_eq!(whole(pattern).unwrap().is_match(name), want, "{pattern} {name}");
         }
     }
 
@@ -207,18 +193,9 @@ mod tests {
             ("a)(b", "unopened group"),
             ("[", "unclosed character class"),
             ("*", "repetition operator missing expression"),
-            (
-                "\\",
-                "incomplete escape sequence, reached end of pattern prematurely",
-            ),
-            (
-                "[b-a]",
-                "invalid character class range, the start must be <= the end",
-            ),
-            (
-                "(?=a)b",
-                "look-around, including look-ahead and look-behind, is not supported",
-            ),
+            ("\\", "incomplete escape sequence, reached end of pattern prematurely"),
+            ("[b-a]", "invalid character class range, the start must be <= the end"),
+            ("(?=a)b", "look-around, including look-ahead and look-behind, is not supported"),
             ("(a)\\1", "backreferences are not supported"),
             ("((a{99}){99}){99}", "expression too large"),
         ] {

@@ -77,11 +77,7 @@ impl ResolveExpressions {
             }
             (pattern, resolved)
         });
-        Resolution {
-            found: found.collect(),
-            group_id: self.group_id,
-            round: self.round,
-        }
+        Resolution { found: found.collect(), group_id: self.group_id, round: self.round }
     }
 }
 
@@ -100,9 +96,7 @@ impl GroupCoordinator {
         if goes_on {
             let resolved = pass.as_ref().map(|(_, last)| last);
             let rest = group.patterns().filter(|it| resolved < Some(*it));
-            patterns = rest
-                .filter(|it| !group.is_too_large(it, env.steady_now))
-                .collect();
+            patterns = rest.filter(|it| !group.is_too_large(it, env.steady_now)).collect();
         }
         let at_once = group.looked.regexes_at_once;
         let is_all = patterns.len() <= at_once;
@@ -117,16 +111,10 @@ impl GroupCoordinator {
             image: Arc::clone(env.image),
             access: group.looked.access.detached(),
             now: env.now,
-            round: Round {
-                pass,
-                completes: (goes_on && is_all).then_some(begun_in),
-            },
+            round: Round { pass, completes: (goes_on && is_all).then_some(begun_in) },
         };
         self.set_timer(group_id, Timer::Regexes, TASK_MS, env);
-        Effects {
-            tasks: vec![Task::Resolve(task)],
-            ..Effects::default()
-        }
+        Effects { tasks: vec![Task::Resolve(task)], ..Effects::default() }
     }
 
     /// Writes the resolved topics of the expressions whose result has changed.
@@ -136,11 +124,7 @@ impl GroupCoordinator {
         resolution: Resolution,
         env: &Env<'_>,
     ) -> Effects {
-        let Resolution {
-            group_id,
-            found,
-            round,
-        } = resolution;
+        let Resolution { group_id, found, round } = resolution;
         let response = Effects::respond(ticket, Ok(Response::Resolved(())));
         let Some(Group::Consumer(group)) = self.groups.get(&group_id) else {
             return response;
@@ -212,11 +196,7 @@ impl GroupCoordinator {
             }
             Vec::new()
         };
-        Effects {
-            append,
-            then: Some(Then::new(then)),
-            ..response
-        }
+        Effects { append, then: Some(Then::new(then)), ..response }
     }
 }
 

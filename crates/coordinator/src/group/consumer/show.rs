@@ -94,11 +94,7 @@ impl ConsumerGroup {
                 .with_subscribed_topic_regex(text(Some(&*about.topic_regex)))
                 .with_assignment(assignment(assigned, env.image))
                 .with_target_assignment(assignment(target, env.image))
-                .with_member_type(if member.is_classic() {
-                    CLASSIC
-                } else {
-                    CONSUMER
-                })
+                .with_member_type(if member.is_classic() { CLASSIC } else { CONSUMER })
         });
         DescribedGroup::default()
             .with_group_id(GroupId(group_id.to_owned().into()))

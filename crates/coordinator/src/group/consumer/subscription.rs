@@ -208,10 +208,7 @@ fn topic_hash(topic: &Topic, image: &ClusterImage) -> u64 {
     put_count(&mut input, topic.partitions.len());
     for (index, partition) in &topic.partitions {
         input.extend(index.to_le_bytes());
-        let brokers = partition
-            .replicas
-            .iter()
-            .filter_map(|id| image.brokers.get(id));
+        let brokers = partition.replicas.iter().filter_map(|id| image.brokers.get(id));
         let mut racks: Vec<&str> = brokers.filter_map(|it| it.rack.as_deref()).collect();
         racks.sort_unstable();
         for rack in racks {

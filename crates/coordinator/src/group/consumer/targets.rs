@@ -69,12 +69,10 @@ impl Topics {
         let members = abouts.map(|about| {
             let set = match last {
                 Some((last, set)) if reads_the_same(last, about) => set,
-                _ => *known
-                    .entry((&about.topic_names, &about.topic_regex))
-                    .or_insert_with(|| {
-                        sets.push(group.topic_ids(about, image));
-                        sets.len() - 1
-                    }),
+                _ => *known.entry((&about.topic_names, &about.topic_regex)).or_insert_with(|| {
+                    sets.push(group.topic_ids(about, image));
+                    sets.len() - 1
+                }),
             };
             last = Some((about, set));
             set

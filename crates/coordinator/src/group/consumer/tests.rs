@@ -130,18 +130,15 @@ impl World {
 
     fn carry_out(&mut self, mut effects: Effects) {
         let resolves = |it: &GroupRecord| {
-            matches!(
-                it,
-                GroupRecord::ConsumerGroupRegularExpression { value: Some(_), .. }
-            )
+            matches!(it, GroupRecord::ConsumerGroupRegularExpression { value: Some(_), .. })
         };
         let fails_to_resolve = self.fails_to_resolve && effects.append.iter().any(resolves);
         let failed =
             fails_to_resolve || !effects.append.is_empty() && std::mem::take(&mut self.fails);
         let topic_counts = effects.append.iter().map(|it| match it {
-            GroupRecord::ConsumerGroupRegularExpression {
-                value: Some(value), ..
-            } => value.topics.len(),
+            GroupRecord::ConsumerGroupRegularExpression { value: Some(value), .. } => {
+                value.topics.len()
+            }
             _ => 0,
         });
         let written = if failed {
@@ -179,12 +176,11 @@ impl World {
             self.give(responses);
         }
         self.check_disjoint();
-        self.tasks
-            .extend(effects.tasks.into_iter().filter_map(|task| match task {
-                Task::Resolve(task) => Some(task),
-                Task::Report(_) => None,
-                Task::Initialize(_) => panic!("{task:?}"),
-            }));
+        self.tasks.extend(effects.tasks.into_iter().filter_map(|task| match task {
+            Task::Resolve(task) => Some(task),
+            Task::Report(_) => None,
+            Task::Initialize(_) => panic!("{task:?}"),
+        }));
         if !self.holds_tasks {
             self.do_tasks();
         }
@@ -270,10 +266,8 @@ impl World {
         );
         let mut records = Vec::new();
         if known.is_none() {
-            records.push(MetadataRecord::Topic(TopicRecord {
-                name: name.to_owned(),
-                topic_id: id,
-            }));
+            records
+                .push(MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id: id }));
         }
         let has = known.map_or(0, |topic| i32::try_from(topic.partitions.len()).unwrap());
         records.extend((has..count).map(|partition_id| {
@@ -287,9 +281,7 @@ impl World {
             })
         }));
         if count == 0 {
-            records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord {
-                topic_id: id,
-            }));
+            records.push(MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id: id }));
         }
         self.change_image(records);
     }
@@ -376,10 +368,7 @@ impl World {
     }
 }
 
-const ORIGIN: Origin = Origin {
-    offset: 0,
-    producer: None,
-};
+const ORIGIN: Origin = Origin { offset: 0, producer: None };
 
 fn loaded(log: &[GroupRecord], timestamp: i64) -> GroupCoordinator {
     let mut machine = GroupCoordinator::default();
@@ -418,11 +407,7 @@ fn partitions<'a>(words: impl Iterator<Item = &'a str>) -> Vec<(String, Vec<i32>
 #[track_caller]
 fn check_with(properties: &[(&str, &str)], script: &str) {
     let mut world = World::new(properties);
-    for line in script
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
-    {
+    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (command, want) = match line.split_once(" = ") {
             Some((command, want)) => (command, Some(want)),
             None => (line, None),
@@ -430,12 +415,7 @@ fn check_with(properties: &[(&str, &str)], script: &str) {
         let words: Vec<&str> = command.split_whitespace().collect();
         let got = run(&mut world, &words);
         if let Some(want) = want {
-            assert_eq!(
-                got.trim(),
-                want.trim(),
-                "after `{command}`, group: {}",
-                world.show()
-            );
+            assert_eq!(got.trim(), want.trim(), "after `{command}`, group: {}", world.show());
         }
     }
     check_replayed(&world);
@@ -537,11 +517,7 @@ fn run(world: &mut World, words: &[&str]) -> String {
             outcome(group.check_fetch(member, epoch.parse().expect("an epoch")))
         }
         ["delete"] => outcome(world.group().expect("a group").check_delete()),
-        ["reads", topic] => world
-            .group()
-            .expect("a group")
-            .is_subscribed_to(topic)
-            .to_string(),
+        ["reads", topic] => world.group().expect("a group").is_subscribed_to(topic).to_string(),
         ["classic", member, ref words @ ..] => classic(world, member, words),
         [member, ref words @ ..] => heartbeat(world, member, words),
         [] => String::new(),
@@ -635,30 +611,16 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
             (_, word) => names.get_or_insert_default().push(word),
         }
     }
-    request.subscribed_topic_names = names.map(|names| {
-        names
-            .into_iter()
-            .map(|name| TopicName(text(name)))
-            .collect()
-    });
+    request.subscribed_topic_names =
+        names.map(|names| names.into_iter().map(|name| TopicName(text(name))).collect());
     request.topic_partitions = owned.map(|words| {
-        let topics = partitions(words.into_iter())
-            .into_iter()
-            .map(|(topic, indexes)| {
-                let id = world
-                    .image
-                    .topic(&topic)
-                    .map_or_else(Uuid::nil, |topic| topic.id);
-                TopicPartitions::default()
-                    .with_topic_id(id)
-                    .with_partitions(indexes)
-            });
+        let topics = partitions(words.into_iter()).into_iter().map(|(topic, indexes)| {
+            let id = world.image.topic(&topic).map_or_else(Uuid::nil, |topic| topic.id);
+            TopicPartitions::default().with_topic_id(id).with_partitions(indexes)
+        });
         topics.collect()
     });
-    let request = Sent {
-        client: client(1),
-        body: request,
-    };
+    let request = Sent { client: client(1), body: request };
     let response = match world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request))) {
         Ok(Response::ConsumerHeartbeat(response)) => response,
         Ok(other) => panic!("not the answer to a heartbeat: {other:?}"),
@@ -673,12 +635,7 @@ fn heartbeat(world: &mut World, member_id: &str, words: &[&str]) -> String {
         let mut given = Vec::new();
         for topic in assignment.topic_partitions {
             let name = world.name(topic.topic_id);
-            given.extend(
-                topic
-                    .partitions
-                    .iter()
-                    .map(|index| format!("{name}{index}")),
-            );
+            given.extend(topic.partitions.iter().map(|index| format!("{name}{index}")));
         }
         given.sort();
         shown += &format!(" [{}]", given.join(" "));
@@ -707,13 +664,8 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
         }
         Ok(Response::Heartbeat(_)) => "ok".to_owned(),
         Ok(Response::Leave(it)) => {
-            let codes = it
-                .members
-                .iter()
-                .map(|it| ErrorCode::try_from_code(it.error_code));
-            codes
-                .map(|code| code.map_or("ok".to_owned(), |code| format!("{code:?}")))
-                .collect()
+            let codes = it.members.iter().map(|it| ErrorCode::try_from_code(it.error_code));
+            codes.map(|code| code.map_or("ok".to_owned(), |code| format!("{code:?}"))).collect()
         }
         Ok(other) => panic!("not the answer to this: {other:?}"),
     };
@@ -748,25 +700,16 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
             metadata.extend([255; 4]);
             // An assignment is encoded like the owned partitions, between a version and empty user data.
             let owned = partitions(owned.unwrap_or_default().into_iter());
-            let owned = owned
-                .iter()
-                .map(|(topic, indexes)| (&**topic, indexes.clone()));
+            let owned = owned.iter().map(|(topic, indexes)| (&**topic, indexes.clone()));
             let owned = encode_assignment(1, owned.collect::<Vec<_>>().into_iter());
             metadata.extend(&owned[2..owned.len() - 4]);
-            let metadata = if words == ["?"] {
-                b"xx".to_vec()
-            } else {
-                metadata
-            };
+            let metadata = if words == ["?"] { b"xx".to_vec() } else { metadata };
             join.protocols = vec![
                 JoinGroupRequestProtocol::default()
                     .with_name(text(protocol))
                     .with_metadata(Bytes::from(metadata)),
             ];
-            let body = Sent {
-                client: client(9),
-                body: join,
-            };
+            let body = Sent { client: client(9), body: join };
             let response = world.call_and_wait(Request::Join(body));
             response.map_or("waits".to_owned(), shown)
         }
@@ -774,9 +717,7 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
             let assignments = given.iter().map(|given| {
                 let (member_id, given) = given.split_once('=').expect("member=partitions");
                 let given = partitions(given.split(',').filter(|it| !it.is_empty()));
-                let given = given
-                    .iter()
-                    .map(|(topic, indexes)| (&**topic, indexes.clone()));
+                let given = given.iter().map(|(topic, indexes)| (&**topic, indexes.clone()));
                 SyncGroupRequestAssignment::default()
                     .with_member_id(text(member_id))
                     .with_assignment(encode_assignment(1, given.collect::<Vec<_>>().into_iter()))
@@ -788,30 +729,20 @@ fn classic(world: &mut World, member_id: &str, words: &[&str]) -> String {
                 .with_protocol_type(Some(text("consumer")))
                 .with_protocol_name(Some(text("range")))
                 .with_assignments(assignments.collect());
-            shown(world.call(Request::Sync(Sent {
-                client: client(5),
-                body,
-            })))
+            shown(world.call(Request::Sync(Sent { client: client(5), body })))
         }
         ["beat", generation] => {
             let body = HeartbeatRequest::default()
                 .with_group_id(group_id)
                 .with_generation_id(generation.parse().expect("a generation"))
                 .with_member_id(text(member_id));
-            shown(world.call(Request::Heartbeat(Sent {
-                client: client(4),
-                body,
-            })))
+            shown(world.call(Request::Heartbeat(Sent { client: client(4), body })))
         }
         ["leave"] => {
             let member = MemberIdentity::default().with_member_id(text(member_id));
-            let body = LeaveGroupRequest::default()
-                .with_group_id(group_id)
-                .with_members(vec![member]);
-            shown(world.call(Request::Leave(Sent {
-                client: client(5),
-                body,
-            })))
+            let body =
+                LeaveGroupRequest::default().with_group_id(group_id).with_members(vec![member]);
+            shown(world.call(Request::Leave(Sent { client: client(5), body })))
         }
         _ => panic!("unknown command: {words:?}"),
     }
@@ -1175,24 +1106,16 @@ fn groups_that_cannot_be_upgraded_stay_classic() {
     };
     check(&joins("type=connect T"));
     check(&joins("?"));
-    check_with(
-        &[("group.consumer.migration.policy", "downgrade")],
-        &joins("T"),
-    );
+    check_with(&[("group.consumer.migration.policy", "downgrade")], &joins("T"));
 }
 
 /// An empty group keeps all its offsets for the whole retention, as a classic group does. Apache Kafka counts from each commit, and so
 /// deletes the offset of a quiet partition as soon as the group stops.
 #[test]
 fn old_offsets_of_unsubscribed_topics_expire() {
-    let settings = [
-        ("offsets.retention.minutes", "1"),
-        ("offsets.retention.check.interval.ms", "1000"),
-    ];
-    for joins in [
-        "A join T = 2 [T0 T1]",
-        "A join regex=T = 1 []\nA 1 = 2 [T0 T1]",
-    ] {
+    let settings =
+        [("offsets.retention.minutes", "1"), ("offsets.retention.check.interval.ms", "1000")];
+    for joins in ["A join T = 2 [T0 T1]", "A join regex=T = 1 []\nA 1 = 2 [T0 T1]"] {
         check_with(
             &settings,
             &format!(
@@ -1538,10 +1461,7 @@ fn offsets_are_deleted_in_no_time_however_much_expressions_match() {
         })
     });
     world.change_image(topics.collect());
-    assert_eq!(
-        heartbeat(&mut world, "A", &["join", "regex=topic-.*"]),
-        "1 []"
-    );
+    assert_eq!(heartbeat(&mut world, "A", &["join", "regex=topic-.*"]), "1 []");
     world.pass(0);
     let mut call = |name: &str, count: usize| {
         let partition = OffsetDeleteRequestPartition::default();
@@ -1654,18 +1574,13 @@ fn many_expressions_are_resolved_a_few_at_a_time() {
     let mut world = World::new(&[]);
     world.set_topic("a", 1);
     for at in 0..20 {
-        run(
-            &mut world,
-            &[&format!("m{at}"), "join", &format!("regex=(a|b|m{at})")],
-        );
+        run(&mut world, &[&format!("m{at}"), "join", &format!("regex=(a|b|m{at})")]);
     }
     world.pass(1_000);
     let with = |world: &World, topic: &str| {
         let group = world.consumer_group().expect("a group");
         let regexes = group.regexes.values();
-        regexes
-            .filter(|it| it.topics.iter().any(|it| **it == *topic))
-            .count()
+        regexes.filter(|it| it.topics.iter().any(|it| **it == *topic)).count()
     };
     assert_eq!(with(&world, "a"), 20);
     world.set_topic("b", 1);
@@ -1831,9 +1746,7 @@ fn beat(world: &mut World, consumers: &mut [Consumer], at: usize) {
             topics.entry(*topic).or_default().push(*index);
         }
         let topics = topics.into_iter().map(|(topic, indexes)| {
-            TopicPartitions::default()
-                .with_topic_id(topic)
-                .with_partitions(indexes)
+            TopicPartitions::default().with_topic_id(topic).with_partitions(indexes)
         });
         request.topic_partitions = Some(topics.collect());
         consumer.has_news = false;
@@ -1847,10 +1760,7 @@ fn beat(world: &mut World, consumers: &mut [Consumer], at: usize) {
         request.subscribed_topic_names = Some(names.collect());
         consumer.to_say = false;
     }
-    let request = Sent {
-        client: client(1),
-        body: request,
-    };
+    let request = Sent { client: client(1), body: request };
     let Ok(Response::ConsumerHeartbeat(response)) =
         world.call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(request)))
     else {
@@ -1872,11 +1782,7 @@ fn beat(world: &mut World, consumers: &mut [Consumer], at: usize) {
     if let Some(assignment) = response.assignment {
         let topics = assignment.topic_partitions.into_iter();
         consumer.owned = topics
-            .flat_map(|it| {
-                it.partitions
-                    .into_iter()
-                    .map(move |index| (it.topic_id, index))
-            })
+            .flat_map(|it| it.partitions.into_iter().map(move |index| (it.topic_id, index)))
             .collect();
         consumer.has_news = true;
     }

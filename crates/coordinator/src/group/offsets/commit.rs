@@ -94,13 +94,8 @@ impl GroupCoordinator {
             DEFAULT_RETENTION => NO_EXPIRY,
             retention_ms => env.now.saturating_add(retention_ms),
         };
-        let mut accepted = Accepted {
-            group_id,
-            expire_timestamp,
-            records: Vec::new(),
-            bytes: 0,
-            env,
-        };
+        let mut accepted =
+            Accepted { group_id, expire_timestamp, records: Vec::new(), bytes: 0, env };
         let topics = body.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let index = partition.partition_index;
@@ -156,13 +151,8 @@ impl GroupCoordinator {
             return Effects::respond(ticket, Err(code));
         }
 
-        let mut accepted = Accepted {
-            group_id,
-            expire_timestamp: NO_EXPIRY,
-            records: Vec::new(),
-            bytes: 0,
-            env,
-        };
+        let mut accepted =
+            Accepted { group_id, expire_timestamp: NO_EXPIRY, records: Vec::new(), bytes: 0, env };
         let topics = body.topics.into_iter().map(|topic| {
             let partitions = topic.partitions.into_iter().map(|partition| {
                 let index = partition.partition_index;
@@ -180,11 +170,7 @@ impl GroupCoordinator {
                 }
             });
             let partitions = partitions.collect();
-            TxnOffsetCommitResponseTopic {
-                name: topic.name,
-                topic_id: topic.topic_id,
-                partitions,
-            }
+            TxnOffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions }
         });
         let response = TxnOffsetCommitResponse {
             topics: topics.collect(),

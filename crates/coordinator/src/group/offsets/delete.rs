@@ -108,9 +108,7 @@ impl GroupCoordinator {
             let code = deleted.err().map_or(0, |code| code.code());
             let group_id = GroupId(group_id.to_string().into());
             results.push(
-                DeletableGroupResult::default()
-                    .with_group_id(group_id)
-                    .with_error_code(code),
+                DeletableGroupResult::default().with_group_id(group_id).with_error_code(code),
             );
         }
         self.stats.offset_deletions.add(gone.offset_count);

@@ -40,13 +40,7 @@ impl GroupCoordinator {
                 rest.pop();
                 continue;
             };
-            let expired = Expiry {
-                coordinator: self,
-                group_id,
-                group,
-                now: env.now,
-                retention_ms,
-            };
+            let expired = Expiry { coordinator: self, group_id, group, now: env.now, retention_ms };
             let is_left_without = expired.collect(&mut gone);
             if gone.is_full() {
                 break;
@@ -80,10 +74,8 @@ impl GroupCoordinator {
         }
         let begun = self.offsets.dropping.take();
         let begun = begun.filter(|(offset, _)| *offset == env.image.offset);
-        let mut rest = begun.map_or_else(
-            || self.groups.keys().map(Arc::clone).collect(),
-            |(_, rest)| rest,
-        );
+        let mut rest =
+            begun.map_or_else(|| self.groups.keys().map(Arc::clone).collect(), |(_, rest)| rest);
         while let Some(group_id) = rest.last() {
             // A partition may have both a committed and a pending offset.
             let mut keys = BTreeSet::new();
@@ -134,8 +126,7 @@ impl GroupCoordinator {
 
     /// Has a topic with committed offsets been deleted between these images?
     fn lost_a_topic(&self, before: &ClusterImage, now: &ClusterImage) -> bool {
-        now.topics_gone_since(before)
-            .any(|topic| self.offsets.topics.contains(&topic.name))
+        now.topics_gone_since(before).any(|topic| self.offsets.topics.contains(&topic.name))
     }
 }
 

@@ -33,10 +33,7 @@ impl GroupCoordinator {
         fetch: FetchOffsets,
         env: &mut Env<'_>,
     ) -> Effects {
-        let FetchOffsets {
-            group: requested,
-            require_stable,
-        } = fetch;
+        let FetchOffsets { group: requested, require_stable } = fetch;
         let known = match self.groups.get::<str>(&requested.group_id) {
             None => None,
             Some(group) => {
@@ -47,16 +44,11 @@ impl GroupCoordinator {
                 }
             }
         };
-        let view = View {
-            coordinator: self,
-            group_id: &requested.group_id,
-            require_stable,
-        };
+        let view = View { coordinator: self, group_id: &requested.group_id, require_stable };
         let topics = match (&requested.topics, known) {
-            (Some(topics), known) => topics
-                .iter()
-                .map(|topic| view.requested(topic, known))
-                .collect(),
+            (Some(topics), known) => {
+                topics.iter().map(|topic| view.requested(topic, known)).collect()
+            }
             (None, Some(known)) => view.all(known, env),
             (None, None) => Vec::new(),
         };
@@ -98,9 +90,7 @@ impl View<'_> {
         let mut topics = Vec::with_capacity(known.len());
         for (name, partitions) in known {
             let topic_id = env.image.topic(name).map_or(Uuid::nil(), |topic| topic.id);
-            let own = partitions
-                .iter()
-                .filter(|committed| !committed.is_of_another(topic_id));
+            let own = partitions.iter().filter(|committed| !committed.is_of_another(topic_id));
             let partitions =
                 own.map(|committed| self.partition(name, committed.partition, Some(committed)));
             let partitions: Vec<_> = partitions.collect();

@@ -151,9 +151,7 @@ impl Table {
 
 /// The offset of a partition, if one is committed.
 pub(super) fn find(partitions: &[Committed], partition: i32) -> Option<&Committed> {
-    let place = partitions
-        .binary_search_by_key(&partition, |known| known.partition)
-        .ok()?;
+    let place = partitions.binary_search_by_key(&partition, |known| known.partition).ok()?;
     Some(&partitions[place])
 }
 

@@ -77,11 +77,7 @@ fn check_with(settings: &[(&str, &str)], script: &str) {
     let mut all = vec![("group.initial.rebalance.delay.ms", "0")];
     all.extend_from_slice(settings);
     let mut world = World::new(&all);
-    for line in script
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
-    {
+    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let nothing = || Some((line.strip_suffix(" =")?, ""));
         let parts = line.split_once(" = ").or_else(nothing);
         let (command, want) = parts.expect("command = expectation");
@@ -148,13 +144,7 @@ impl World {
         &mut self,
         effects: Effects<GroupCoordinator>,
     ) -> Option<Result<Response, ErrorCode>> {
-        let Effects {
-            append,
-            producer,
-            responses,
-            then,
-            tasks: _,
-        } = effects;
+        let Effects { append, producer, responses, then, tasks: _ } = effects;
         let fails = !append.is_empty() && std::mem::take(&mut self.fails);
         let written = match fails {
             true => Err(ErrorCode::NotCoordinator),
@@ -169,16 +159,10 @@ impl World {
             let (key, value) = GroupCoordinator::encoded(&record).unwrap();
             self.log.push(Entry::Record(key, value, producer));
             let offset = i64::try_from(self.log.len()).expect("a short log");
-            replay(
-                &mut self.machine,
-                self.log[self.log.len() - 1].clone(),
-                offset,
-            );
+            replay(&mut self.machine, self.log[self.log.len() - 1].clone(), offset);
         }
         let responses = responses.into_iter();
-        let mut responses: Vec<_> = responses
-            .map(|(_, response)| written.and(response))
-            .collect();
+        let mut responses: Vec<_> = responses.map(|(_, response)| written.and(response)).collect();
         if let Some(then) = then {
             let more = self.with_env(|machine, env| then.run(machine, written, env));
             responses.extend(more.into_iter().map(|(_, response)| response));
@@ -215,10 +199,7 @@ impl World {
         let topic_id = known.unwrap_or(fresh);
         let mut records = Vec::new();
         if known.is_none() {
-            records.push(MetadataRecord::Topic(TopicRecord {
-                name: name.to_owned(),
-                topic_id,
-            }));
+            records.push(MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id }));
         }
         records.extend((0..count).map(|partition_id| {
             MetadataRecord::Partition(PartitionRecord {
@@ -247,9 +228,7 @@ impl World {
         let (verb, words) = words.split_first().expect("a verb");
         let option = |name: &str| {
             let mut words = words.iter().filter_map(|word| word.split_once('='));
-            words
-                .find(|(known, _)| *known == name)
-                .map(|(_, text)| text)
+            words.find(|(known, _)| *known == name).map(|(_, text)| text)
         };
         let number = |name: &str, default: i64| {
             option(name).map_or(default, |text| text.parse().expect("a number"))
@@ -280,11 +259,7 @@ impl World {
                     None => String::new(),
                 };
                 let generation = number("gen", -1)
-                    + if option("as") == Some("m") {
-                        i64::from(self.generation)
-                    } else {
-                        0
-                    };
+                    + if option("as") == Some("m") { i64::from(self.generation) } else { 0 };
                 let generation = if is_member { generation } else { -1 };
                 let body = OffsetCommitRequest::default()
                     .with_group_id(GroupId((*group_id).to_owned().into()))
@@ -333,20 +308,15 @@ impl World {
                     .with_group_id(GroupId((*group_id).to_owned().into()))
                     .with_member_epoch(-1)
                     .with_topics((!topics.is_empty()).then_some(topics));
-                shown(self.call(Request::FetchOffsets(FetchOffsets {
-                    group,
-                    require_stable,
-                })))
+                shown(self.call(Request::FetchOffsets(FetchOffsets { group, require_stable })))
             }
             ("delete-offsets", [group_id, requested @ ..]) => {
                 let topics = requested.iter().map(|word| {
                     let (topic, index) = word.rsplit_once('-').expect("topic-partition");
                     let index = index.parse().expect("an index");
-                    OffsetDeleteRequestTopic::default()
-                        .with_name(name(topic))
-                        .with_partitions(vec![
-                            OffsetDeleteRequestPartition::default().with_partition_index(index),
-                        ])
+                    OffsetDeleteRequestTopic::default().with_name(name(topic)).with_partitions(
+                        vec![OffsetDeleteRequestPartition::default().with_partition_index(index)],
+                    )
                 });
                 let body = OffsetDeleteRequest::default()
                     .with_group_id(GroupId((*group_id).to_owned().into()))
@@ -359,10 +329,8 @@ impl World {
             }
             ("groups", []) => {
                 let groups = &self.machine.groups;
-                let mut groups: Vec<String> = groups
-                    .iter()
-                    .map(|(id, group)| format!("{id}:{}", group.state()))
-                    .collect();
+                let mut groups: Vec<String> =
+                    groups.iter().map(|(id, group)| format!("{id}:{}", group.state())).collect();
                 groups.sort();
                 groups.join(" ")
             }
@@ -382,12 +350,7 @@ impl World {
     /// One member that has joined and has its assignment.
     fn join(&mut self, group_id: &str, topic: &str) -> String {
         let topics = u16::try_from(topic.len()).expect("a name").to_be_bytes();
-        let subscription = [
-            b"\0\0\0\0\0\x01",
-            &topics[..],
-            topic.as_bytes(),
-            b"\0\0\0\0",
-        ];
+        let subscription = [b"\0\0\0\0\0\x01", &topics[..], topic.as_bytes(), b"\0\0\0\0"];
         let protocol = JoinGroupRequestProtocol::default()
             .with_name("range".into())
             .with_metadata(subscription.concat().into());
@@ -502,10 +465,7 @@ fn name(topic: &str) -> TopicName {
 }
 
 fn parsed(producer: &str) -> Producer {
-    Producer {
-        id: producer.parse().expect("a producer id"),
-        epoch: 0,
-    }
+    Producer { id: producer.parse().expect("a producer id"), epoch: 0 }
 }
 
 fn note(written: &mut String, record: &GroupRecord) {

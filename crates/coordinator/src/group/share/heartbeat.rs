@@ -98,13 +98,7 @@ impl GroupCoordinator {
 
         let about = about(known, client, request);
         let config = config(&group_id, env);
-        let step = group.step(
-            &group_id,
-            &member_id,
-            about,
-            config.assignment_interval_ms,
-            env,
-        );
+        let step = group.step(&group_id, &member_id, about, config.assignment_interval_ms, env);
 
         let mut response = ShareGroupHeartbeatResponse::default()
             .with_member_id(Some(request.member_id.clone()))
@@ -133,10 +127,7 @@ impl GroupCoordinator {
             }
             Vec::new()
         };
-        let effects = Effects {
-            tasks: step.tasks,
-            ..Effects::write_then(step.records, then)
-        };
+        let effects = Effects { tasks: step.tasks, ..Effects::write_then(step.records, then) };
         Ok((response, effects))
     }
 }
@@ -214,12 +205,7 @@ impl ShareGroup {
         let (states, tasks) = self.begin_states(group_id, &abouts, epoch, env);
         let is_settled = !is_other && epoch == self.target_epoch && states.is_none();
         records.extend(states);
-        Step {
-            records,
-            member,
-            tasks,
-            is_settled,
-        }
+        Step { records, member, tasks, is_settled }
     }
 
     /// Whether a topic of this member's subscription has initialized partitions.
@@ -255,9 +241,8 @@ impl ShareGroup {
     ) -> Vec<(&'a Arc<str>, Partitions)> {
         let nothing = Partitions::new();
         let subscriptions = abouts.values();
-        let subscriptions: Vec<BTreeSet<Uuid>> = subscriptions
-            .map(|about| topics(std::iter::once(*about), image))
-            .collect();
+        let subscriptions: Vec<BTreeSet<Uuid>> =
+            subscriptions.map(|about| topics(std::iter::once(*about), image)).collect();
         let members = abouts.keys().zip(&subscriptions);
         let members: Vec<Subscriber<'_>> = members
             .map(|(id, topics)| Subscriber {
@@ -298,9 +283,7 @@ fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
     ])?;
     let names = request.subscribed_topic_names.as_ref();
     if request.member_epoch == JOINS && names.is_none_or(Vec::is_empty) {
-        return Err(invalid(
-            "SubscribedTopicNames must be set in first request.",
-        ));
+        return Err(invalid("SubscribedTopicNames must be set in first request."));
     }
     if request.member_epoch < LEAVES {
         return Err(invalid("MemberEpoch is invalid."));

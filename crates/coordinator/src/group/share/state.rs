@@ -91,21 +91,13 @@ impl ShareGroup {
             };
             states.names.insert(topic_id, topic.name.to_string());
             states.deleting.remove(&topic_id);
-            states
-                .initializing
-                .entry(topic_id)
-                .or_default()
-                .extend(&new);
+            states.initializing.entry(topic_id).or_default().extend(&new);
             begun.push((topic_id, new, start));
         }
         if begun.is_empty() {
             return (None, Vec::new());
         }
-        let task = InitializeStates {
-            group_id: Arc::clone(group_id),
-            epoch,
-            topics: begun,
-        };
+        let task = InitializeStates { group_id: Arc::clone(group_id), epoch, topics: begun };
         (Some(states.record(group_id)), vec![Task::Initialize(task)])
     }
 }
@@ -148,16 +140,9 @@ impl GroupCoordinator {
         if topics.is_empty() {
             return Effects::default();
         }
-        let task = InitializeStates {
-            group_id: Arc::clone(group_id),
-            epoch: group.epoch,
-            topics,
-        };
+        let task = InitializeStates { group_id: Arc::clone(group_id), epoch: group.epoch, topics };
         self.wait_for_states(group_id, env);
-        Effects {
-            tasks: vec![Task::Initialize(task)],
-            ..Effects::default()
-        }
+        Effects { tasks: vec![Task::Initialize(task)], ..Effects::default() }
     }
 
     pub(in crate::group) fn share_initialized(
@@ -226,11 +211,7 @@ impl GroupCoordinator {
             if let Some(topic) = env.image.topic_by_id(topic_id) {
                 states.names.insert(topic_id, topic.name.to_string());
             }
-            states
-                .initialized
-                .entry(topic_id)
-                .or_default()
-                .extend(indexes);
+            states.initialized.entry(topic_id).or_default().extend(indexes);
         }
         for topic in &changed.forgotten {
             states.initialized.remove(topic);

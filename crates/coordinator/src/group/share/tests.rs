@@ -30,10 +30,7 @@ use crate::{
     },
 };
 
-const ORIGIN: Origin = Origin {
-    offset: 0,
-    producer: None,
-};
+const ORIGIN: Origin = Origin { offset: 0, producer: None };
 
 struct World {
     machine: GroupCoordinator,
@@ -98,17 +95,11 @@ impl World {
             }
             let partitions = states.topics.into_iter();
             let partitions = partitions.map(|(topic, indexes, _)| (topic, indexes));
-            let initialized = Initialized {
-                group_id: states.group_id,
-                partitions: partitions.collect(),
-            };
+            let initialized =
+                Initialized { group_id: states.group_id, partitions: partitions.collect() };
             assert!(self.call(Request::ShareInitialized(initialized)).is_ok());
         }
-        effects
-            .responses
-            .into_iter()
-            .map(|(_, response)| response)
-            .next()
+        effects.responses.into_iter().map(|(_, response)| response).next()
     }
 
     fn pass(&mut self, ms: i64) {
@@ -120,10 +111,8 @@ impl World {
 
     fn topic(&mut self, name: &str, count: i32) {
         let topic_id = id(name);
-        let mut records = vec![MetadataRecord::Topic(TopicRecord {
-            name: name.to_owned(),
-            topic_id,
-        })];
+        let mut records =
+            vec![MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id })];
         records.extend((0..count).map(|partition_id| {
             MetadataRecord::Partition(PartitionRecord {
                 partition_id,
@@ -229,20 +218,12 @@ fn members_get_partitions_when_there_is_a_state_of_them_and_share_them() {
     let mut world = World::new();
     world.topic("t", 2);
     assert_eq!(world.say("a 0 t"), "2 ");
-    assert_eq!(
-        world.say("a 2"),
-        "3 t[0, 1]",
-        "the next heartbeat brings them"
-    );
+    assert_eq!(world.say("a 2"), "3 t[0, 1]", "the next heartbeat brings them");
     assert_eq!(world.say("b 0 t"), "4 t[1]", "a new member does not wait");
     assert_eq!(world.say("a 3"), "4 t[0]");
     assert_eq!(world.say("a 4"), "4", "there is nothing new");
     world.pass(1000);
-    assert_eq!(
-        world.say("c 0 t"),
-        "5 t[0]",
-        "three members share two partitions"
-    );
+    assert_eq!(world.say("c 0 t"), "5 t[0]", "three members share two partitions");
 }
 
 /// The epochs are those of Apache Kafka 4.4.0, which sends the last two responses after the assignment interval.
@@ -295,9 +276,7 @@ fn a_topic_that_grows_is_read_whole() {
     world.pass(1000);
     assert_eq!(world.say("a 4"), "5 t[0, 1]");
     let topic_id = id("t");
-    world.change(vec![MetadataRecord::RemoveTopic(RemoveTopicRecord {
-        topic_id,
-    })]);
+    world.change(vec![MetadataRecord::RemoveTopic(RemoveTopicRecord { topic_id })]);
     world.pass(1000);
     assert_eq!(world.say("a 5"), "6 ");
 }
@@ -312,10 +291,7 @@ fn a_member_that_falls_silent_is_removed() {
     assert_eq!(world.say("a 2"), "3 t[0]");
     world.pass(20_000);
     let group = world.group().expect("a group");
-    assert_eq!(
-        group.members.keys().map(|id| &**id).collect::<Vec<_>>(),
-        ["a"]
-    );
+    assert_eq!(group.members.keys().map(|id| &**id).collect::<Vec<_>>(), ["a"]);
     assert_eq!(world.say("b 3"), "UnknownMemberId");
     assert_eq!(world.say("a -1"), "-1");
     assert_eq!(world.group().map(ShareGroup::state), Some("Empty"));
@@ -338,11 +314,7 @@ fn a_request_that_contradicts_the_group_is_refused() {
     assert_eq!(world.say("b 1"), "UnknownMemberId");
     assert_eq!(world.say("a 9"), "FencedMemberEpoch");
     assert_eq!(world.say("a 0 t"), "3 t[0]", "it may always join again");
-    assert_eq!(
-        world.say("a 2"),
-        "3",
-        "the answer to its last heartbeat was lost"
-    );
+    assert_eq!(world.say("a 2"), "3", "the answer to its last heartbeat was lost");
     world.say("b 0 t");
     world.say("c 0 t");
     assert_eq!(world.say("d 0 t"), "GroupMaxSizeReached");
@@ -384,10 +356,7 @@ fn a_group_is_deleted_after_its_states() {
         assert_eq!(world.call(deleting()), Ok(states), "{attempt}");
     }
     let tombstones = world.group().expect("a group").tombstones("g");
-    let effects = Effects {
-        append: tombstones,
-        ..Effects::default()
-    };
+    let effects = Effects { append: tombstones, ..Effects::default() };
     world.carry_out(effects);
     assert!(world.group().is_none());
 }
@@ -399,10 +368,8 @@ fn all_first_partitions_of_a_topic_begin_where_the_configuration_says() {
     world.is_deaf = true;
     world.say("a 0 t");
     let group_id: Arc<str> = Arc::from("g");
-    let partly = Initialized {
-        group_id: Arc::clone(&group_id),
-        partitions: [(id("t"), [0].into())].into(),
-    };
+    let partly =
+        Initialized { group_id: Arc::clone(&group_id), partitions: [(id("t"), [0].into())].into() };
     assert!(world.call(Request::ShareInitialized(partly)).is_ok());
     let again = world.with(|machine, env| machine.initialize_again(&group_id, env));
     let [Task::Initialize(states)] = &again.tasks[..] else {

@@ -142,10 +142,7 @@ impl<'a> Before<'a> {
             let members = places.into_iter().map(|(_, _, member)| member);
             (task, members.collect())
         });
-        Self {
-            owners,
-            copies: copies.collect(),
-        }
+        Self { owners, copies: copies.collect() }
     }
 }
 
@@ -158,11 +155,7 @@ struct Share {
 
 impl Share {
     fn new(tasks: usize, members: usize) -> Self {
-        Self {
-            tasks,
-            members,
-            each: tasks.div_ceil(members.max(1)),
-        }
+        Self { tasks, members, each: tasks.div_ceil(members.max(1)) }
     }
 
     /// A member has so many now.
@@ -225,8 +218,7 @@ impl<'a> Work<'a> {
 
     /// Has the member's process this task?
     fn has(&self, member: usize, (id, index): Task<'_>) -> bool {
-        self.tasks
-            .contains(&(self.process_of[member], &**id, index))
+        self.tasks.contains(&(self.process_of[member], &**id, index))
     }
 
     /// Returns how many tasks the member has then.
@@ -258,16 +250,11 @@ impl<'a> Work<'a> {
 
     /// `false` if every process has the task.
     fn give_to_least_loaded(&mut self, task: Task<'a>, is_active: bool) -> bool {
-        let mut processes = self
-            .by_load
-            .iter()
-            .map(|(_, process)| &self.processes[*process]);
+        let mut processes = self.by_load.iter().map(|(_, process)| &self.processes[*process]);
         let process = processes.find(|process| !self.has(process.members[0], task));
         let members = process.map(|process| process.members.iter().copied());
         let member = members.and_then(|members| members.min_by_key(|member| self.counts[*member]));
-        member
-            .map(|member| self.give(member, task, is_active))
-            .is_some()
+        member.map(|member| self.give(member, task, is_active)).is_some()
     }
 
     /// The first of those that have the least to do. With `without`, its process does not have that task.
@@ -343,20 +330,14 @@ mod tests {
         // A new member takes no more than its share from the others.
         let more = again(&["p", "p", "q", "r"], &first, &[], "a=2 s=4", 0);
         let lists: Vec<String> = more.iter().map(shown).collect();
-        assert_eq!(
-            lists,
-            ["a_0 s_1", "s_0", "a_1 s_2", "s_3"].map(str::to_owned)
-        );
+        assert_eq!(lists, ["a_0 s_1", "s_0", "a_1 s_2", "s_3"].map(str::to_owned));
     }
 
     #[test]
     fn standbys_are_in_other_processes_and_take_over() {
         let first = again(&["p", "q"], &[], &[], "s=2 a=2", 1);
         for roles in &first {
-            assert_eq!(
-                (of(&roles.active).count(), of(&roles.standby).count()),
-                (2, 1)
-            );
+            assert_eq!((of(&roles.active).count(), of(&roles.standby).count()), (2, 1));
         }
         // `p` is gone: the holder of each standby now has the active task.
         let alone = again(&["q"], &first[1..], &[], "s=2 a=2", 1);

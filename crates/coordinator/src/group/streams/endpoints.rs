@@ -43,15 +43,9 @@ impl StreamsGroup {
 fn partitions(tasks: &Tasks, layout: &Layout) -> Vec<TopicPartition> {
     let read = tasks.iter().filter_map(|(id, indexes)| {
         let Subtopology { sources, .. } = layout.subtopologies.get(id)?;
-        Some(sources.iter().map(move |(topic, count)| {
-            TopicPartition {
-                topic: topic.clone().into(),
-                partitions: indexes
-                    .iter()
-                    .copied()
-                    .filter(|index| index < count)
-                    .collect(),
-            }
+        Some(sources.iter().map(move |(topic, count)| TopicPartition {
+            topic: topic.clone().into(),
+            partitions: indexes.iter().copied().filter(|index| index < count).collect(),
         }))
     });
     read.flatten().collect()

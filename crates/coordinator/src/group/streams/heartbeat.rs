@@ -156,12 +156,8 @@ impl GroupCoordinator {
         let config = config(&group_id, env);
         let waits = self.has_timer(&group_id, &Timer::FirstMembers);
         let begins_to_wait = !waits && group.is_empty() && 0 < config.initial_rebalance_delay_ms;
-        let turn = Turn {
-            group_id: &group_id,
-            config: &config,
-            waits: waits || begins_to_wait,
-            env,
-        };
+        let turn =
+            Turn { group_id: &group_id, config: &config, waits: waits || begins_to_wait, env };
         let step = group.step(&turn, &speaker, client, request, owned.as_ref())?;
         records.extend(step.records);
 
@@ -467,13 +463,7 @@ impl StreamsGroup {
         Ok(Step {
             records,
             heartbeat: Heartbeat { response, missing },
-            follow: Follow {
-                layout,
-                offsets,
-                end_offsets,
-                endpoint_epoch,
-                shuts_down,
-            },
+            follow: Follow { layout, offsets, end_offsets, endpoint_epoch, shuts_down },
         })
     }
 
@@ -546,9 +536,8 @@ impl StreamsGroup {
         let targets = self.assign(None, &layout, &config(group_id, env));
         let changed = targets.into_iter();
         let changed = changed.filter(|(id, assigned)| self.targets.get(*id) != Some(assigned));
-        let mut records: Vec<GroupRecord> = changed
-            .map(|(id, assigned)| target_record(group_id, id, &assigned))
-            .collect();
+        let mut records: Vec<GroupRecord> =
+            changed.map(|(id, assigned)| target_record(group_id, id, &assigned)).collect();
         records.push(target_epoch_record(group_id, epoch, env.now));
         records
     }
@@ -589,10 +578,7 @@ fn assignment_configs(config: &StreamsGroupConfig) -> Vec<KeyValue> {
     if !tags.is_empty() {
         configs.push((RACK_TAGS, tags.join(",")));
     }
-    let configs = configs.into_iter().map(|(key, value)| KeyValue {
-        key: key.to_owned(),
-        value,
-    });
+    let configs = configs.into_iter().map(|(key, value)| KeyValue { key: key.to_owned(), value });
     configs.collect()
 }
 
@@ -612,9 +598,6 @@ fn missing_tags(
 
 impl Heartbeat {
     fn without_topics(response: StreamsGroupHeartbeatResponse) -> Self {
-        Self {
-            response,
-            missing: Vec::new(),
-        }
+        Self { response, missing: Vec::new() }
     }
 }

@@ -142,11 +142,7 @@ impl Current {
 
     /// The state of the member that returns with that instance id.
     pub(super) fn returning(&self) -> Self {
-        Self {
-            epoch: 0,
-            previous_epoch: 0,
-            ..self.clone()
-        }
+        Self { epoch: 0, previous_epoch: 0, ..self.clone() }
     }
 }
 

@@ -54,10 +54,7 @@ impl Current {
             MemberState::Unknown => return Err(UnknownState),
         };
         // Waiting for the same is no step.
-        let is_step = Self {
-            previous_epoch: self.previous_epoch,
-            ..next.clone()
-        } != *self;
+        let is_step = Self { previous_epoch: self.previous_epoch, ..next.clone() } != *self;
         Ok(is_step.then_some(next))
     }
 
@@ -71,23 +68,13 @@ impl Current {
     ) -> Self {
         let is_to_process = |id: &str, index| has(&target.active, id, index);
         let copies = |had: &Tasks, wanted: &Tasks| {
-            split(had, |id, index| {
-                has(wanted, id, index) || is_to_process(id, index)
-            })
+            split(had, |id, index| has(wanted, id, index) || is_to_process(id, index))
         };
         let (active, active_goes) = split(&self.assigned.active, is_to_process);
         let (standby, standby_goes) = copies(&self.assigned.standby, &target.standby);
         let (warmup, warmup_goes) = copies(&self.assigned.warmup, &target.warmup);
-        let mut assigned = Roles {
-            active,
-            standby,
-            warmup,
-        };
-        let revoking = Roles {
-            active: active_goes,
-            standby: standby_goes,
-            warmup: warmup_goes,
-        };
+        let mut assigned = Roles { active, standby, warmup };
+        let revoking = Roles { active: active_goes, standby: standby_goes, warmup: warmup_goes };
         let mut state = MemberState::Stable;
         for (id, index) in of(&target.standby) {
             if has(&assigned.standby, id, index) {

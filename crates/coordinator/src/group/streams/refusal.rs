@@ -22,9 +22,7 @@ pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
     let subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
     let mut expressions = subtopologies.flat_map(|it| &it.source_topic_regex);
     if expressions.next().is_some() {
-        return Err(invalid(
-            "Regular expressions for source topics are not supported yet.",
-        ));
+        return Err(invalid("Regular expressions for source topics are not supported yet."));
     }
     check_not_blank(&[
         ("MemberId", Some(&request.member_id)),
@@ -40,9 +38,7 @@ pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
     match (request.member_epoch, &request.topology) {
         (0, topology) => {
             if request.rebalance_timeout_ms == -1 {
-                return Err(invalid(
-                    "RebalanceTimeoutMs must be provided in first request.",
-                ));
+                return Err(invalid("RebalanceTimeoutMs must be provided in first request."));
             }
             for (name, tasks) in tasks {
                 if tasks.as_ref().is_none_or(|tasks| !tasks.is_empty()) {
@@ -65,9 +61,7 @@ pub(super) fn validate(request: &StreamsGroupHeartbeatRequest) -> Result<(), Ref
     }
     let given = tasks.iter().filter(|(_, tasks)| tasks.is_some()).count();
     if given != 0 && given != tasks.len() {
-        return Err(invalid(
-            "If one task-type is non-null, all must be non-null.",
-        ));
+        return Err(invalid("If one task-type is non-null, all must be non-null."));
     }
     if request.member_epoch != 0 && request.topology.is_some() {
         return Err(invalid("Topology can only be provided when (re-)joining."));

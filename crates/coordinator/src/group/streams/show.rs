@@ -56,17 +56,9 @@ impl StreamsGroup {
         let members = self.members.iter().map(|(id, member)| {
             let (about, current) = (&member.about, &member.current);
             let mut assignment = Vec::new();
-            for (id, tasks) in current
-                .assigned
-                .active
-                .iter()
-                .chain(&current.revoking.active)
-            {
-                let subtopology = self
-                    .known
-                    .layout
-                    .as_ref()
-                    .and_then(|it| it.subtopologies.get(id));
+            for (id, tasks) in current.assigned.active.iter().chain(&current.revoking.active) {
+                let subtopology =
+                    self.known.layout.as_ref().and_then(|it| it.subtopologies.get(id));
                 for (topic, count) in subtopology.into_iter().flat_map(|it| &it.sources) {
                     assignment.push((topic.clone(), tasks.range(..*count).copied().collect()));
                 }
@@ -147,10 +139,7 @@ fn topology(
         state_changelog_topics: own(&it.state_changelog_topics),
         repartition_source_topics: own(&it.repartition_source_topics),
     });
-    streams::Topology {
-        epoch: topology.epoch,
-        subtopologies: Some(subtopologies.collect()),
-    }
+    streams::Topology { epoch: topology.epoch, subtopologies: Some(subtopologies.collect()) }
 }
 
 fn assignment(roles: &Roles) -> Assignment {

@@ -56,11 +56,7 @@ impl Roles {
             let ids = ids.iter();
             collected(ids.map(|it| (&*it.subtopology_id, &*it.partitions)))
         };
-        Self {
-            active: read(active),
-            standby: read(standby),
-            warmup: read(warmup),
-        }
+        Self { active: read(active), standby: read(standby), warmup: read(warmup) }
     }
 
     pub(super) fn of_request(active: &[TaskIds], standby: &[TaskIds], warmup: &[TaskIds]) -> Self {
@@ -68,11 +64,7 @@ impl Roles {
             let ids = ids.iter();
             collected(ids.map(|it| (&*it.subtopology_id, &*it.partitions)))
         };
-        Self {
-            active: read(active),
-            standby: read(standby),
-            warmup: read(warmup),
-        }
+        Self { active: read(active), standby: read(standby), warmup: read(warmup) }
     }
 }
 
@@ -170,9 +162,7 @@ pub(super) fn positions(said: &[TaskOffset], is_task: impl Fn(&str, i32) -> bool
     for said in said {
         if is_task(&said.subtopology_id, said.partition) {
             let of_subtopology = positions.entry(Arc::from(&*said.subtopology_id));
-            of_subtopology
-                .or_default()
-                .insert(said.partition, said.offset);
+            of_subtopology.or_default().insert(said.partition, said.offset);
         }
     }
     positions

@@ -35,10 +35,7 @@ use crate::{
 
 const GROUP: &str = "words";
 
-const ORIGIN: Origin = Origin {
-    offset: 0,
-    producer: None,
-};
+const ORIGIN: Origin = Origin { offset: 0, producer: None };
 
 struct World {
     machine: GroupCoordinator,
@@ -53,10 +50,7 @@ struct World {
 impl World {
     fn new(settings: &[(&str, &str)]) -> Self {
         let settings = [&[("log.dirs", "/tmp/nowhere")], settings].concat();
-        let counts = TopicInfo {
-            name: "counts".to_owned(),
-            ..TopicInfo::default()
-        };
+        let counts = TopicInfo { name: "counts".to_owned(), ..TopicInfo::default() };
         let subtopology = Subtopology {
             subtopology_id: "0".to_owned(),
             source_topics: vec!["lines".to_owned()],
@@ -69,10 +63,7 @@ impl World {
             now: 1_000_000,
             image: ClusterImage::empty("cluster"),
             config: Config::single_node(&settings).expect("a configuration"),
-            topology: StreamsGroupTopologyValue {
-                epoch: 0,
-                subtopologies: vec![subtopology],
-            },
+            topology: StreamsGroupTopologyValue { epoch: 0, subtopologies: vec![subtopology] },
         }
     }
 
@@ -129,10 +120,7 @@ impl World {
 
     fn topic(&mut self, name: &str, count: i32) {
         let topic_id = Uuid::from_u128(name.len() as u128);
-        let topic = MetadataRecord::Topic(TopicRecord {
-            name: name.to_owned(),
-            topic_id,
-        });
+        let topic = MetadataRecord::Topic(TopicRecord { name: name.to_owned(), topic_id });
         let partitions = (0..count).map(|partition_id| {
             MetadataRecord::Partition(PartitionRecord {
                 partition_id,
@@ -193,10 +181,7 @@ impl World {
         };
         if let Some(tasks) = words.get(2) {
             let partitions: Vec<i32> = tasks.split(',').filter_map(|it| it.parse().ok()).collect();
-            let tasks = TaskIds {
-                subtopology_id: "0".into(),
-                partitions,
-            };
+            let tasks = TaskIds { subtopology_id: "0".into(), partitions };
             request.active_tasks = Some(vec![tasks]);
             request.standby_tasks = Some(Vec::new());
             request.warmup_tasks = Some(Vec::new());
@@ -503,10 +488,7 @@ fn members_get_the_configured_recovery_lag_and_task_offset_interval() {
     ];
     for (settings, expected) in [(&[][..], (10_000, 60_000)), (&configured, (5, 20_000))] {
         let response = World::new(settings).said("a 0").response;
-        let sent = (
-            response.acceptable_recovery_lag,
-            response.task_offset_interval_ms,
-        );
+        let sent = (response.acceptable_recovery_lag, response.task_offset_interval_ms);
         assert_eq!(sent, expected);
     }
 }
@@ -535,10 +517,7 @@ fn a_copy_becomes_the_task_at_once_and_a_task_a_copy() {
     assert_eq!(world.say("b 0"), "3 []");
     let copies = |world: &World, id: &str| {
         let member = &world.group().members[id];
-        (
-            member.current.assigned.active.len(),
-            member.current.assigned.standby.len(),
-        )
+        (member.current.assigned.active.len(), member.current.assigned.standby.len())
     };
     assert_eq!(world.say("a 2"), "3");
     assert_eq!((copies(&world, "a"), copies(&world, "b")), ((1, 0), (0, 1)));
@@ -583,10 +562,7 @@ fn a_topology_is_the_same_in_another_order() {
     world.say("a 0");
     // As Apache Kafka has written it.
     for record in &mut world.log {
-        if let GroupRecord::StreamsGroupTopology {
-            value: Some(value), ..
-        } = record
-        {
+        if let GroupRecord::StreamsGroupTopology { value: Some(value), .. } = record {
             value.subtopologies.reverse();
         }
     }
@@ -614,10 +590,7 @@ fn an_application_comes_from_the_classic_protocol_and_goes_back() {
     let Response::Join(refused) = world.call(classic()) else {
         panic!("not the response to a JoinGroup");
     };
-    assert_eq!(
-        refused.error_code,
-        ErrorCode::InconsistentGroupProtocol.code()
-    );
+    assert_eq!(refused.error_code, ErrorCode::InconsistentGroupProtocol.code());
     world.say("a -1");
     world.call(classic());
     assert!(matches!(world.machine.groups[GROUP], Group::Classic(_)));
@@ -653,17 +626,11 @@ fn members_hear_where_others_are() {
     let mut world = World::hasty();
     world.say("a 0");
     world.say("b 0");
-    let endpoint = Endpoint {
-        host: "here".to_owned(),
-        port: 1,
-    };
+    let endpoint = Endpoint { host: "here".to_owned(), port: 1 };
     let told = |world: &mut World, request: StreamsGroupHeartbeatRequest| {
         let response = world.heartbeat(request).response;
         let told = response.partitions_by_user_endpoint;
-        (
-            response.endpoint_information_epoch,
-            told.map_or(0, |it| it.len()),
-        )
+        (response.endpoint_information_epoch, told.map_or(0, |it| it.len()))
     };
     let mut here = world.request("b", 3);
     here.user_endpoint = Some(endpoint);
@@ -678,19 +645,14 @@ fn a_new_coordinator_reads_from_the_log_since_when_the_group_is_empty() {
     let (mut world, mut loaded) = (World::hasty(), GroupCoordinator::default());
     let mut write_at = |now, words| {
         world.say(words);
-        let (records, codec) = (
-            std::mem::take(&mut world.log),
-            protocol::compression::Compression::None,
-        );
+        let (records, codec) =
+            (std::mem::take(&mut world.log), protocol::compression::Compression::None);
         let batch = batches::batch_of::<GroupCoordinator>(&records, None, codec, usize::MAX, now);
         batches::replay(&mut loaded, &batch.expect("a batch")).expect("valid records");
         loaded.groups[GROUP].retention_base()
     };
     assert_eq!(write_at(100, "a 0"), Some(RetentionBase::Commit));
-    assert_eq!(
-        write_at(777, "a -1"),
-        Some(RetentionBase::CommitOrEmpty(777))
-    );
+    assert_eq!(write_at(777, "a -1"), Some(RetentionBase::CommitOrEmpty(777)));
 }
 
 #[test]
@@ -812,11 +774,7 @@ fn check_threads(world: &World, threads: &[Thread]) {
     let (mut active, mut here) = (BTreeMap::new(), BTreeMap::new());
     for thread in members {
         for index in &thread.active {
-            assert_eq!(
-                active.insert(*index, thread),
-                None,
-                "{index} is processed twice"
-            );
+            assert_eq!(active.insert(*index, thread), None, "{index} is processed twice");
         }
         for index in thread.active.union(&thread.standby) {
             let before = here.insert((thread.process, *index), thread);

@@ -134,11 +134,7 @@ impl Layout {
 
 impl Problem {
     fn new(status: Status, detail: String) -> Self {
-        Self {
-            status,
-            detail,
-            missing: Vec::new(),
-        }
+        Self { status, detail, missing: Vec::new() }
     }
 }
 
@@ -148,29 +144,20 @@ fn arrange(
     count: &dyn Fn(&str) -> Option<i32>,
 ) -> Result<Subtopologies, Problem> {
     let wrong = |detail| Problem::new(Status::IncorrectlyPartitionedTopics, detail);
-    let internal = subtopologies
-        .iter()
-        .flat_map(|it| &it.repartition_source_topics);
+    let internal = subtopologies.iter().flat_map(|it| &it.repartition_source_topics);
     let internal: HashMap<&str, &TopicInfo> = internal.map(|it| (&*it.name, it)).collect();
     let external = subtopologies.iter().flat_map(|it| &it.source_topics);
     let external = external.map(|name| &**name);
-    let external: HashSet<&str> = external
-        .filter(|name| !internal.contains_key(name))
-        .collect();
-    let missing: Vec<&str> = external
-        .iter()
-        .copied()
-        .filter(|name| count(name).is_none())
-        .collect();
+    let external: HashSet<&str> = external.filter(|name| !internal.contains_key(name)).collect();
+    let missing: Vec<&str> =
+        external.iter().copied().filter(|name| count(name).is_none()).collect();
     if !missing.is_empty() {
         let detail = format!("Source topics {} are missing.", listed(missing));
         return Err(Problem::new(Status::MissingSourceTopics, detail));
     }
 
-    let mut counts: HashMap<&str, i32> = external
-        .into_iter()
-        .filter_map(|name| Some((name, count(name)?)))
-        .collect();
+    let mut counts: HashMap<&str, i32> =
+        external.into_iter().filter_map(|name| Some((name, count(name)?))).collect();
     counts.extend(
         internal
             .values()
@@ -187,15 +174,12 @@ fn arrange(
     }
 
     let mut arranged = Subtopologies::new();
-    let mut needed: BTreeMap<&str, (i32, &TopicInfo)> = internal
-        .iter()
-        .map(|(name, topic)| (*name, (counts[name], *topic)))
-        .collect();
+    let mut needed: BTreeMap<&str, (i32, &TopicInfo)> =
+        internal.iter().map(|(name, topic)| (*name, (counts[name], *topic))).collect();
     for subtopology in subtopologies {
         let names: BTreeSet<&str> = sources([subtopology]).collect();
-        let sources = names
-            .iter()
-            .map(|name| ((*name).to_owned(), counts.get(name).copied().unwrap_or(0)));
+        let sources =
+            names.iter().map(|name| ((*name).to_owned(), counts.get(name).copied().unwrap_or(0)));
         let sources: Vec<(String, i32)> = sources.collect();
         let task_count = sources.iter().map(|(_, count)| *count).max().unwrap_or(0);
         for changelog in &subtopology.state_changelog_topics {
@@ -315,9 +299,7 @@ fn new_topic(topic: &TopicInfo, partition_count: i32) -> NewTopic {
             factor => factor,
         },
         assignments: Vec::new(),
-        configs: configs
-            .map(|config| (config.key.clone(), Some(config.value.clone())))
-            .collect(),
+        configs: configs.map(|config| (config.key.clone(), Some(config.value.clone()))).collect(),
     }
 }
 

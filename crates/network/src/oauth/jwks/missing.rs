@@ -18,8 +18,7 @@ pub(super) struct Missing(VecDeque<(String, i64)>);
 impl Missing {
     /// Also records that the key triggers a refresh now.
     pub(super) fn should_refresh(&mut self, id: &str, now_ms: i64) -> bool {
-        self.0
-            .retain(|(_, refreshed_ms)| now_ms < refreshed_ms.saturating_add(AGAIN_AFTER_MS));
+        self.0.retain(|(_, refreshed_ms)| now_ms < refreshed_ms.saturating_add(AGAIN_AFTER_MS));
         if ID_MAX < id.len() || self.0.iter().any(|(known, _)| known == id) {
             return false;
         }

@@ -6,14 +6,9 @@ use crate::avro::{bounds::DEPTH_MAX, parser::NAMES_SIZE_MAX};
 /// The records `R0` to `Rcount`. Each has the `fields`, in which `@` is the record before it.
 fn chain(count: usize, fields: &str) -> Vec<String> {
     let next = |index: usize| {
-        record(
-            &format!("R{index}"),
-            &fields.replace('@', &format!("R{}", index - 1)),
-        )
+        record(&format!("R{index}"), &fields.replace('@', &format!("R{}", index - 1)))
     };
-    std::iter::once(record("R0", ""))
-        .chain((1..=count).map(next))
-        .collect()
+    std::iter::once(record("R0", "")).chain((1..=count).map(next)).collect()
 }
 
 fn linked(count: usize, fields: &str) -> Schema {
@@ -52,9 +47,8 @@ fn a_long_chain_of_references_is_not_resolved() {
 fn a_long_namespace_is_not_repeated_without_end() {
     let namespace = "n".repeat(usize::try_from(NAMES_SIZE_MAX).unwrap() / 1000);
     let uses = |count| {
-        let fields: Vec<_> = (0..count)
-            .map(|index| format!("{{'name':'f{index}','type':'R'}}"))
-            .collect();
+        let fields: Vec<_> =
+            (0..count).map(|index| format!("{{'name':'f{index}','type':'R'}}")).collect();
         parse_all(&[record(&format!("{namespace}.R"), &fields.join(","))])
     };
     assert!(uses(998).is_ok());
@@ -73,10 +67,7 @@ fn defaults_are_checked_in_bounded_depth_and_steps() {
 
     let mut stored = chain(60, &double);
     stored.push("'R60'".to_owned());
-    assert_refused(
-        parse_all(&stored).unwrap().from_json("{}"),
-        "too many steps",
-    );
+    assert_refused(parse_all(&stored).unwrap().from_json("{}"), "too many steps");
 }
 
 #[test]
@@ -84,10 +75,7 @@ fn a_comparison_is_bounded_in_depth() {
     let deepest = linked(DEPTH_MAX, SINGLE);
     assert_eq!(compare(&deepest, &deepest), Ok(vec![]));
     // A union in the reader alone takes the most stack for a level.
-    assert_eq!(
-        compare(&linked(DEPTH_MAX, "{'name':'a','type':['@']}"), &deepest),
-        Ok(vec![])
-    );
+    assert_eq!(compare(&linked(DEPTH_MAX, "{'name':'a','type':['@']}"), &deepest), Ok(vec![]));
     let deeper = linked(DEPTH_MAX + 1, SINGLE);
     assert_refused(compare(&deeper, &deeper), "too deep");
 }
@@ -99,22 +87,15 @@ fn a_comparison_visits_each_pair_once_and_pays_for_it() {
     assert_eq!(wide.incompatibilities(&wide, &mut steps), Ok(vec![]));
     let cost = 1000 - steps;
     assert_eq!(wide.incompatibilities(&wide, &mut { cost }), Ok(vec![]));
-    assert_refused(
-        wide.incompatibilities(&wide, &mut (cost - 1)),
-        "too many steps",
-    );
+    assert_refused(wide.incompatibilities(&wide, &mut (cost - 1)), "too many steps");
 }
 
 #[test]
 fn a_comparison_has_at_most_100_messages() {
     for (count, expected) in [(99, 99), (101, 100)] {
-        let fields: Vec<_> = (0..count)
-            .map(|index| format!("{{'name':'f{index}','type':'int'}}"))
-            .collect();
-        let messages = compare(
-            &schema(&record("R", &fields.join(","))),
-            &schema(&record("R", "")),
-        );
+        let fields: Vec<_> =
+            (0..count).map(|index| format!("{{'name':'f{index}','type':'int'}}")).collect();
+        let messages = compare(&schema(&record("R", &fields.join(","))), &schema(&record("R", "")));
         assert_eq!(messages.unwrap().len(), expected);
     }
 }
@@ -136,11 +117,7 @@ fn values_are_bounded_in_depth() {
 #[test]
 fn values_without_bytes_are_bounded_in_count() {
     let nulls = schema(&array("'null'"));
-    let payload = |count| {
-        nulls
-            .from_json(&format!("[{}]", vec!["null"; count].join(",")))
-            .unwrap()
-    };
+    let payload = |count| nulls.from_json(&format!("[{}]", vec!["null"; count].join(","))).unwrap();
     // The array is a value too, and takes three bytes.
     assert!(nulls.validate(&payload(1000 + 3 * 16 - 1)).is_ok());
     assert_refused(nulls.validate(&payload(1000 + 3 * 16)), "too many values");
@@ -150,10 +127,7 @@ fn values_without_bytes_are_bounded_in_count() {
 #[test]
 fn the_json_of_a_payload_is_bounded_in_size() {
     let name = "a".repeat(100_000);
-    let schema = schema(&array(&record(
-        "R",
-        &format!("{{'name':'{name}','type':'null'}}"),
-    )));
+    let schema = schema(&array(&record("R", &format!("{{'name':'{name}','type':'null'}}"))));
     assert!(schema.to_json(&[2 * 41, 0]).is_ok());
     assert_refused(schema.to_json(&[2 * 42, 0]), "the JSON has more than");
 }

@@ -23,15 +23,9 @@ fn each_change_has_its_verdict() {
     let (a, b) = ("{'name':'a','type':'int'}", "{'name':'b','type':'int'}");
     let added = |field: &str| record("R", &format!("{a},{field}"));
     let decimal = |scale| {
-        field(&format!(
-            "{{'type':'bytes','logicalType':'decimal','precision':9,'scale':{scale}}}"
-        ))
+        field(&format!("{{'type':'bytes','logicalType':'decimal','precision':9,'scale':{scale}}}"))
     };
-    let time = |unit| {
-        field(&format!(
-            "{{'type':'long','logicalType':'timestamp-{unit}'}}"
-        ))
-    };
+    let time = |unit| field(&format!("{{'type':'long','logicalType':'timestamp-{unit}'}}"));
     let map = |value| format!("{{'type':'map','values':'{value}'}}");
     let int = || field("'int'");
     let cases = [
@@ -56,37 +50,17 @@ fn each_change_has_its_verdict() {
         ("B", map("int"), map("long")),
         ("B", list("int"), list("long")),
         ("B", field("['null','int']"), field("['null','long']")),
-        (
-            "B",
-            field("['null','int']"),
-            field("['null','int','string']"),
-        ),
+        ("B", field("['null','int']"), field("['null','int','string']")),
         ("B", int(), field("['null','int']")),
-        (
-            "B",
-            int(),
-            record("R", "{'name':'b','type':'int','aliases':['a','b']}"),
-        ),
-        (
-            "B",
-            record("n.R", a),
-            record("n.S','aliases':['R'],'doc':'", a),
-        ),
+        ("B", int(), record("R", "{'name':'b','type':'int','aliases':['a','b']}")),
+        ("B", record("n.R", a), record("n.S','aliases':['R'],'doc':'", a)),
         ("B", enumeration("['A']"), enumeration("['A','B']")),
-        (
-            "BF",
-            enumeration("['A'],'default':'A'"),
-            enumeration("['A','B']"),
-        ),
+        ("BF", enumeration("['A'],'default':'A'"), enumeration("['A','B']")),
         ("F", int(), added(b)),
         ("F", int(), added("{'name':'b','type':['null','int']}")),
         ("", int(), record("R", b)),
         ("", int(), record("S", a)),
-        (
-            "",
-            record("m.R", a),
-            record("n.S','aliases':['R'],'doc':'", a),
-        ),
+        ("", record("m.R", a), record("n.S','aliases':['R'],'doc':'", a)),
         ("", int(), field("'string'")),
         ("", array("'int'"), map("int")),
         ("", fixed("F", 1), fixed("F", 2)),
@@ -94,24 +68,13 @@ fn each_change_has_its_verdict() {
         (
             "F",
             added(b),
-            record(
-                "R",
-                "{'name':'a','type':'int','aliases':['b']},{'name':'b','type':'int'}",
-            ),
+            record("R", "{'name':'a','type':'int','aliases':['b']},{'name':'b','type':'int'}"),
         ),
     ];
     for (expected, old, new) in cases {
-        let reads = |reader, writer| {
-            compare(&schema(reader), &schema(writer))
-                .unwrap()
-                .is_empty()
-        };
+        let reads = |reader, writer| compare(&schema(reader), &schema(writer)).unwrap().is_empty();
         let verdict = (reads(&new, &old), reads(&old, &new));
-        assert_eq!(
-            verdict,
-            (expected.contains('B'), expected.contains('F')),
-            "{old} to {new}"
-        );
+        assert_eq!(verdict, (expected.contains('B'), expected.contains('F')), "{old} to {new}");
     }
 }
 
@@ -129,11 +92,7 @@ fn messages_have_the_errors_paths_and_details_of_java() {
         (
             "'int'".into(),
             "['null','int']".into(),
-            vec![(
-                "TYPE_MISMATCH",
-                "/0",
-                "reader type: INT not compatible with writer type: NULL",
-            )],
+            vec![("TYPE_MISMATCH", "/0", "reader type: INT not compatible with writer type: NULL")],
         ),
         (
             fixed("F", 1),
@@ -156,11 +115,7 @@ fn messages_have_the_errors_paths_and_details_of_java() {
         (
             nullable(field("'int'")),
             record("R", ""),
-            vec![(
-                "MISSING_UNION_BRANCH",
-                "/",
-                "reader union lacking writer type: RECORD",
-            )],
+            vec![("MISSING_UNION_BRANCH", "/", "reader union lacking writer type: RECORD")],
         ),
         (
             list("int"),
@@ -190,12 +145,8 @@ fn messages_have_the_errors_paths_and_details_of_java() {
 
 #[test]
 fn a_pair_that_failed_as_a_branch_is_reported_where_nothing_else_fits() {
-    let both = |a: &str, b| {
-        record(
-            "T",
-            &format!("{{'name':'a','type':{a}}},{{'name':'b','type':'{b}'}}"),
-        )
-    };
+    let both =
+        |a: &str, b| record("T", &format!("{{'name':'a','type':{a}}},{{'name':'b','type':'{b}'}}"));
     let reader = both(&format!("[{},{}]", fixed("m.F", 1), fixed("n.F", 2)), "m.F");
     let messages = compare(&schema(&reader), &schema(&both(&fixed("F", 2), "F"))).unwrap();
     assert!(

@@ -14,16 +14,8 @@ fn each_type_has_its_two_encodings() {
         ("'boolean'", "true", b"\x01"),
         ("'int'", "64", b"\x80\x01"),
         ("'int'", "-2147483648", b"\xff\xff\xff\xff\x0f"),
-        (
-            "'long'",
-            "9223372036854775807",
-            b"\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01",
-        ),
-        (
-            "'long'",
-            "-9223372036854775808",
-            b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
-        ),
+        ("'long'", "9223372036854775807", b"\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
+        ("'long'", "-9223372036854775808", b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"),
         ("'float'", "0.1", &0.1_f32.to_le_bytes()),
         ("'float'", "'-Infinity'", &f32::NEG_INFINITY.to_le_bytes()),
         ("'double'", "1.0E7", &1e7_f64.to_le_bytes()),
@@ -39,32 +31,19 @@ fn each_type_has_its_two_encodings() {
         ("['int','null']", "null", b"\x02"),
         ("['null','int']", "{'int':1}", b"\x02\x02"),
         (&format!("[{INTS},{ENUM}]"), "{'n.E':'A'}", b"\x02\x00"),
-        (
-            &field("['null','R']"),
-            "{'a':{'R':{'a':null}}}",
-            b"\x02\x00",
-        ),
+        (&field("['null','R']"), "{'a':{'R':{'a':null}}}", b"\x02\x00"),
     ];
     for (ty, text, payload) in cases {
         let schema = schema(ty);
         assert_eq!(schema.validate(payload), Ok(()), "{text}");
         assert_eq!(schema.to_json(payload), Ok(json(text)));
-        assert_eq!(
-            schema.from_json(&json(text)).as_deref(),
-            Ok(*payload),
-            "{text}"
-        );
+        assert_eq!(schema.from_json(&json(text)).as_deref(), Ok(*payload), "{text}");
     }
 }
 
 #[test]
 fn an_array_may_come_in_several_blocks_with_or_without_sizes() {
-    assert_eq!(
-        schema(INTS)
-            .to_json(b"\x02\x02\x03\x04\x04\x06\x00")
-            .unwrap(),
-        "[1,2,3]"
-    );
+    assert_eq!(schema(INTS).to_json(b"\x02\x02\x03\x04\x04\x06\x00").unwrap(), "[1,2,3]");
 }
 
 #[test]
@@ -72,18 +51,10 @@ fn a_bad_payload_is_refused_with_its_path() {
     let huge = b"\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01";
     let cases: &[(&str, &[u8], &str)] = &[
         ("'int'", b"", "the payload ends early at $"),
-        (
-            "'int'",
-            b"\x00\x00",
-            "the value ends after 1 of the payload's 2 bytes",
-        ),
+        ("'int'", b"\x00\x00", "the value ends after 1 of the payload's 2 bytes"),
         ("'int'", b"\x80\x80\x80\x80\x10", "more than 32 bits"),
         ("'int'", b"\x80\x80\x80\x80\x80\x00", "more than 32 bits"),
-        (
-            "'long'",
-            b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02",
-            "more than 64 bits",
-        ),
+        ("'long'", b"\xff\xff\xff\xff\xff\xff\xff\xff\xff\x02", "more than 64 bits"),
         ("'boolean'", b"\x02", "neither 0 nor 1"),
         ("'double'", b"1234567", "ends early"),
         ("'string'", b"\x02\xff", "not UTF-8"),
@@ -96,11 +67,7 @@ fn a_bad_payload_is_refused_with_its_path() {
         (ENUM, b"\x04", "the enum has no symbol 2"),
         ("['null']", b"\x01", "the union has no branch -1"),
         (MAP, b"\x02\x02\xff\x00\x00", "not UTF-8"),
-        (
-            &field(&array(MAP)),
-            b"\x04\x00\x02\x04k\n\x07",
-            "neither 0 nor 1 at $.a[1].k\\n",
-        ),
+        (&field(&array(MAP)), b"\x04\x00\x02\x04k\n\x07", "neither 0 nor 1 at $.a[1].k\\n"),
     ];
     for (ty, payload, reason) in cases {
         assert_refused(schema(ty).validate(payload), reason);
@@ -110,27 +77,15 @@ fn a_bad_payload_is_refused_with_its_path() {
 
 #[test]
 fn input_may_leave_out_defaults_and_needless_wrappers() {
-    let two = format!(
-        "[{},{}]",
-        field("'int'"),
-        record("S", "{'name':'b','type':'int'}")
-    );
+    let two = format!("[{},{}]", field("'int'"), record("S", "{'name':'b','type':'int'}"));
     let cases: &[(&str, &str, &str)] = &[
         ("['null','string','int']", "1", "{'int':1}"),
         ("['int','double']", "1.5", "{'double':1.5}"),
-        (
-            &format!("['null',{MAP}]"),
-            "{'x':true}",
-            "{'map':{'x':true}}",
-        ),
+        (&format!("['null',{MAP}]"), "{'x':true}", "{'map':{'x':true}}"),
         (&two, "{'b':1}", "{'S':{'b':1}}"),
         ("'double'", "1", "1.0"),
         (&field("['null','int'],'default':null"), "{}", "{'a':null}"),
-        (
-            &field("['null','int','long'],'default':1"),
-            "{}",
-            "{'a':{'int':1}}",
-        ),
+        (&field("['null','int','long'],'default':1"), "{}", "{'a':{'int':1}}"),
         (
             &field(&format!("['boolean',{MAP}],'default':{{'boolean':true}}")),
             "{}",
@@ -140,10 +95,7 @@ fn input_may_leave_out_defaults_and_needless_wrappers() {
     ];
     for (ty, input, output) in cases {
         let schema = schema(ty);
-        assert_eq!(
-            schema.to_json(&schema.from_json(&json(input)).unwrap()),
-            Ok(json(output))
-        );
+        assert_eq!(schema.to_json(&schema.from_json(&json(input)).unwrap()), Ok(json(output)));
     }
 }
 

@@ -37,19 +37,12 @@ fn hash(value: impl Hash) -> u64 {
 
 impl Dice {
     fn at(self, key: impl Hash) -> Self {
-        Self {
-            place: hash((self.place, key)),
-            ..self
-        }
+        Self { place: hash((self.place, key)), ..self }
     }
 
     fn roll(self, key: &str, sides: usize) -> usize {
         let changed = hash((self.place, key, self.version));
-        let roll = if changed.is_multiple_of(32) {
-            changed >> 5
-        } else {
-            hash((self.place, key))
-        };
+        let roll = if changed.is_multiple_of(32) { changed >> 5 } else { hash((self.place, key)) };
         usize::try_from(roll % sides as u64).unwrap()
     }
 
@@ -59,15 +52,8 @@ impl Dice {
 
     /// A name that no other place has, and the keys that define it.
     fn name(self) -> (String, String) {
-        let name = format!(
-            "{}.T{:x}",
-            self.pick("namespace", &["m", "n", "n.o"]),
-            self.place
-        );
-        let extra = self.pick(
-            "extra",
-            &["", ",'doc':'d'", ",'z':1.50,'y':{'b':1,'a':1e3}"],
-        );
+        let name = format!("{}.T{:x}", self.pick("namespace", &["m", "n", "n.o"]), self.place);
+        let extra = self.pick("extra", &["", ",'doc':'d'", ",'z':1.50,'y':{'b':1,'a':1e3}"]);
         (name.clone(), format!("'name':'{name}'{extra}"))
     }
 
@@ -75,9 +61,8 @@ impl Dice {
         if self.roll("is union", 4) != 0 {
             return self.branch(depth);
         }
-        let mut branches: Vec<_> = (0..=self.roll("branches", 3))
-            .map(|index| self.at(index).branch(depth))
-            .collect();
+        let mut branches: Vec<_> =
+            (0..=self.roll("branches", 3)).map(|index| self.at(index).branch(depth)).collect();
         branches.sort_by(|a, b| a.label.cmp(&b.label));
         branches.dedup_by(|a, b| a.label == b.label);
         let Sample { label, value, .. } = &branches[self.roll("branch", branches.len())];
@@ -85,11 +70,7 @@ impl Dice {
             label: "union".to_owned(),
             ty: format!("[{}]", join(&branches, |branch| branch.ty.clone())),
             default: branches[0].default.clone(),
-            value: if label == "null" {
-                value.clone()
-            } else {
-                format!("{{'{label}':{value}}}")
-            },
+            value: if label == "null" { value.clone() } else { format!("{{'{label}':{value}}}") },
         }
     }
 
@@ -119,25 +100,15 @@ impl Dice {
                 plain(label, format!("{{'type':'{label}'}}"), value)
             }
             3 => {
-                let symbols = self.pick(
-                    "symbols",
-                    &["['A','B']", "['C','B','A']", "['B','A'],'default':'A'"],
-                );
+                let symbols = self
+                    .pick("symbols", &["['A','B']", "['C','B','A']", "['B','A'],'default':'A'"]);
                 let symbol = &symbols[1..4];
-                plain(
-                    &name,
-                    format!("{{'type':'enum',{keys},'symbols':{symbols}}}"),
-                    symbol,
-                )
+                plain(&name, format!("{{'type':'enum',{keys},'symbols':{symbols}}}"), symbol)
             }
             4 => {
                 let size = self.roll("size", 3);
                 let value = format!("'{}'", "x".repeat(size));
-                plain(
-                    &name,
-                    format!("{{'type':'fixed',{keys},'size':{size}}}"),
-                    &value,
-                )
+                plain(&name, format!("{{'type':'fixed',{keys},'size':{size}}}"), &value)
             }
             5 => {
                 let item = self.at("item").any(depth - 1);
@@ -149,10 +120,7 @@ impl Dice {
             6 => {
                 let item = self.at("item").any(depth - 1);
                 let ty = format!("{{'type':'map','values':{}}}", item.ty);
-                Sample {
-                    value: format!("{{'k':{}}}", item.value),
-                    ..plain("map", ty, "{}")
-                }
+                Sample { value: format!("{{'k':{}}}", item.value), ..plain("map", ty, "{}") }
             }
             _ => self.record(depth),
         }
@@ -160,12 +128,9 @@ impl Dice {
 
     fn record(self, depth: usize) -> Sample {
         let (label, keys) = self.name();
-        let names = ["a", "b", "c"]
-            .into_iter()
-            .filter(|name| self.at(name).roll("is present", 3) != 0);
-        let mut fields: Vec<_> = names
-            .map(|name| (name, self.at(name).any(depth - 1)))
-            .collect();
+        let names =
+            ["a", "b", "c"].into_iter().filter(|name| self.at(name).roll("is present", 3) != 0);
+        let mut fields: Vec<_> = names.map(|name| (name, self.at(name).any(depth - 1))).collect();
         if self.roll("is recursive", 4) == 0 {
             let next = Sample {
                 label: "union".to_owned(),
@@ -186,10 +151,7 @@ impl Dice {
             ty: format!("{{{keys},'type':'record','fields':[{declared}]}}"),
             default: format!(
                 "{{{}}}",
-                join(&fields, |(name, field)| format!(
-                    "'{name}':{}",
-                    field.default
-                ))
+                join(&fields, |(name, field)| format!("'{name}':{}", field.default))
             ),
             value: format!(
                 "{{{}}}",
@@ -284,9 +246,8 @@ proptest! {
 fn the_random_versions_are_often_compatible_and_often_not() {
     let pairs = (0..100).map(|place| (sample(place, 1).0, sample(place, 0).0));
     let changed = pairs.filter(|(reader, writer)| reader.print() != writer.print());
-    let verdicts: Vec<_> = changed
-        .map(|(reader, writer)| compare(&reader, &writer).unwrap().is_empty())
-        .collect();
+    let verdicts: Vec<_> =
+        changed.map(|(reader, writer)| compare(&reader, &writer).unwrap().is_empty()).collect();
     let compatible = verdicts.iter().filter(|verdict| **verdict).count();
     assert!(
         20 < compatible && 20 < verdicts.len() - compatible,

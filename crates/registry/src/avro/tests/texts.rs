@@ -28,19 +28,11 @@ enum Same {
 #[test]
 fn identity_is_that_of_confluent() {
     use Same::*;
-    let inner = |name| {
-        record(
-            "n.R",
-            &format!("{{'name':'a','type':{{'type':'fixed','size':1,{name}}}}}"),
-        )
-    };
+    let inner =
+        |name| record("n.R", &format!("{{'name':'a','type':{{'type':'fixed','size':1,{name}}}}}"));
     let (a, b) = ("{'name':'a','type':'int'}", "{'name':'b','type':'int'}");
     let cases = [
-        (
-            Always,
-            field("'int'"),
-            field("'int'").replace(',', " ,\n\t"),
-        ),
+        (Always, field("'int'"), field("'int'").replace(',', " ,\n\t")),
         (
             Always,
             field("'int'"),
@@ -48,53 +40,25 @@ fn identity_is_that_of_confluent() {
         ),
         (Always, "'string'".into(), "{'type':'string'}".into()),
         (Always, record("n.R", ""), record("R','namespace':'n", "")),
-        (
-            Always,
-            inner("'name':'F'"),
-            inner("'name':'F','namespace':'n'"),
-        ),
+        (Always, inner("'name':'F'"), inner("'name':'F','namespace':'n'")),
         (Always, inner("'name':'F'"), inner("'name':'n.F'")),
         (
             Normalized,
             field("'int','x':1,'y':{'p':1,'q':2}"),
             field("'int','y':{'q':2,'p':1},'x':1"),
         ),
-        (
-            Normalized,
-            field("'int','aliases':['x','y']"),
-            field("'int','aliases':['y','x']"),
-        ),
-        (
-            Normalized,
-            field("'double','default':1"),
-            field("'double','default':1.0"),
-        ),
+        (Normalized, field("'int','aliases':['x','y']"), field("'int','aliases':['y','x']")),
+        (Normalized, field("'double','default':1"), field("'double','default':1.0")),
         (
             Normalized,
             field("['null','float'],'default':1"),
             field("['null','float'],'default':1.0"),
         ),
         (Never, field("'int'"), field("'int','doc':'d'")),
-        (
-            Never,
-            field("'int','default':1"),
-            field("'int','default':2"),
-        ),
-        (
-            Never,
-            field("'int'"),
-            field("{'type':'int','logicalType':'date'}"),
-        ),
-        (
-            Never,
-            field("'string'"),
-            field("{'type':'string','avro.java.string':'String'}"),
-        ),
-        (
-            Never,
-            record("R", &format!("{a},{b}")),
-            record("R", &format!("{b},{a}")),
-        ),
+        (Never, field("'int','default':1"), field("'int','default':2")),
+        (Never, field("'int'"), field("{'type':'int','logicalType':'date'}")),
+        (Never, field("'string'"), field("{'type':'string','avro.java.string':'String'}")),
+        (Never, record("R", &format!("{a},{b}")), record("R", &format!("{b},{a}"))),
     ];
     for (expected, one, other) in cases {
         let (x, y) = (schema(&one), schema(&other));
@@ -121,10 +85,7 @@ fn a_namespace_is_printed_once_and_apart_from_the_name() {
         {'type':'enum','name':'E','symbols':['A']}},{'name':'b','type':'E'}]}";
     assert_eq!(schema(given).print(), json(printed));
     assert_eq!(schema(given).record_name(), Some("n.R"));
-    assert_eq!(
-        schema("{'type':'fixed','name':'F','size':1}").record_name(),
-        None
-    );
+    assert_eq!(schema("{'type':'fixed','name':'F','size':1}").record_name(), None);
 }
 
 #[test]
@@ -137,10 +98,7 @@ fn the_normal_form_begins_with_the_logical_type_and_retypes_nested_defaults() {
 
     let inner = record(
         "S",
-        &format!(
-            "{{'name':'y','type':{}}},{{'name':'x','type':'long'}}",
-            array("'double'")
-        ),
+        &format!("{{'name':'y','type':{}}},{{'name':'x','type':'long'}}", array("'double'")),
     );
     let with = |default| field(&format!("{inner},'default':{default}"));
     assert_eq!(
@@ -152,10 +110,7 @@ fn the_normal_form_begins_with_the_logical_type_and_retypes_nested_defaults() {
 #[test]
 fn comments_are_skipped_outside_of_strings() {
     let text = "/* 'licence' é */ {'type':'int', // why\n 'url':'\\\\\\'http://a/*b*/\\\\'}";
-    assert_eq!(
-        schema(text).print(),
-        json("{'type':'int','url':'\\\\\\'http://a/*b*/\\\\'}")
-    );
+    assert_eq!(schema(text).print(), json("{'type':'int','url':'\\\\\\'http://a/*b*/\\\\'}"));
     assert!(parse_all(&["'int' /*/"]).is_err());
 }
 
@@ -164,23 +119,14 @@ fn only_a_stored_schema_may_have_a_wrong_name_or_default() {
     for (text, reason) in [
         (record("a-b", ""), "a name is a letter"),
         (record("a-b.R", ""), "a name is a letter"),
-        (
-            record("R", "{'name':'a-b','type':'int'}"),
-            "a name is a letter",
-        ),
-        (
-            field("'string','default':null"),
-            "invalid default for the field a of R",
-        ),
+        (record("R", "{'name':'a-b','type':'int'}"), "a name is a letter"),
+        (field("'string','default':null"), "invalid default for the field a of R"),
         (field("['null','int'],'default':'null'"), "invalid default"),
         (field("'double','default':'one'"), "invalid default"),
     ] {
         assert_refused(parse_all(&[&text]), reason);
         assert!(Schema::parse_stored(&json(&text), &[]).is_ok());
-        assert!(
-            parse_all(&[text.as_str(), "'int'"]).is_ok(),
-            "a reference is stored"
-        );
+        assert!(parse_all(&[text.as_str(), "'int'"]).is_ok(), "a reference is stored");
     }
     schema(&field("['null','int'],'default':1"));
 }
@@ -188,21 +134,12 @@ fn only_a_stored_schema_may_have_a_wrong_name_or_default() {
 #[test]
 fn a_name_is_defined_once() {
     let twice = |one, other| {
-        record(
-            "R",
-            &format!("{{'name':'a','type':{one}}},{{'name':'b','type':{other}}}"),
-        )
+        record("R", &format!("{{'name':'a','type':{one}}},{{'name':'b','type':{other}}}"))
     };
-    assert_refused(
-        parse_all(&[twice(record("S", ""), record("S", ""))]),
-        "cannot redefine",
-    );
+    assert_refused(parse_all(&[twice(record("S", ""), record("S", ""))]), "cannot redefine");
     assert_refused(parse_all(&[field(&record("R", ""))]), "cannot redefine");
     assert_refused(
-        parse_all(&[record(
-            "R",
-            "{'name':'a','type':'int'},{'name':'a','type':'int'}",
-        )]),
+        parse_all(&[record("R", "{'name':'a','type':'int'},{'name':'a','type':'int'}")]),
         "duplicate field",
     );
     assert_refused(
@@ -224,18 +161,9 @@ fn references_are_named_and_the_resolved_format_inlines_them() {
     assert_eq!(schema.formatted("resolved"), Ok(Some(json(&field(&other)))));
     assert_eq!(schema.formatted("serialized"), Ok(None));
     // A serializer sends the inlined text with the references.
-    assert_eq!(
-        parse_all(&[&other, &field(&other)]).unwrap().print(),
-        schema.print()
-    );
-    assert_eq!(
-        parse_all(&[&other, &field("'T'")]).unwrap().print(),
-        json(&field(&inner))
-    );
-    assert_refused(
-        parse_all(&[&other, &field(&record("S", ""))]),
-        "cannot redefine",
-    );
+    assert_eq!(parse_all(&[&other, &field(&other)]).unwrap().print(), schema.print());
+    assert_eq!(parse_all(&[&other, &field("'T'")]).unwrap().print(), json(&field(&inner)));
+    assert_refused(parse_all(&[&other, &field(&record("S", ""))]), "cannot redefine");
 }
 
 /// Java's own text would give the alias the type's namespace.

@@ -348,10 +348,9 @@ impl<'c, 'a> Rules<'c, 'a> {
             (Content::Open, true, false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN),
             (_, true, false) => ("REQUIRED_PROPERTY_ADDED_TO_UNOPEN_CONTENT_MODEL", REQUIRED),
             _ if self.is_lenient() => return Ok(()),
-            (Content::Open, true, true) => (
-                "REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL",
-                OPEN,
-            ),
+            (Content::Open, true, true) => {
+                ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", OPEN)
+            }
             (Content::Open, false, _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", OPEN),
             _ => return Ok(()),
         };

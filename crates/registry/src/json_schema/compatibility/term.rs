@@ -52,9 +52,7 @@ impl<'a> Term<'a> {
         let combined = |combinator: Combinator| {
             let mut seen = HashSet::new();
             let ids = schema.list(combinator.keyword()).iter();
-            let branches = ids
-                .filter(|id| seen.insert(*id))
-                .map(|id| schema.at(*id).into());
+            let branches = ids.filter(|id| seen.insert(*id)).map(|id| schema.at(*id).into());
             Shape::Combined(combinator, branches.collect())
         };
         match self.part {

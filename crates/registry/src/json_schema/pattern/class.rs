@@ -59,10 +59,7 @@ impl Class {
             }
         }
         let others = set.iter().filter(|range| !range.end().is_ascii());
-        Class {
-            ascii,
-            others: others.map(|it| (it.start(), it.end())).collect(),
-        }
+        Class { ascii, others: others.map(|it| (it.start(), it.end())).collect() }
     }
 
     /// The position after the character at `at`, if that belongs to the class.
@@ -111,10 +108,7 @@ pub(super) fn of_property(name: &str) -> Option<ClassUnicode> {
 
 /// Adds the other case of each ASCII letter.
 pub(super) fn fold_ascii(set: &mut ClassUnicode) {
-    let has = |it: char| {
-        set.iter()
-            .any(|range| (range.start()..=range.end()).contains(&it))
-    };
+    let has = |it: char| set.iter().any(|range| (range.start()..=range.end()).contains(&it));
     let letters = ('a'..='z').filter(|it| has(*it) || has(it.to_ascii_uppercase()));
     let both = letters.flat_map(|it| [it, it.to_ascii_uppercase()]);
     let both = ClassUnicode::new(both.map(|it| ClassUnicodeRange::new(it, it)));

@@ -67,11 +67,7 @@ impl Compiler<'_> {
     fn node(&mut self, node: &Node) -> Result<(), Exhausted> {
         self.steps.spend(1)?;
         match node {
-            &Node::Class(class) => self.push(Instruction::Run {
-                class,
-                min: 1,
-                max: 1,
-            }),
+            &Node::Class(class) => self.push(Instruction::Run { class, min: 1, max: 1 }),
             Node::Assertion(assertion) => self.push(Instruction::Assert(*assertion)),
             Node::Sequence(nodes) => nodes.iter().try_for_each(|it| self.node(it)),
             Node::Alternatives(nodes) => self.alternatives(nodes),
@@ -81,30 +77,18 @@ impl Compiler<'_> {
                 self.push(Instruction::Save(2 * group + 1))
             }
             Node::Capture(_, node) => self.node(node),
-            &Node::Backreference {
-                group,
-                ignores_case,
-            } => self.push(Instruction::Backreference {
-                slot: 2 * group,
-                ignores_case,
-            }),
+            &Node::Backreference { group, ignores_case } => {
+                self.push(Instruction::Backreference { slot: 2 * group, ignores_case })
+            }
             &Node::Enclosed(enclosure, ref node) => {
                 let start = self.reserve()?;
                 self.node(node)?;
                 self.push(Instruction::Match)?;
-                self.pattern.program[start] = Instruction::Enclosed {
-                    enclosure,
-                    size_max: size_max(node),
-                    next: self.end(),
-                };
+                self.pattern.program[start] =
+                    Instruction::Enclosed { enclosure, size_max: size_max(node), next: self.end() };
                 Ok(())
             }
-            &Node::Repeat {
-                ref node,
-                min,
-                max,
-                is_greedy,
-            } => match **node {
+            &Node::Repeat { ref node, min, max, is_greedy } => match **node {
                 Node::Class(class) if is_greedy => self.push(Instruction::Run { class, min, max }),
                 _ => self.repeat(node, min, max, is_greedy),
             },
@@ -114,9 +98,7 @@ impl Compiler<'_> {
     fn alternatives(&mut self, nodes: &[Node]) -> Result<(), Exhausted> {
         let mut jumps = Vec::new();
         for (index, node) in nodes.iter().enumerate() {
-            let split = (index + 1 < nodes.len())
-                .then(|| self.reserve())
-                .transpose()?;
+            let split = (index + 1 < nodes.len()).then(|| self.reserve()).transpose()?;
             self.node(node)?;
             if let Some(split) = split {
                 jumps.push(self.reserve()?);

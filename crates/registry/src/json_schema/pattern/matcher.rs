@@ -122,11 +122,7 @@ impl Matcher<'_> {
                     let end = self.take_again(slot, ignores_case, at)?;
                     end.map(|end| (index + 1, end))
                 }
-                Instruction::Enclosed {
-                    enclosure,
-                    size_max,
-                    next,
-                } => {
+                Instruction::Enclosed { enclosure, size_max, next } => {
                     let end = self.enclosed(index + 1, at, enclosure, size_max)?;
                     end.map(|end| (next, end))
                 }
@@ -294,8 +290,6 @@ impl Matcher<'_> {
     #[inline(always)]
     fn before(&self, at: usize) -> usize {
         let mut starts = (0..at).rev();
-        starts
-            .find(|it| self.text.is_char_boundary(*it))
-            .unwrap_or(0)
+        starts.find(|it| self.text.is_char_boundary(*it)).unwrap_or(0)
     }
 }

@@ -208,12 +208,7 @@ impl<'a> Parser<'a, '_> {
             },
         };
         let is_greedy = !self.take("?");
-        let repeat = Node::Repeat {
-            node: node.into(),
-            min,
-            max,
-            is_greedy,
-        };
+        let repeat = Node::Repeat { node: node.into(), min, max, is_greedy };
         Ok(match is_greedy && self.take("+") {
             true => Node::Enclosed(Enclosure::Atomic, repeat.into()),
             false => repeat,
@@ -326,10 +321,7 @@ impl<'a> Parser<'a, '_> {
             return self.node_of(&set);
         };
         self.has_backreferences = true;
-        Ok(Node::Backreference {
-            group,
-            ignores_case: self.flags.ignores_case,
-        })
+        Ok(Node::Backreference { group, ignores_case: self.flags.ignores_case })
     }
 
     /// The rest of an escape that a class can have too.
@@ -403,10 +395,7 @@ impl<'a> Parser<'a, '_> {
     /// A character, a range or a named set. A `-` that cannot be part of a range is a character.
     fn class_member(&mut self) -> Result<ClassUnicode, Refusal> {
         let first = self.class_item()?;
-        let is_range = self
-            .rest
-            .strip_prefix('-')
-            .is_some_and(|it| !it.starts_with([']', '[']));
+        let is_range = self.rest.strip_prefix('-').is_some_and(|it| !it.starts_with([']', '[']));
         let (&Item::Code(first), true) = (&first, is_range) else {
             return self.set_of(first);
         };

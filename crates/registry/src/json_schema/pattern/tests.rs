@@ -90,10 +90,7 @@ fn a_refusal_names_the_pattern_and_its_fault() {
     ] {
         let error = compile(pattern).unwrap_err();
         let start = format!("the pattern \"{pattern:.200}\"");
-        assert!(
-            error.starts_with(&start) && error.contains(reason),
-            "{error}"
-        );
+        assert!(error.starts_with(&start) && error.contains(reason), "{error}");
     }
 }
 

@@ -74,12 +74,7 @@ type Evaluated<'m> = Option<&'m mut Marks>;
 
 impl<'a> Evaluation<'a> {
     pub(super) fn new(rules: &'a Rules, steps: Steps) -> Self {
-        Self {
-            rules,
-            steps,
-            depth: 0,
-            format_passes: 0,
-        }
+        Self { rules, steps, depth: 0, format_passes: 0 }
     }
 
     #[inline(always)]
@@ -118,9 +113,7 @@ impl<'a> Evaluation<'a> {
         let verdict = if outer.is_some() || matches!(rules.last(), Some(Rule::Unevaluated(..))) {
             self.apply_marking(rules, value, outer)
         } else {
-            rules
-                .iter()
-                .try_for_each(|rule| self.apply(rule, value, None))
+            rules.iter().try_for_each(|rule| self.apply(rule, value, None))
         };
         self.depth -= 1;
         verdict
@@ -179,14 +172,9 @@ impl<'a> Evaluation<'a> {
             (Rule::DependentSchemas(ids), View::Object(members)) => {
                 return self.dependent_schemas(ids, value, members, marks);
             }
-            (
-                Rule::If {
-                    condition,
-                    then,
-                    otherwise,
-                },
-                _,
-            ) => return self.conditional(*condition, *then, *otherwise, value, marks),
+            (Rule::If { condition, then, otherwise }, _) => {
+                return self.conditional(*condition, *then, *otherwise, value, marks);
+            }
             (Rule::AnyOf(ids), _) => self.any_of(ids, value, marks),
             (Rule::OneOf(ids), _) => self.one_of(ids, value, marks),
             (Rule::Not(id), _) => self.fit(*id, value, None).map(|it| it != Fit::Yes),
@@ -212,14 +200,7 @@ impl<'a> Evaluation<'a> {
         Ok(match (rule, view) {
             (Rule::Never, _) => false,
             (Rule::Values(values), _) => self.is_one_of(values, value)?,
-            (
-                Rule::Bound {
-                    limit,
-                    excluded,
-                    is_exclusive,
-                },
-                View::Number(text),
-            ) => {
+            (Rule::Bound { limit, excluded, is_exclusive }, View::Number(text)) => {
                 let order = self.number(text)?.compare(**limit);
                 order != *excluded && !(*is_exclusive && order.is_eq())
             }
@@ -575,11 +556,9 @@ impl From<Exhausted> for Stop<'_> {
 impl fmt::Display for Stop<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Stop::Mistyped(value, types) => write!(
-                f,
-                "at #{:.500}: value is not of type {types}",
-                value.pointer()
-            ),
+            Stop::Mistyped(value, types) => {
+                write!(f, "at #{:.500}: value is not of type {types}", value.pointer())
+            }
             Stop::Breaks(value, rule) => write!(f, "at #{:.500}: value {rule}", value.pointer()),
             Stop::Lacks(object, name) => {
                 let (pointer, name) = (object.pointer(), Quoted(name));

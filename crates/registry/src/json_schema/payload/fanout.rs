@@ -25,9 +25,7 @@ impl Fanout {
 pub(super) fn largest(graph: &Graph) -> Result<usize, Invalid> {
     let mut known = vec![None; graph.nodes().len()];
     (0..known.len()).try_fold(1, |largest, id| {
-        Ok(measure(graph, id, DEPTH_MAX, &mut known)?
-            .count
-            .max(largest))
+        Ok(measure(graph, id, DEPTH_MAX, &mut known)?.count.max(largest))
     })
 }
 

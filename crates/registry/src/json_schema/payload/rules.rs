@@ -167,9 +167,7 @@ impl Types {
 impl fmt::Display for Types {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_implied = |it: &Type| *it == Type::Integer && self.has(Type::Number);
-        let types = Type::ALL
-            .into_iter()
-            .filter(|it| self.has(*it) && !is_implied(it));
+        let types = Type::ALL.into_iter().filter(|it| self.has(*it) && !is_implied(it));
         let names = Vec::from_iter(types.map(|it| Quoted(it.name()).to_string()));
         f.write_str(&names.join(" or "))
     }
@@ -265,22 +263,11 @@ impl<'a> Compiler<'a> {
 /// `None` for a keyword without effect, and for one that is part of another's rule.
 fn rule(schema: Subschema<'_>, keyword: &str, operand: &Operand) -> Option<Rule> {
     let child = |keyword| schema.child(keyword).map(|it| it.id);
-    let number = || {
-        Some(Box::new(Number::parse(
-            &schema.scalar(keyword)?.to_string(),
-        )))
-    };
+    let number = || Some(Box::new(Number::parse(&schema.scalar(keyword)?.to_string())));
     let bound = |excluded, is_exclusive| {
-        number().map(|limit| Rule::Bound {
-            limit,
-            excluded,
-            is_exclusive,
-        })
+        number().map(|limit| Rule::Bound { limit, excluded, is_exclusive })
     };
-    #[expect(
-        clippy::cast_possible_truncation,
-        reason = "a larger count is never reached"
-    )]
+    #[expect(clippy::cast_possible_truncation, reason = "a larger count is never reached")]
     let count = |keyword| Some(schema.scalar(keyword)?.as_f64()? as usize);
     Some(match (keyword, operand) {
         (_, Operand::Reference(id)) => Rule::AllOf(vec![*id]),
@@ -317,11 +304,9 @@ fn rule(schema: Subschema<'_>, keyword: &str, operand: &Operand) -> Option<Rule>
         ("anyOf", Operand::Schemas(ids)) => Rule::AnyOf(ids.clone()),
         ("oneOf", Operand::Schemas(ids)) => Rule::OneOf(ids.clone()),
         ("not", Operand::Schema(id)) => Rule::Not(*id),
-        ("if", Operand::Schema(id)) => Rule::If {
-            condition: *id,
-            then: child("then"),
-            otherwise: child("else"),
-        },
+        ("if", Operand::Schema(id)) => {
+            Rule::If { condition: *id, then: child("then"), otherwise: child("else") }
+        }
         ("unevaluatedItems", Operand::Schema(id)) => Rule::Unevaluated(Type::Array, *id),
         ("unevaluatedProperties", Operand::Schema(id)) => Rule::Unevaluated(Type::Object, *id),
         _ => return None,
@@ -340,10 +325,7 @@ fn values<'a>(texts: impl IntoIterator<Item = &'a String>) -> Result<Values, Inv
             }
         }
     }
-    Ok(Values {
-        strings: strings.into_iter().collect(),
-        others: others.into_iter().collect(),
-    })
+    Ok(Values { strings: strings.into_iter().collect(), others: others.into_iter().collect() })
 }
 
 impl fmt::Display for Rule {
@@ -359,20 +341,13 @@ impl fmt::Display for Rule {
             Rule::Values(values) => {
                 let strings = values.strings.0.iter().map(|it| (&it.0, "\""));
                 let all = strings.chain(values.others.0.iter().map(|it| (&it.0, "")));
-                let shown = all
-                    .take(VALUES_SHOWN_MAX + 1)
-                    .enumerate()
-                    .map(|it| match it {
-                        (VALUES_SHOWN_MAX, _) => "...".to_owned(),
-                        (_, (text, quote)) => format!("{quote}{text:.100}{quote}"),
-                    });
+                let shown = all.take(VALUES_SHOWN_MAX + 1).enumerate().map(|it| match it {
+                    (VALUES_SHOWN_MAX, _) => "...".to_owned(),
+                    (_, (text, quote)) => format!("{quote}{text:.100}{quote}"),
+                });
                 write!(f, "is not one of [{}]", Vec::from_iter(shown).join(","))
             }
-            Rule::Bound {
-                limit,
-                excluded,
-                is_exclusive,
-            } => {
+            Rule::Bound { limit, excluded, is_exclusive } => {
                 let (relation, bound) = match excluded {
                     Ordering::Less => ("less", "minimum"),
                     _ => ("greater", "maximum"),

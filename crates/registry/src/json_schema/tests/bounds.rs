@@ -86,10 +86,7 @@ fn a_chain_on_one_value_is_bounded() {
     assert_eq!(validate(&chain(98, "NEXT", "{}"), "1"), Ok(()));
     assert_refused(&chain(99, "NEXT", "{}"), "1", "more than 100 subschemas");
     let open = "{MODERN,'unevaluatedProperties':false,'anyOf':[";
-    assert_eq!(
-        validate(&schema(&nested(23, open, "{}", "]}")), "1"),
-        Ok(())
-    );
+    assert_eq!(validate(&schema(&nested(23, open, "{}", "]}")), "1"), Ok(()));
 }
 
 #[test]
@@ -134,27 +131,17 @@ fn the_longer_the_chains_the_shallower_the_payload() {
     ] {
         let schema = chain(9, link, "{'type':'array','items':{'$ref':'#/0'}}");
         assert!(validate(&schema, &nested(19, "[", "1", "]")).is_err());
-        assert_refused(
-            &schema,
-            &nested(99, "[", "", "]"),
-            "more than 500 subschemas",
-        );
+        assert_refused(&schema, &nested(99, "[", "", "]"), "more than 500 subschemas");
     }
     let schema = chain(18, "NEXT", "{'items':{'$ref':'#/0'}}");
     assert_eq!(validate(&schema, &nested(25, "[", "", "]")), Ok(()));
-    assert_refused(
-        &schema,
-        &nested(26, "[", "", "]"),
-        "more than 500 subschemas",
-    );
+    assert_refused(&schema, &nested(26, "[", "", "]"), "more than 500 subschemas");
 }
 
 #[test]
 fn the_patterns_of_a_schema_are_bounded_together() {
     let many = |count| {
-        let branches = list(count, |index| {
-            format!("{{'pattern':'^{index}|(ab){{5000}}'}}")
-        });
+        let branches = list(count, |index| format!("{{'pattern':'^{index}|(ab){{5000}}'}}"));
         schema(&format!("{{'anyOf':[{branches}]}}"))
     };
     assert_eq!(validate(&many(10), "'7'"), Ok(()));

@@ -86,10 +86,7 @@ fn what_the_rfc_of_a_format_allows_is_accepted() {
         for text in valid {
             assert!(allows(&json!(text)), "{name}: {text}");
             for value in neighbours(text).map(Value::String) {
-                assert!(
-                    allows(&value) || !theirs.is_valid(&value),
-                    "{name}: {value}"
-                );
+                assert!(allows(&value) || !theirs.is_valid(&value), "{name}: {value}");
             }
         }
     }

@@ -42,30 +42,15 @@ fn schemas() -> impl Strategy<Value = String> {
 /// Schemas that differ in some leaves only, as the versions of a subject do.
 fn versions() -> impl Strategy<Value = Vec<String>> {
     let template = around(prop_oneof![Just("LEAF"), select(&LEAVES[..])]);
-    template.prop_map(|text| {
-        LEAVES[1..]
-            .iter()
-            .map(|leaf| text.replace("LEAF", leaf))
-            .collect()
-    })
+    template.prop_map(|text| LEAVES[1..].iter().map(|leaf| text.replace("LEAF", leaf)).collect())
 }
 
 fn around(leaves: impl Strategy<Value = &'static str> + 'static) -> impl Strategy<Value = String> {
     let leaves = leaves.prop_map(str::to_owned);
     leaves.prop_recursive(2, 6, 2, |inner| {
-        let rest = || {
-            prop_oneof![
-                Just("true".to_owned()),
-                Just("false".to_owned()),
-                inner.clone()
-            ]
-        };
+        let rest = || prop_oneof![Just("true".to_owned()), Just("false".to_owned()), inner.clone()];
         let list = || vec(inner.clone(), 1..3).prop_map(|list| list.join(","));
-        let properties = btree_map(
-            select(&["a", "b"][..]),
-            (inner.clone(), any::<bool>()),
-            0..3,
-        );
+        let properties = btree_map(select(&["a", "b"][..]), (inner.clone(), any::<bool>()), 0..3);
         prop_oneof![
             3 => (properties, rest()).prop_map(|(properties, rest)| {
                 let required = properties.iter().filter(|(_, (it, on))| *on && it != "true");
@@ -136,9 +121,7 @@ fn a_compatible_reader_accepts_what_the_writer_accepts() {
         let schemas = texts.iter().chain(&versions).map(|text| {
             let schema = schema(text);
             let payloads = PAYLOADS.split_whitespace();
-            let valid: Vec<_> = payloads
-                .filter(|it| validate(&schema, it).is_ok())
-                .collect();
+            let valid: Vec<_> = payloads.filter(|it| validate(&schema, it).is_ok()).collect();
             (text, schema, valid)
         });
         let schemas: Vec<_> = schemas.collect();

@@ -137,10 +137,7 @@ fn a_branch_that_relied_on_a_failed_cycle_fails_too() {
     let writer = with("{'allOf':[{'$ref':'#/a'}]}", "{'type':'null'}");
     let reader = with("{'anyOf':[{'$ref':'#/a'},{}]}", "{'type':'string'}");
     let faults = faults(&writer, &reader, Policy::Strict);
-    assert!(
-        faults[0].contains("'#/properties/q/items/properties/v'"),
-        "{faults:?}"
-    );
+    assert!(faults[0].contains("'#/properties/q/items/properties/v'"), "{faults:?}");
 }
 
 #[test]

@@ -46,15 +46,11 @@ type Bodies = HashMap<String, Message>;
 
 impl Decoder<'_> {
     fn file(&self, file: FileProto) -> Result<File, Invalid> {
-        let mut imports: Vec<_> = file
-            .dependency
-            .into_iter()
-            .map(|path| (ImportKind::Plain, path))
-            .collect();
-        for (kind, indexes) in [
-            (ImportKind::Public, file.public_dependency),
-            (ImportKind::Weak, file.weak_dependency),
-        ] {
+        let mut imports: Vec<_> =
+            file.dependency.into_iter().map(|path| (ImportKind::Plain, path)).collect();
+        for (kind, indexes) in
+            [(ImportKind::Public, file.public_dependency), (ImportKind::Weak, file.weak_dependency)]
+        {
             for index in indexes {
                 at(&mut imports, index, "import")?.0 = kind;
             }
@@ -69,11 +65,7 @@ impl Decoder<'_> {
         };
         Ok(File {
             syntax: self.syntax,
-            package: if file.package.is_empty() {
-                file.package
-            } else {
-                dotted(file.package)?
-            },
+            package: if file.package.is_empty() { file.package } else { dotted(file.package)? },
             imports,
             top: Message {
                 options: self.options(Target::File, &file.options)?,
@@ -85,16 +77,10 @@ impl Decoder<'_> {
 
     fn message(&self, proto: MessageProto, depth: usize) -> Result<Message, Invalid> {
         if NESTING_MAX < depth {
-            return Err(Invalid::new(format_args!(
-                "nested deeper than {NESTING_MAX} levels"
-            )));
+            return Err(Invalid::new(format_args!("nested deeper than {NESTING_MAX} levels")));
         }
         let mut message = Message {
-            name: if depth == 0 {
-                proto.name
-            } else {
-                identifier(proto.name)?
-            },
+            name: if depth == 0 { proto.name } else { identifier(proto.name)? },
             visibility: visibility(proto.visibility),
             reserved: reserved(&proto.reserved_range, 1, proto.reserved_name),
             options: self.options(Target::Message, &proto.options)?,
@@ -130,10 +116,9 @@ impl Decoder<'_> {
             let oneof = field.oneof_index.filter(|_| !field.proto3_optional);
             let field = self.field(field, &mut bodies)?;
             match oneof {
-                Some(index) => at(&mut message.oneofs, index, "oneof")?.fields.push(Field {
-                    label: None,
-                    ..field
-                }),
+                Some(index) => at(&mut message.oneofs, index, "oneof")?
+                    .fields
+                    .push(Field { label: None, ..field }),
                 None => message.fields.push(field),
             }
         }
@@ -143,11 +128,9 @@ impl Decoder<'_> {
             let field = self.field(field, &mut bodies)?;
             match message.extends.last_mut().filter(|it| it.name == name) {
                 Some(block) => block.fields.push(field),
-                None => message.extends.push(Block {
-                    name,
-                    options: Vec::new(),
-                    fields: vec![field],
-                }),
+                None => {
+                    message.extends.push(Block { name, options: Vec::new(), fields: vec![field] })
+                }
             }
         }
         Ok(message)
@@ -175,17 +158,9 @@ impl Decoder<'_> {
             options.push(Setting::new("default", default_value(scalar, default)?));
         }
         // Some compilers write every field's JSON name.
-        let json_name = proto
-            .json_name
-            .filter(|it| it != camel_case(&name).as_bytes());
+        let json_name = proto.json_name.filter(|it| it != camel_case(&name).as_bytes());
         options.extend(json_name.map(|it| Setting::new("json_name", Value::Text(it))));
-        Ok(Field {
-            label,
-            ty,
-            name,
-            number: proto.number,
-            options,
-        })
+        Ok(Field { label, ty, name, number: proto.number, options })
     }
 
     fn enumeration(&self, proto: EnumProto) -> Result<Enum, Invalid> {
@@ -228,9 +203,8 @@ impl Decoder<'_> {
     }
 
     fn options(&self, target: Target, bytes: &[u8]) -> Result<Vec<Setting>, Invalid> {
-        let options = self.types.map_or(Ok(Vec::new()), |types| {
-            options::decode(types, target, bytes)
-        });
+        let options =
+            self.types.map_or(Ok(Vec::new()), |types| options::decode(types, target, bytes));
         options.map_err(|reason| {
             Invalid::new(format_args!("the descriptor has invalid options: {reason}"))
         })
@@ -254,34 +228,18 @@ fn default_value(scalar: Option<Scalar>, default: Vec<u8>) -> Result<Value, Inva
 
 /// `excess` is how far a range's `end` lies beyond its last number.
 fn reserved(ranges: &[RangeProto], excess: i32, names: Vec<String>) -> Vec<Vec<Reserved>> {
-    let ranges = ranges
-        .iter()
-        .map(|it| Reserved::Range(it.start(), it.end().saturating_sub(excess)));
-    ranges
-        .chain(names.into_iter().map(Reserved::Name))
-        .map(|it| vec![it])
-        .collect()
+    let ranges =
+        ranges.iter().map(|it| Reserved::Range(it.start(), it.end().saturating_sub(excess)));
+    ranges.chain(names.into_iter().map(Reserved::Name)).map(|it| vec![it]).collect()
 }
 
 fn identifier(name: String) -> Result<String, Invalid> {
-    if is_identifier(&name) {
-        Ok(name)
-    } else {
-        Err(not_a_name(&name))
-    }
+    if is_identifier(&name) { Ok(name) } else { Err(not_a_name(&name)) }
 }
 
 fn dotted(name: String) -> Result<String, Invalid> {
-    let is_valid = name
-        .strip_prefix('.')
-        .unwrap_or(&name)
-        .split('.')
-        .all(is_identifier);
-    if is_valid {
-        Ok(name)
-    } else {
-        Err(not_a_name(&name))
-    }
+    let is_valid = name.strip_prefix('.').unwrap_or(&name).split('.').all(is_identifier);
+    if is_valid { Ok(name) } else { Err(not_a_name(&name)) }
 }
 
 fn not_a_name(name: &str) -> Invalid {
@@ -293,13 +251,9 @@ fn short(name: &str) -> &str {
 }
 
 fn at<'a, T>(items: &'a mut [T], index: i32, noun: &str) -> Result<&'a mut T, Invalid> {
-    let item = usize::try_from(index)
-        .ok()
-        .and_then(|index| items.get_mut(index));
+    let item = usize::try_from(index).ok().and_then(|index| items.get_mut(index));
     item.ok_or_else(|| {
-        Invalid::new(format_args!(
-            "the descriptor has no {noun} with the index {index}"
-        ))
+        Invalid::new(format_args!("the descriptor has no {noun} with the index {index}"))
     })
 }
 

@@ -96,11 +96,7 @@ impl<'a> Encoder<'a> {
     fn message(&mut self, id: Id, message: &Message) -> Result<MessageProto, Invalid> {
         let mut proto = MessageProto {
             name: message.name.clone(),
-            enum_type: message
-                .enums
-                .iter()
-                .map(|it| self.enumeration(id, it))
-                .collect(),
+            enum_type: message.enums.iter().map(|it| self.enumeration(id, it)).collect(),
             extension_range: ranges(&message.extensions, 1),
             options: self.options(id, Target::Message, &message.options),
             reserved_range: ranges(&message.reserved, 1),
@@ -110,38 +106,30 @@ impl<'a> Encoder<'a> {
         };
         for oneof in &message.oneofs {
             let options = self.options(id, Target::Oneof, &oneof.options);
-            proto.oneof_decl.push(OneofProto {
-                name: oneof.name.clone(),
-                options,
-            });
+            proto.oneof_decl.push(OneofProto { name: oneof.name.clone(), options });
         }
         for (field, mut oneof) in message.members() {
             let field = self.field(id, field)?;
             if field.proto3_optional {
                 oneof = Some(proto.oneof_decl.len());
-                proto.oneof_decl.push(OneofProto {
-                    name: format!("_{}", field.name),
-                    options: Vec::new(),
-                });
+                proto
+                    .oneof_decl
+                    .push(OneofProto { name: format!("_{}", field.name), options: Vec::new() });
             }
-            proto.field.push(FieldProto {
-                oneof_index: oneof.and_then(|it| it.try_into().ok()),
-                ..field
-            });
+            proto
+                .field
+                .push(FieldProto { oneof_index: oneof.and_then(|it| it.try_into().ok()), ..field });
         }
         for block in &message.extends {
             let extendee = self.message_name(id, &block.name)?;
             for field in &block.fields {
-                proto.extension.push(FieldProto {
-                    extendee: extendee.clone(),
-                    ..self.field(id, field)?
-                });
+                proto
+                    .extension
+                    .push(FieldProto { extendee: extendee.clone(), ..self.field(id, field)? });
             }
         }
         for nested in message.nested() {
-            proto
-                .nested_type
-                .push(self.message(self.types.child(id, &nested.name), &nested)?);
+            proto.nested_type.push(self.message(self.types.child(id, &nested.name), &nested)?);
         }
         Ok(proto)
     }
@@ -162,11 +150,9 @@ impl<'a> Encoder<'a> {
         let text = |value: &Value, ty| match value {
             Value::Text(bytes) if ty == Scalar::Bytes => Some(escaped(bytes).into_bytes()),
             Value::Text(bytes) => Some(bytes.clone()),
-            Value::Word(word) => Some(
-                options::respelled(ty, word)
-                    .unwrap_or_else(|| word.clone())
-                    .into_bytes(),
-            ),
+            Value::Word(word) => {
+                Some(options::respelled(ty, word).unwrap_or_else(|| word.clone()).into_bytes())
+            }
             Value::Message(_) | Value::List(_) => None,
         };
         let label = if field.is_repeated() {
@@ -184,9 +170,7 @@ impl<'a> Encoder<'a> {
             type_name: kind.id().map(|id| self.type_name(id)).unwrap_or_default(),
             default_value: field.option("default").and_then(|it| text(it, ty)),
             options: self.options(scope, Target::Field, &field.options),
-            json_name: field
-                .option("json_name")
-                .and_then(|it| text(it, Scalar::String)),
+            json_name: field.option("json_name").and_then(|it| text(it, Scalar::String)),
             proto3_optional: self.is_proto3 && field.label == Some(Label::Optional),
             ..FieldProto::default()
         })
@@ -250,10 +234,9 @@ impl<'a> Encoder<'a> {
 /// `excess` is how far a range's `end` lies beyond its last number.
 fn ranges(statements: &[Vec<Reserved>], excess: i32) -> Vec<RangeProto> {
     let range = |item: &Reserved| match *item {
-        Reserved::Range(first, last) => Some(RangeProto {
-            start: Some(first),
-            end: Some(last.saturating_add(excess)),
-        }),
+        Reserved::Range(first, last) => {
+            Some(RangeProto { start: Some(first), end: Some(last.saturating_add(excess)) })
+        }
         Reserved::Name(_) => None,
     };
     statements.iter().flatten().filter_map(range).collect()

@@ -16,19 +16,12 @@ fn wrap(number: u8, inside: &[u8], depth: usize) -> Vec<u8> {
 
 #[test]
 fn text_nests_32_levels() {
-    let options = |depth| {
-        format!(
-            "{RULE} option (r) = {};",
-            nest("{ r: ", "{ n: 1 }", "}", depth - 1)
-        )
-    };
+    let options =
+        |depth| format!("{RULE} option (r) = {};", nest("{ r: ", "{ n: 1 }", "}", depth - 1));
     let texts: [&dyn Fn(usize) -> String; 5] = [
         &|depth| nest("message M {", "", "}", depth),
         &|depth| {
-            format!(
-                "message M {{ {} }}",
-                nest("oneof k { group G = 1 {", "", "}}", depth - 1)
-            )
+            format!("message M {{ {} }}", nest("oneof k { group G = 1 {", "", "}}", depth - 1))
         },
         &options,
         &|depth| format!("{RULE} option (r){}.n = 1;", ".r".repeat(depth - 1)),
@@ -49,9 +42,8 @@ fn text_nests_32_levels() {
 fn a_descriptor_nests_32_levels() {
     let messages = |depth: usize| {
         let name = delimited(1, b"M");
-        let message = (1..depth).fold(name.clone(), |inside, _| {
-            [name.clone(), delimited(3, &inside)].concat()
-        });
+        let message = (1..depth)
+            .fold(name.clone(), |inside, _| [name.clone(), delimited(3, &inside)].concat());
         BASE64_STANDARD.encode(delimited(4, &message))
     };
     let options = |depth: usize| {
@@ -78,10 +70,7 @@ fn the_text_of_packed_options_is_linear_in_the_descriptor() {
         let file = BASE64_STANDARD.decode(serialized(&schema(&text))).unwrap();
         BASE64_STANDARD.encode([file, delimited(8, &option)].concat())
     };
-    assert_eq!(
-        schema(&descriptor(32)).print().matches("= true;").count(),
-        2000
-    );
+    assert_eq!(schema(&descriptor(32)).print().matches("= true;").count(), 2000);
     assert!(refusal(&descriptor(33)).contains("too large as text"));
 }
 
@@ -110,20 +99,11 @@ fn a_chain_of_1000_imports_needs_no_stack() {
         )
     };
     let files: Vec<_> = (0..1000).map(|n| (n.to_string(), link(n))).collect();
-    let references: Vec<_> = files
-        .iter()
-        .map(|(name, text)| Source { name, text })
-        .collect();
-    let parsed = Schema::parse(
-        "import '0'; message M { optional M0 next = 1; }",
-        &references,
-    )
-    .unwrap();
+    let references: Vec<_> = files.iter().map(|(name, text)| Source { name, text }).collect();
+    let parsed =
+        Schema::parse("import '0'; message M { optional M0 next = 1; }", &references).unwrap();
     assert!(reads(&parsed, &parsed));
-    assert_eq!(
-        parsed.to_json(&[0], &wrap(1, &[], 1)).unwrap(),
-        r#"{"next":{}}"#
-    );
+    assert_eq!(parsed.to_json(&[0], &wrap(1, &[], 1)).unwrap(), r#"{"next":{}}"#);
 }
 
 #[test]
@@ -131,18 +111,12 @@ fn a_comparison_has_its_steps_and_100_messages() {
     let file = |ty: &str| {
         proto3(&format!(
             "message M {{ {} }}",
-            (1..=200)
-                .map(|n| format!("{ty} f{n} = {n};"))
-                .collect::<Vec<_>>()
-                .concat()
+            (1..=200).map(|n| format!("{ty} f{n} = {n};")).collect::<Vec<_>>().concat()
         ))
     };
     let (reader, writer) = (file("int32"), file("string"));
     let mut steps = 402;
-    assert_eq!(
-        reader.incompatibilities(&writer, &mut steps).unwrap().len(),
-        100
-    );
+    assert_eq!(reader.incompatibilities(&writer, &mut steps).unwrap().len(), 100);
     assert_eq!(steps, 0);
     assert!(reader.incompatibilities(&writer, &mut 401).is_err());
 }
@@ -154,18 +128,9 @@ fn a_payload_nests_100_levels() {
     assert_eq!(json.matches('{').count(), 100);
     let groups = |depth| [vec![0x7b; depth], vec![0x7c; depth]].concat();
     assert_eq!(parsed.validate(&[0], &groups(99)), Ok(()));
-    for payload in [
-        wrap(1, &[], 100),
-        wrap(1, &[], 3000),
-        groups(100),
-        groups(5000),
-    ] {
+    for payload in [wrap(1, &[], 100), wrap(1, &[], 3000), groups(100), groups(5000)] {
         assert!(
-            parsed
-                .validate(&[0], &payload)
-                .unwrap_err()
-                .to_string()
-                .contains("deeper than 100")
+            parsed.validate(&[0], &payload).unwrap_err().to_string().contains("deeper than 100")
         );
     }
 }
@@ -183,44 +148,24 @@ fn a_chain_of_any_nests_100_levels() {
     let parsed =
         proto3("import 'google/protobuf/any.proto'; message M { google.protobuf.Any a = 1; }");
     let pack = |inside: Vec<u8>, _| {
-        delimited(
-            1,
-            &[
-                delimited(1, b"type.googleapis.com/M"),
-                delimited(2, &inside),
-            ]
-            .concat(),
-        )
+        delimited(1, &[delimited(1, b"type.googleapis.com/M"), delimited(2, &inside)].concat())
     };
     let to_json = |count| parsed.to_json(&[0], &(0..count).fold(Vec::new(), pack));
     assert!(parsed.from_json(&[0], &to_json(49).unwrap()).is_ok());
     for count in [50, 2000] {
-        assert!(
-            to_json(count)
-                .unwrap_err()
-                .to_string()
-                .contains("deeper than 100")
-        );
+        assert!(to_json(count).unwrap_err().to_string().contains("deeper than 100"));
     }
     let deepest = nest(r#"{"@type":"type.googleapis.com/M","a":"#, "null", "}", 126);
-    assert!(
-        parsed
-            .from_json(&[0], &format!(r#"{{"a":{deepest}}}"#))
-            .is_ok()
-    );
+    assert!(parsed.from_json(&[0], &format!(r#"{{"a":{deepest}}}"#)).is_ok());
 }
 
 #[test]
 fn each_of_many_required_fields_is_missed() {
-    let fields: Vec<_> = (1..=130)
-        .map(|n| format!("required bool f{n} = {n};"))
-        .collect();
+    let fields: Vec<_> = (1..=130).map(|n| format!("required bool f{n} = {n};")).collect();
     let parsed = schema(&format!("message M {{ {} }}", fields.concat()));
     for absent in [0, 1, 128, 129, 130] {
-        let present: Vec<_> = (1..=130)
-            .filter(|n| *n != absent)
-            .map(|n| format!(r#""f{n}":true"#))
-            .collect();
+        let present: Vec<_> =
+            (1..=130).filter(|n| *n != absent).map(|n| format!(r#""f{n}":true"#)).collect();
         let reason = parsed
             .from_json(&[0], &format!("{{{}}}", present.join(",")))
             .err()
@@ -235,9 +180,7 @@ fn each_of_many_required_fields_is_missed() {
 #[test]
 fn the_json_of_a_payload_is_bounded_in_size() {
     let name = "A".repeat(500);
-    let schema = proto3(&format!(
-        "message M {{ repeated E e = 1; }} enum E {{ {name} = 0; }}"
-    ));
+    let schema = proto3(&format!("message M {{ repeated E e = 1; }} enum E {{ {name} = 0; }}"));
     let to_json = |count| schema.to_json(&[0], &delimited(1, &vec![0; count]));
     assert!(to_json(8000).is_ok());
     let refusal = to_json(10_000).map(drop).unwrap_err().to_string();

@@ -18,37 +18,17 @@ fn changes_of_a_message_have_confluents_verdicts() {
         ("int32 a = 1;", "int32 b = 1;", "BF"),
         ("int32 a = 1;", "int32 a = 2;", "BF"),
         ("reserved 1;", "int32 a = 1;", "BF"),
-        (
-            "enum F { A = 0; B = 1; } F f = 1;",
-            "enum F { C = 0; D = 2; } F f = 1;",
-            "BF",
-        ),
-        (
-            "int32 a = 1;",
-            "oneof k { int32 a = 1; int32 b = 2; }",
-            "BF",
-        ),
+        ("enum F { A = 0; B = 1; } F f = 1;", "enum F { C = 0; D = 2; } F f = 1;", "BF"),
+        ("int32 a = 1;", "oneof k { int32 a = 1; int32 b = 2; }", "BF"),
         ("optional string a = 1;", "repeated string a = 1;", "BF"),
         ("optional bytes a = 1;", "repeated bytes a = 1;", "BF"),
         ("optional int32 a = 1;", "repeated int32 a = 1;", ""),
         // The old reader cannot read packed numbers, but Confluent compares only labels that are written.
         ("int32 a = 1;", "repeated int32 a = 1;", "BF"),
         ("", "message C {}", "B"),
-        (
-            "oneof k { int32 a = 1; }",
-            "oneof k { int32 a = 1; int32 b = 2; }",
-            "B",
-        ),
-        (
-            "int32 a = 1; int32 b = 2;",
-            "oneof k { int32 a = 1; int32 b = 2; }",
-            "F",
-        ),
-        (
-            "int32 a = 1; oneof k { int32 b = 2; }",
-            "oneof k { int32 a = 1; int32 b = 2; }",
-            "",
-        ),
+        ("oneof k { int32 a = 1; }", "oneof k { int32 a = 1; int32 b = 2; }", "B"),
+        ("int32 a = 1; int32 b = 2;", "oneof k { int32 a = 1; int32 b = 2; }", "F"),
+        ("int32 a = 1; oneof k { int32 b = 2; }", "oneof k { int32 a = 1; int32 b = 2; }", ""),
         ("bytes a = 1;", "N a = 1;", ""),
         ("M a = 1;", "N a = 1;", ""),
         ("map<int32, N> a = 1;", "map<int64, N> b = 1;", "BF"),
@@ -65,26 +45,14 @@ fn changes_of_a_message_have_confluents_verdicts() {
 #[test]
 fn changes_of_a_file_have_confluents_verdicts() {
     for (old, new, expected) in [
-        (
-            "message A {} message B {}",
-            "message B {} message A {}",
-            "BF",
-        ),
+        ("message A {} message B {}", "message B {} message A {}", "BF"),
         ("message A {}", "message A {} message B {}", "B"),
         ("message A {}", "message B {}", ""),
         ("package p; message A {}", "package q; message A {}", ""),
         ("message A {}", "message A { required string a = 1; }", ""),
-        (
-            "message A { optional int32 a = 1; }",
-            "message A { required int32 a = 1; }",
-            "",
-        ),
+        ("message A { optional int32 a = 1; }", "message A { required int32 a = 1; }", ""),
     ] {
-        assert_eq!(
-            verdict(&schema(old), &schema(new)),
-            expected,
-            "{old} to {new}"
-        );
+        assert_eq!(verdict(&schema(old), &schema(new)), expected, "{old} to {new}");
     }
 }
 
@@ -106,11 +74,7 @@ fn a_type_changes_only_within_its_class() {
         .collect();
     for (class, ty, reader) in &all {
         for (other_class, other, writer) in &all {
-            assert_eq!(
-                reads(reader, writer),
-                class == other_class,
-                "{ty} reads {other}"
-            );
+            assert_eq!(reads(reader, writer), class == other_class, "{ty} reads {other}");
         }
     }
 }
@@ -119,26 +83,18 @@ fn a_type_changes_only_within_its_class() {
 fn the_comparison_looks_inside_references() {
     let with = |inner: &str| {
         let references = [
-            Source {
-                name: "b.proto",
-                text: inner,
-            },
+            Source { name: "b.proto", text: inner },
             Source {
                 name: "a.proto",
                 text: "import 'b.proto'; message A { optional B b = 1; optional A a = 2; }",
             },
         ];
-        Schema::parse(
-            "import 'a.proto'; message M { optional A a = 1; }",
-            &references,
-        )
-        .unwrap()
+        Schema::parse("import 'a.proto'; message M { optional A a = 1; }", &references).unwrap()
     };
     let old = with("message B { optional int32 x = 3; } message Unused {}");
     assert!(reads(&with("message B { optional int64 x = 3; }"), &old));
-    let found = with("message B { optional string x = 3; }")
-        .incompatibilities(&old, &mut 100)
-        .unwrap();
+    let found =
+        with("message B { optional string x = 3; }").incompatibilities(&old, &mut 100).unwrap();
     let expected = "{errorType:\"FIELD_SCALAR_KIND_CHANGED\", description:\"The field at path '#/B/3' has a scalar type of another encoding \
         in the reader's schema\"}";
     assert_eq!(found, [expected]);

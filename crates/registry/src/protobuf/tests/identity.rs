@@ -94,10 +94,7 @@ fn text_is_printed_as_confluent_stores_it() {
     assert_eq!(schema(text).print(), stored);
     assert_eq!(schema(EVERYTHING).print(), EVERYTHING);
     let nested = proto3("message A { message B { int32 x = 1; message C {} } }").print();
-    assert!(
-        nested.contains("    int32 x = 1;\n  \n    message C {}\n"),
-        "{nested}"
-    );
+    assert!(nested.contains("    int32 x = 1;\n  \n    message C {}\n"), "{nested}");
 }
 
 #[test]
@@ -105,24 +102,9 @@ fn spellings_are_one_schema_always_or_when_normalized_or_never() {
     let entry = "message M { repeated AEntry a = 1; message AEntry { option map_entry = true; string key = 1; M value = 2; } }";
     // Whether the printed texts are equal, and the normalized ones.
     let cases = [
-        (
-            "message M{int32 a=1;}",
-            "message  M {\n// a\n int32 a = 1; /* b */ }",
-            true,
-            true,
-        ),
-        (
-            "enum E { Z = 0; } message M {}",
-            "message M {} enum E { Z = 0; }",
-            true,
-            true,
-        ),
-        (
-            "message M { message N {} N n = 1; }",
-            "message M { N n = 1; message N {} }",
-            true,
-            true,
-        ),
+        ("message M{int32 a=1;}", "message  M {\n// a\n int32 a = 1; /* b */ }", true, true),
+        ("enum E { Z = 0; } message M {}", "message M {} enum E { Z = 0; }", true, true),
+        ("message M { message N {} N n = 1; }", "message M { N n = 1; message N {} }", true, true),
         (
             "message M { int32 a = 1; int32 b = 2; }",
             "message M { int32 b = 2; int32 a = 1; }",
@@ -135,41 +117,17 @@ fn spellings_are_one_schema_always_or_when_normalized_or_never() {
             false,
             true,
         ),
-        (
-            "option (x) = { a: 1, b: 2 };",
-            "option (x) = { b: 2 a: 1 };",
-            false,
-            true,
-        ),
-        (
-            "package p; message N { N n = 1; }",
-            "package p; message N { .p.N n = 1; }",
-            false,
-            true,
-        ),
+        ("option (x) = { a: 1, b: 2 };", "option (x) = { b: 2 a: 1 };", false, true),
+        ("package p; message N { N n = 1; }", "package p; message N { .p.N n = 1; }", false, true),
         ("message M { map<string, M> a = 1; }", entry, false, true),
-        (
-            "message M { reserved 2, 1; }",
-            "message M { reserved 1; reserved 2; }",
-            false,
-            true,
-        ),
-        (
-            "message A {} message B {}",
-            "message B {} message A {}",
-            false,
-            false,
-        ),
+        ("message M { reserved 2, 1; }", "message M { reserved 1; reserved 2; }", false, true),
+        ("message A {} message B {}", "message B {} message A {}", false, false),
         ("option (x) = 1;", "option (x) = 2;", false, false),
     ];
     for (a, b, is_printed_alike, is_normalized_alike) in cases {
         let (first, second) = (proto3(a), proto3(b));
         assert_eq!(first.print() == second.print(), is_printed_alike, "{a}");
-        assert_eq!(
-            first.normalized() == second.normalized(),
-            is_normalized_alike,
-            "{a}"
-        );
+        assert_eq!(first.normalized() == second.normalized(), is_normalized_alike, "{a}");
     }
 }
 
@@ -183,10 +141,7 @@ fn files_that_only_protoc_refuses_are_accepted() {
         "enum E { option = 1; }",
     ] {
         let parsed = proto3(text);
-        assert_eq!(
-            schema(&parsed.normalized()).normalized(),
-            parsed.normalized()
-        );
+        assert_eq!(schema(&parsed.normalized()).normalized(), parsed.normalized());
         schema(&serialized(&parsed));
     }
 }
@@ -195,40 +150,16 @@ fn files_that_only_protoc_refuses_are_accepted() {
 fn a_refusal_says_what_is_wrong() {
     for (text, reason) in [
         ("message M { optional N n = 1; }", "unknown type 'N' in 'M'"),
-        (
-            "message M { optional google.protobuf.Any n = 1; }",
-            "unknown type",
-        ),
-        (
-            "service S { rpc A (int32) returns (int32); }",
-            "not a message",
-        ),
+        ("message M { optional google.protobuf.Any n = 1; }", "unknown type"),
+        ("service S { rpc A (int32) returns (int32); }", "not a message"),
         ("edition = '2022';", "unknown edition '2022'"),
-        (
-            "edition = '2023'; message M { optional int32 a = 1; }",
-            "field_presence",
-        ),
-        (
-            "edition = '2023'; export message M {}",
-            "expected a declaration",
-        ),
+        ("edition = '2023'; message M { optional int32 a = 1; }", "field_presence"),
+        ("edition = '2023'; export message M {}", "expected a declaration"),
         ("syntax = 'proto4';", "unknown syntax"),
-        (
-            "message M {\n  int32 a = 1; }",
-            "line 2, column 3: expected 'optional'",
-        ),
-        (
-            "syntax = 'proto3'; message M { required int32 a = 1; }",
-            "no required fields",
-        ),
-        (
-            "message M { optional int32 a = 0; }",
-            "a field number must be",
-        ),
-        (
-            "message M { optional int32 a = 536870912; }",
-            "a field number must be",
-        ),
+        ("message M {\n  int32 a = 1; }", "line 2, column 3: expected 'optional'"),
+        ("syntax = 'proto3'; message M { required int32 a = 1; }", "no required fields"),
+        ("message M { optional int32 a = 0; }", "a field number must be"),
+        ("message M { optional int32 a = 536870912; }", "a field number must be"),
         ("message M { map<float, M> a = 1; }", "needs a key"),
         ("message M { option map_entry = true; }", "needs a key"),
         ("message M {} enum M {}", "declared twice"),
@@ -267,18 +198,10 @@ fn a_descriptor_is_stored_as_text_with_its_entry_messages() {
 fn custom_options_of_a_descriptor_get_their_names_from_references() {
     let text = "syntax = 'proto3'; package o; import 'google/protobuf/descriptor.proto';
         extend google.protobuf.FieldOptions { repeated int32 levels = 5000; }";
-    let references = [Source {
-        name: "o.proto",
-        text,
-    }];
+    let references = [Source { name: "o.proto", text }];
     let own = "syntax = 'proto3'; import 'o.proto'; message M { int32 a = 1 [(o.levels) = 1, (o.levels) = -2]; }";
-    let printed = Schema::parse(&compiled(own, &references), &references)
-        .unwrap()
-        .print();
-    assert!(
-        printed.contains("[\n    (o.levels) = 1,\n    (o.levels) = -2\n  ]"),
-        "{printed}"
-    );
+    let printed = Schema::parse(&compiled(own, &references), &references).unwrap().print();
+    assert!(printed.contains("[\n    (o.levels) = 1,\n    (o.levels) = -2\n  ]"), "{printed}");
 }
 
 #[test]
@@ -290,10 +213,7 @@ fn an_any_in_an_option_is_packed_as_protoc_packs_it() {
         ))
     };
     let packed = file(r"type_url: 'type.googleapis.com/M' value: '\x08\x01'");
-    assert_eq!(
-        file("[type.googleapis.com/M] { a: 1 }").normalized(),
-        packed.normalized()
-    );
+    assert_eq!(file("[type.googleapis.com/M] { a: 1 }").normalized(), packed.normalized());
 }
 
 #[test]
@@ -308,10 +228,7 @@ fn built_in_files_need_no_reference() {
         message M { confluent.type.Decimal d = 1 [(confluent.field_meta) = { params: [{ key: 'scale', value: '2' }], tags: 'PII' }];
         confluent.type.Variant v = 2; }"
         .to_owned();
-    for (path, name) in google
-        .split_whitespace()
-        .filter_map(|it| it.split_once(':'))
-    {
+    for (path, name) in google.split_whitespace().filter_map(|it| it.split_once(':')) {
         let (package, _) = path.split_once('/').unwrap();
         text += &format!(
             "import 'google/{path}.proto'; message {name} {{ google.{package}.{name} a = 1; }}"
@@ -319,11 +236,7 @@ fn built_in_files_need_no_reference() {
     }
     let parsed = proto3(&text);
     assert_eq!(parsed.to_json(&[0], &[]).unwrap(), "{}");
-    assert!(
-        schema(&serialized(&parsed))
-            .print()
-            .contains("tags: \"PII\"")
-    );
+    assert!(schema(&serialized(&parsed)).print().contains("tags: \"PII\""));
 }
 
 #[test]

@@ -20,20 +20,14 @@ fn a_payload_is_refused_with_the_path_of_its_fault() {
         (b"\x25abcd\x22\x08abcdefgh", ""),
         (b"\x2b\x08\x01\x2c", ""),
         (b"\x78\x01\x7a\x01\xff\x7b\x73\x74\x7c", ""),
-        (
-            b"\x0a\x00",
-            "the wire type does not fit the field's type, at p.M.a",
-        ),
+        (b"\x0a\x00", "the wire type does not fit the field's type, at p.M.a"),
         (b"\x12\x01\xff", "a string is not UTF-8, at p.M.s"),
         (b"\x32\x01\xff", "a string is not UTF-8, at p.M.p.x"),
         (b"\x1a\x00", "a required field is missing, at p.M.n.r"),
         (b"\x2b\x2c", "a required field is missing, at p.M.g.b"),
         (b"\x22\x03abc", "the data ends inside a field, at p.M.f"),
         (b"\x12\x05a", "the data ends inside a field, at p.M"),
-        (
-            b"\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
-            "the data ends inside a field, at p.M",
-        ),
+        (b"\x12\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", "the data ends inside a field, at p.M"),
         (b"\x7b", "the data ends inside a field, at p.M"),
         (
             b"\x08\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01",
@@ -42,16 +36,10 @@ fn a_payload_is_refused_with_the_path_of_its_fault() {
         (b"\x00\x00", "a tag has an invalid field number, at p.M"),
         (b"\x0e", "a tag has an unknown wire type, at p.M"),
         (b"\x7c", "a group ends that did not begin, at p.M"),
-        (
-            b"\x7b\x73\x6c\x7c",
-            "a group ends that did not begin, at p.M",
-        ),
+        (b"\x7b\x73\x6c\x7c", "a group ends that did not begin, at p.M"),
     ];
     for (payload, expected) in cases {
-        let reason = parsed
-            .validate(&[0], payload)
-            .err()
-            .map(|it| it.to_string());
+        let reason = parsed.validate(&[0], payload).err().map(|it| it.to_string());
         assert_eq!(reason.unwrap_or_default(), expected, "{payload:x?}");
     }
     assert!(parsed.validate(&[2], b"").is_err());
@@ -60,14 +48,8 @@ fn a_payload_is_refused_with_the_path_of_its_fault() {
 #[test]
 fn json_makes_the_round_trip() {
     let references = [
-        Source {
-            name: "b.proto",
-            text: "syntax = 'proto3'; message B { sint32 z = 1; }",
-        },
-        Source {
-            name: "a.proto",
-            text: "import public 'b.proto'; import 'missing.proto';",
-        },
+        Source { name: "b.proto", text: "syntax = 'proto3'; message B { sint32 z = 1; }" },
+        Source { name: "a.proto", text: "import public 'b.proto'; import 'missing.proto';" },
     ];
     let text = "syntax = 'proto3'; import 'a.proto';
         import 'google/protobuf/timestamp.proto'; import 'google/protobuf/any.proto'; import 'google/protobuf/struct.proto';
@@ -81,16 +63,8 @@ fn json_makes_the_round_trip() {
         r#"{"bigOne":"18446744073709551615","b":"/w==","e":"ONE","m":{"1":{"z":-1}},"f":[1.5,"NaN"],"O":0,"#,
         r#""t":"2020-01-02T03:04:05Z","any":{"@type":"type.googleapis.com/B","z":2},"s":{"k":[true,null]}}"#,
     );
-    assert_eq!(
-        parsed
-            .to_json(&[0], &parsed.from_json(&[0], json).unwrap())
-            .unwrap(),
-        json
-    );
-    assert_eq!(
-        parsed.from_json(&[0], r#"{"big_one":150}"#).unwrap(),
-        b"\x08\x96\x01"
-    );
+    assert_eq!(parsed.to_json(&[0], &parsed.from_json(&[0], json).unwrap()).unwrap(), json);
+    assert_eq!(parsed.from_json(&[0], r#"{"big_one":150}"#).unwrap(), b"\x08\x96\x01");
     for wrong in [r#"{"unknown":1}"#, r#"{"e":"TWO"}"#, "{} {}", "[]"] {
         assert!(parsed.from_json(&[0], wrong).is_err(), "{wrong}");
     }
@@ -99,20 +73,9 @@ fn json_makes_the_round_trip() {
 #[test]
 fn json_without_a_required_field_is_refused() {
     let parsed = schema(identity::EVERYTHING);
-    assert!(
-        parsed
-            .from_json(&[0], "{}")
-            .unwrap_err()
-            .to_string()
-            .ends_with("at p.q.M.b")
-    );
+    assert!(parsed.from_json(&[0], "{}").unwrap_err().to_string().ends_with("at p.q.M.b"));
     let json = r#"{"b":1,"g":[{"y":2}],"[p.q.note]":"n"}"#;
-    assert_eq!(
-        parsed
-            .to_json(&[0], &parsed.from_json(&[0], json).unwrap())
-            .unwrap(),
-        json
-    );
+    assert_eq!(parsed.to_json(&[0], &parsed.from_json(&[0], json).unwrap()).unwrap(), json);
 }
 
 #[test]
@@ -121,11 +84,5 @@ fn a_reserved_number_has_json_but_a_repeated_number_has_none() {
     assert_eq!(reserved.to_json(&[0], b"\x08\x01").unwrap(), r#"{"a":1}"#);
     let parsed = proto3("message M { int32 a = 1; int32 b = 1; }");
     assert_eq!(parsed.validate(&[0], b"\x08\x01"), Ok(()));
-    assert!(
-        parsed
-            .to_json(&[0], b"")
-            .unwrap_err()
-            .to_string()
-            .contains("no JSON mapping")
-    );
+    assert!(parsed.to_json(&[0], b"").unwrap_err().to_string().contains("no JSON mapping"));
 }

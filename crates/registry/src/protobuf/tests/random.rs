@@ -50,20 +50,14 @@ type Fields = std::collections::BTreeMap<u8, (Shape, (&'static str, &'static str
 
 fn fields(count_max: usize) -> impl Strategy<Value = Fields> {
     let shape = select(&[Shape::Optional, Shape::Repeated, Shape::Map, Shape::Oneof][..]);
-    btree_map(
-        1..9_u8,
-        (shape, select(&TYPES[..]), select(&OPTIONS[..])),
-        0..=count_max,
-    )
+    btree_map(1..9_u8, (shape, select(&TYPES[..]), select(&OPTIONS[..])), 0..=count_max)
 }
 
 fn text(syntax: &str, fields: &Fields) -> String {
     let (mut body, mut oneof) = (String::new(), String::new());
     for (number, (shape, (ty, _), options)) in fields.iter().rev() {
-        let rest = format!(
-            "f_{number} = {number} {};",
-            options.replace("NAME", &format!("j{number}"))
-        );
+        let rest =
+            format!("f_{number} = {number} {};", options.replace("NAME", &format!("j{number}")));
         match shape {
             Shape::Optional => body += &format!("optional {ty} {rest}"),
             Shape::Repeated => body += &format!("repeated {ty} {rest}"),
@@ -105,24 +99,16 @@ fn check<S: Strategy>(cases: u32, strategy: S, property: impl Fn(S::Value)) {
 
 #[test]
 fn text_printed_text_and_descriptors_agree() {
-    check(
-        30,
-        (select(&["proto2", "proto3"][..]), fields(8)),
-        |(syntax, fields)| {
-            let text = text(syntax, &fields);
-            let parsed = parse(&text);
-            assert_eq!(parse(&parsed.print()).print(), parsed.print());
-            for other in [
-                parsed.normalized(),
-                serialized(&parsed),
-                compiled(&text, &TAG),
-            ] {
-                let other = parse(&other);
-                assert_eq!(other.normalized(), parsed.normalized());
-                assert!(reads(&other, &parsed) && reads(&parsed, &other));
-            }
-        },
-    );
+    check(30, (select(&["proto2", "proto3"][..]), fields(8)), |(syntax, fields)| {
+        let text = text(syntax, &fields);
+        let parsed = parse(&text);
+        assert_eq!(parse(&parsed.print()).print(), parsed.print());
+        for other in [parsed.normalized(), serialized(&parsed), compiled(&text, &TAG)] {
+            let other = parse(&other);
+            assert_eq!(other.normalized(), parsed.normalized());
+            assert!(reads(&other, &parsed) && reads(&parsed, &other));
+        }
+    });
 }
 
 #[test]
@@ -145,13 +131,9 @@ fn a_compatible_reader_reads_the_writers_data() {
                 Shape::Map => format!("{{\"k\":{value}}}"),
                 Shape::Optional | Shape::Oneof => value.to_owned(),
             };
-            writer
-                .from_json(&[0], &format!("{{\"f_{number}\":{value}}}"))
-                .unwrap()
+            writer.from_json(&[0], &format!("{{\"f_{number}\":{value}}}")).unwrap()
         };
-        reader
-            .to_json(&[0], &old.iter().flat_map(encode).collect::<Vec<_>>())
-            .unwrap();
+        reader.to_json(&[0], &old.iter().flat_map(encode).collect::<Vec<_>>()).unwrap();
         count.set(count.get() + 1);
     });
     assert!((30..120).contains(&count.get()), "{count:?}");
@@ -167,30 +149,20 @@ fn mutated_input_never_panics() {
     check(150, vec((any::<Index>(), byte), 1..3), |edits| {
         let mutated = |bytes: &[u8]| {
             let mut bytes = bytes.to_vec();
-            edits
-                .iter()
-                .for_each(|(index, byte)| *index.get_mut(&mut bytes) = *byte);
+            edits.iter().for_each(|(index, byte)| *index.get_mut(&mut bytes) = *byte);
             bytes
         };
         let lossy = |text: &str| String::from_utf8_lossy(&mutated(text.as_bytes())).into_owned();
-        for text in [
-            lossy(identity::EVERYTHING),
-            BASE64_STANDARD.encode(mutated(&descriptor)),
-        ] {
+        for text in [lossy(identity::EVERYTHING), BASE64_STANDARD.encode(mutated(&descriptor))] {
             let Ok(parsed) = Schema::parse(&text, &[]) else {
                 continue;
             };
             assert_eq!(schema(&parsed.print()).print(), parsed.print());
             assert_eq!(schema(&parsed.normalized()).print(), parsed.normalized());
-            let _ = (
-                serialized(&parsed),
-                reads(&parsed, &original),
-                parsed.to_json(&[0], &payload),
-            );
+            let _ =
+                (serialized(&parsed), reads(&parsed, &original), parsed.to_json(&[0], &payload));
         }
-        let _ = (
-            original.to_json(&[0], &mutated(&payload)),
-            original.from_json(&[0], &lossy(json)),
-        );
+        let _ =
+            (original.to_json(&[0], &mutated(&payload)), original.from_json(&[0], &lossy(json)));
     });
 }

@@ -131,14 +131,7 @@ fn check(authorizer: &Authorizer, script: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
             [] => (),
-            [
-                permission @ ("allow" | "deny"),
-                principal,
-                wanted,
-                kind,
-                name,
-                ref rest @ ..,
-            ] => {
+            [permission @ ("allow" | "deny"), principal, wanted, kind, name, ref rest @ ..] => {
                 let (name, pattern_type) = match name.strip_suffix("...") {
                     Some(prefix) => (prefix, PatternType::PREFIXED),
                     None => (name, PatternType::LITERAL),
@@ -156,10 +149,7 @@ fn check(authorizer: &Authorizer, script: &str) {
             }
             [principal, wanted, kind, name, "=", answer] => {
                 let principal = Principal::parse(principal).expect("a principal");
-                let client = Client {
-                    principal: &principal,
-                    host: [10, 0, 0, 1].into(),
-                };
+                let client = Client { principal: &principal, host: [10, 0, 0, 1].into() };
                 let (wanted, kind) = (operation(wanted), resource_type(kind));
                 let shown = match name {
                     "any" => {
@@ -182,10 +172,8 @@ fn check(authorizer: &Authorizer, script: &str) {
 
 #[test]
 fn one_entry_for_a_resource_closes_it_for_all_others() {
-    let open = Authorizer {
-        allow_if_no_acl: true,
-        super_users: BTreeSet::from(["User:root".to_owned()]),
-    };
+    let open =
+        Authorizer { allow_if_no_acl: true, super_users: BTreeSet::from(["User:root".to_owned()]) };
     check(
         &open,
         "User:alice read topic t = DefaultAllow
@@ -275,11 +263,7 @@ fn a_filter_finds_what_holds_for_a_resource_or_what_is_called_so() {
         acl(PatternType::LITERAL, "ord"),
     ];
     let found = |pattern_type, name: &str| {
-        let filter = Filter {
-            pattern_type,
-            name: Some(name.to_owned()),
-            ..Filter::EVERYTHING
-        };
+        let filter = Filter { pattern_type, name: Some(name.to_owned()), ..Filter::EVERYTHING };
         let found = acls.iter().enumerate().filter(|(_, acl)| filter.finds(acl));
         found.map(|(index, _)| index).collect::<Vec<_>>()
     };
@@ -289,10 +273,7 @@ fn a_filter_finds_what_holds_for_a_resource_or_what_is_called_so() {
     assert_eq!(found(PatternType::MATCH, "orders"), [0, 1, 2, 3]);
     assert_eq!(found(PatternType::MATCH, "ord"), [1, 2, 4]);
     assert!(acls.iter().all(|acl| Filter::EVERYTHING.finds(acl)));
-    let of_bob = Filter {
-        principal: Some("User:bob".to_owned()),
-        ..Filter::EVERYTHING
-    };
+    let of_bob = Filter { principal: Some("User:bob".to_owned()), ..Filter::EVERYTHING };
     assert!(!acls.iter().any(|acl| of_bob.finds(acl)));
 }
 
@@ -323,17 +304,11 @@ fn a_hundred_thousand_entries() {
             operation: 3 + i8::try_from(index % 2).expect("small"),
             permission: 3,
         });
-        acls.insert(
-            u128::from(index).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835),
-            acl,
-        );
+        acls.insert(u128::from(index).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835), acl);
     }
     println!("memory: {} MiB", (pages() - before) / 256);
     let principal = Principal::user("app-77");
-    let client = Client {
-        principal: &principal,
-        host: [10, 0, 0, 1].into(),
-    };
+    let client = Client { principal: &principal, host: [10, 0, 0, 1].into() };
     let authorizer = Authorizer::default();
     let begun = Instant::now();
     for _ in 0..1_000_000 {

@@ -126,8 +126,7 @@ pub(super) fn default_realm() -> String {
         .and_then(|name| name.display_name());
     let name = name.map(|name| String::from_utf8_lossy(&name).into_owned());
     let name = name.unwrap_or_default();
-    name.split_once('@')
-        .map_or_else(String::new, |(_, realm)| realm.to_owned())
+    name.split_once('@').map_or_else(String::new, |(_, realm)| realm.to_owned())
 }
 
 fn describe(oid: &Oid<'static>) -> gss_OID_desc {
@@ -140,10 +139,7 @@ fn describe(oid: &Oid<'static>) -> gss_OID_desc {
 fn checked(major: u32, minor: u32) -> Result<(), Error> {
     match major {
         GSS_S_COMPLETE => Ok(()),
-        _ => Err(Error::from(Status {
-            major: MajorFlags::from_bits_retain(major),
-            minor,
-        })),
+        _ => Err(Error::from(Status { major: MajorFlags::from_bits_retain(major), minor })),
     }
 }
 
@@ -152,9 +148,7 @@ fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Resul
     let text = |text: &str| {
         CString::new(text).map_err(|_| Error::new(format!("{text:?} has a zero byte")))
     };
-    let pairs = store
-        .iter()
-        .map(|(key, value)| Ok((text(key)?, text(value)?)));
+    let pairs = store.iter().map(|(key, value)| Ok((text(key)?, text(value)?)));
     let pairs = pairs.collect::<Result<Vec<_>, Error>>()?;
     let elements = pairs.iter().map(|(key, value)| gss_key_value_element_desc {
         key: key.as_ptr(),
@@ -166,10 +160,7 @@ fn acquire(principal: Option<&str>, usage: u32, store: &[(&str, &str)]) -> Resul
         elements: elements.as_mut_ptr(),
     };
     let mut mechanism = describe(&GSS_MECH_KRB5);
-    let mut mechanisms = gss_OID_set_desc {
-        count: 1,
-        elements: &raw mut mechanism,
-    };
+    let mut mechanisms = gss_OID_set_desc { count: 1, elements: &raw mut mechanism };
     let name = principal.map(RawName::new).transpose()?;
     let (mut minor, mut credentials) = (0, ptr::null_mut());
     // SAFETY: everything that is pointed to lives until the call is over, and the library keeps none of it.

@@ -81,10 +81,7 @@ impl Extensions {
                 );
             }
             let value = value.reveal();
-            if !value
-                .chars()
-                .all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n'))
-            {
+            if !value.chars().all(|c| matches!(c, ' '..='~' | '\t' | '\r' | '\n')) {
                 return Err(format!("{option} must be printable ASCII"));
             }
             pairs.extend([name, "=", value, "\x01"]);
@@ -98,9 +95,8 @@ impl Token {
     pub fn of_answer(answer: &str, now_ms: i64) -> Result<Self, String> {
         let answer: Value = serde_json::from_str(answer).unwrap_or_default();
         // Kafka takes the second too.
-        let text = ["access_token", "id_token"]
-            .into_iter()
-            .find_map(|name| answer.get(name)?.as_str());
+        let text =
+            ["access_token", "id_token"].into_iter().find_map(|name| answer.get(name)?.as_str());
         Self::parse(text.ok_or("the answer has no access_token")?, now_ms)
     }
 
@@ -108,16 +104,8 @@ impl Token {
     pub fn parse(text: &str, now_ms: i64) -> Result<Self, String> {
         let text = text.trim();
         let is_one_word = text.chars().all(|c| c.is_ascii_graphic());
-        let claims = text
-            .split('.')
-            .nth(1)
-            .filter(|_| is_one_word)
-            .and_then(object);
-        let claims = Read {
-            claims: &claims.ok_or("the token is no JWT")?,
-            now_ms,
-            skew_ms: 0,
-        };
+        let claims = text.split('.').nth(1).filter(|_| is_one_word).and_then(object);
+        let claims = Read { claims: &claims.ok_or("the token is no JWT")?, now_ms, skew_ms: 0 };
         let expires_at = claims.expires_at().map_err(|invalid| invalid.reason)?;
         let life_ms = expires_at.saturating_sub(now_ms);
         Ok(Self {
@@ -159,12 +147,7 @@ impl Cache {
     /// Takes the outcome of a request to the issuer.
     pub fn note(&mut self, outcome: Result<Token, String>) {
         match outcome {
-            Ok(token) => {
-                *self = Self {
-                    token: Some(token),
-                    ..Self::default()
-                }
-            }
+            Ok(token) => *self = Self { token: Some(token), ..Self::default() },
             Err(why) => {
                 self.failure = Some(why);
                 self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
@@ -250,11 +233,7 @@ mod tests {
         let two = extensions("extension_a=x scope=y extension_b=z").expect("allowed");
         let message = for_100_seconds(0).expect("a token").message(&two);
         assert!(message.ends_with(b".\x01a=x\x01b=z\x01\x01"));
-        for bad in [
-            "extension_auth=x",
-            "extension_a_b=x",
-            "extension_a=\"\x01\"",
-        ] {
+        for bad in ["extension_auth=x", "extension_a_b=x", "extension_a=\"\x01\""] {
             assert!(extensions(bad).is_err(), "{bad}");
         }
     }

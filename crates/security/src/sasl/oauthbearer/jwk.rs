@@ -57,8 +57,7 @@ impl Keys {
     /// The keys that may have signed a token. Ids need not be unique, and a token need not name one.
     pub(super) fn matching(&self, id: Option<&str>, algorithm: Algorithm) -> Vec<&Key> {
         let keys = self.0.iter().filter(|key| key.fits(algorithm));
-        keys.filter(|key| id.is_none() || key.id.as_deref() == id)
-            .collect()
+        keys.filter(|key| id.is_none() || key.id.as_deref() == id).collect()
     }
 }
 
@@ -73,15 +72,9 @@ impl Key {
             return None;
         }
         let curve = jwk["crv"].as_str().unwrap_or_default();
-        let on_curve = |encoded| Public::Point {
-            curve: curve.to_owned(),
-            encoded,
-        };
+        let on_curve = |encoded| Public::Point { curve: curve.to_owned(), encoded };
         let public = match (jwk["kty"].as_str()?, curve) {
-            ("RSA", _) => Public::Rsa {
-                n: number(&jwk["n"])?,
-                e: number(&jwk["e"])?,
-            },
+            ("RSA", _) => Public::Rsa { n: number(&jwk["n"])?, e: number(&jwk["e"])? },
             ("EC", "P-256") => on_curve(point(jwk, 32)?),
             ("EC", "P-384") => on_curve(point(jwk, 48)?),
             ("EC", "P-521") => on_curve(point(jwk, 66)?),

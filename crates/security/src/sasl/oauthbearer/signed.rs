@@ -48,9 +48,7 @@ impl Signed {
             })?,
         };
         if !header["crit"].is_null() {
-            return Err(invalid(
-                "the token has a critical header, and none is known",
-            ));
+            return Err(invalid("the token has a critical header, and none is known"));
         }
         let id = header["kid"].as_str();
         let candidates = keys.matching(id, algorithm);
@@ -69,23 +67,13 @@ impl Signed {
     }
 
     fn check(&self, claims: &Map<String, Value>, now_ms: i64) -> Result<Claims, Invalid> {
-        let read = Read {
-            claims,
-            now_ms,
-            skew_ms: self.skew_ms,
-        };
+        let read = Read { claims, now_ms, skew_ms: self.skew_ms };
         read.check_issued(true)?;
-        if read
-            .time("nbf")?
-            .is_some_and(|from| now_ms.saturating_add(self.skew_ms) < from)
-        {
+        if read.time("nbf")?.is_some_and(|from| now_ms.saturating_add(self.skew_ms) < from) {
             return Err(Invalid::new("the token is not valid yet"));
         }
         if let Some(expected) = &self.audience
-            && !read
-                .texts("aud")
-                .iter()
-                .any(|one| expected.iter().any(|it| it == one))
+            && !read.texts("aud").iter().any(|one| expected.iter().any(|it| it == one))
         {
             return Err(Invalid::new(
                 "the token is for another audience than sasl.oauthbearer.expected.audience",
@@ -100,19 +88,13 @@ impl Signed {
         }
         let scopes = read.texts(&self.scope_claim);
         let mut seen = BTreeSet::new();
-        if !scopes
-            .iter()
-            .all(|scope| !scope.trim().is_empty() && seen.insert(scope.trim()))
-        {
+        if !scopes.iter().all(|scope| !scope.trim().is_empty() && seen.insert(scope.trim())) {
             let claim = &self.scope_claim;
             return Err(Invalid::new(format!(
                 "the claim {claim} has a scope that is empty or there twice"
             )));
         }
-        Ok(Claims {
-            expires_at: read.expires_at()?,
-            user: read.user(&self.user_claim)?,
-        })
+        Ok(Claims { expires_at: read.expires_at()?, user: read.user(&self.user_claim)? })
     }
 }
 
@@ -180,15 +162,9 @@ mod tests {
         let check = |token: &str| rules().validate(token, &keys, NOW);
         for id in [Some("k1"), None] {
             let claims = check(&sign(&key, id, &good)).expect("a good token");
-            assert_eq!(
-                (claims.user.as_str(), claims.expires_at),
-                ("alice", NOW + 60_000)
-            );
+            assert_eq!((claims.user.as_str(), claims.expires_at), ("alice", NOW + 60_000));
         }
-        assert!(matches!(
-            check(&sign(&stranger, Some("k1"), &good)),
-            Err(NotAccepted::Invalid(_))
-        ));
+        assert!(matches!(check(&sign(&stranger, Some("k1"), &good)), Err(NotAccepted::Invalid(_))));
         assert_eq!(
             check(&sign(&key, Some("k2"), &good)),
             Err(NotAccepted::UnknownKey("k2".to_owned()))
@@ -198,12 +174,7 @@ mod tests {
         // The set has a shared secret, which everybody who reads the set can sign with.
         let mut header = Header::new(Algorithm::HS256);
         header.kid = Some("secret".to_owned());
-        let forged = encode(
-            &header,
-            &good,
-            &EncodingKey::from_secret(b"secret").unwrap(),
-        )
-        .unwrap();
+        let forged = encode(&header, &good, &EncodingKey::from_secret(b"secret").unwrap()).unwrap();
         assert!(matches!(check(&forged), Err(NotAccepted::Invalid(_))));
     }
 
@@ -313,11 +284,7 @@ mod tests {
     #[test]
     fn keys_may_share_an_id_and_stand_among_entries_that_cannot_be_read() {
         let issuers = [rsa(Algorithm::RS256), ec("ES256"), ec("ES256"), ec("ES384")];
-        let unread = [
-            json!({"kty": "AKP", "kid": "k"}),
-            json!({"kid": 1}),
-            json!(7),
-        ];
+        let unread = [json!({"kty": "AKP", "kid": "k"}), json!({"kid": 1}), json!(7)];
         let set = unread.iter().chain(issuers.iter().map(|(jwk, _)| jwk));
         let set: Vec<_> = set.collect();
         for (jwk, token) in &issuers {
@@ -356,10 +323,7 @@ mod tests {
         jwk["kid"] = json!("k");
         let mut header = Header::new(algorithm);
         header.kid = Some("k".to_owned());
-        (
-            jwk,
-            encode(&header, &claims(|_| ()), &key).expect("a token"),
-        )
+        (jwk, encode(&header, &claims(|_| ()), &key).expect("a token"))
     }
 
     fn ec(algorithm: &str) -> (Value, String) {

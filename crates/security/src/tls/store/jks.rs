@@ -47,9 +47,7 @@ pub(super) fn read(
                     chain.push(certificate(&mut input, version)?);
                 }
                 opened.trusted.extend(chain.first().cloned());
-                let key = key_password
-                    .map(|password| open(sealed, password))
-                    .transpose()?;
+                let key = key_password.map(|password| open(sealed, password)).transpose()?;
                 opened.keys.extend(key.map(|key| Entry { key, chain }));
             }
             CERTIFICATE => opened.trusted.push(certificate(&mut input, version)?),
@@ -119,9 +117,7 @@ impl<'a> Input<'a> {
 
     fn number(&mut self) -> Result<u32, Flaw> {
         let bytes = self.take(4)?;
-        Ok(bytes
-            .iter()
-            .fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
+        Ok(bytes.iter().fold(0, |sum, byte| sum << 8 | u32::from(*byte)))
     }
 
     fn bytes(&mut self) -> Result<&'a [u8], Flaw> {

@@ -42,9 +42,9 @@ pub(crate) fn key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'s
     match keys.len() {
         0 => Err(Flaw::Damaged("there is no private key in it".to_owned())),
         1 => Ok(keys.remove(0)),
-        count => Err(Flaw::Damaged(format!(
-            "there are {count} private keys in it, and one is expected"
-        ))),
+        count => {
+            Err(Flaw::Damaged(format!("there are {count} private keys in it, and one is expected")))
+        }
     }
 }
 
@@ -59,12 +59,7 @@ pub(super) fn trusted(text: &str) -> Result<Vec<Trusted>, Flaw> {
     let mut certificates = Vec::new();
     for section in sections(&text)? {
         if let "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE" = section.label {
-            let why = || {
-                format!(
-                    "its PEM section number {} is no certificate",
-                    section.number
-                )
-            };
+            let why = || format!("its PEM section number {} is no certificate", section.number);
             let read = with_rejections(&section.der()?);
             certificates.push(read.ok_or_else(|| Flaw::Damaged(why()))?);
         }
@@ -81,9 +76,7 @@ pub(super) fn revocation_lists(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
     let mut lists = sections(&text)?;
     lists.retain(|it| matches!(it.label, "X509 CRL" | "CRL"));
     match lists.is_empty() {
-        true => Err(Flaw::Damaged(
-            "there is no PEM section X509 CRL in it".to_owned(),
-        )),
+        true => Err(Flaw::Damaged("there is no PEM section X509 CRL in it".to_owned())),
         false => lists.iter().map(Section::der).collect(),
     }
 }
@@ -91,10 +84,7 @@ pub(super) fn revocation_lists(text: &str) -> Result<Vec<Vec<u8>>, Flaw> {
 /// openssl's `-addtrust` and `-addreject` append a sequence to the certificate. Its plain list has the only trusted purposes, and
 /// its field 0 the rejected ones.
 fn with_rejections(der: &[u8]) -> Option<Trusted> {
-    const REJECTED: Tag = Tag::ContextSpecific {
-        constructed: true,
-        number: TagNumber(0),
-    };
+    const REJECTED: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
     let (_, appended) = AnyRef::from_der_partial(der).ok()?;
     let mut trusted = Trusted::from(der[..der.len() - appended.len()].to_vec());
     if !appended.is_empty() {
@@ -135,11 +125,7 @@ fn sections(text: &str) -> Result<Vec<Section<'_>>, Flaw> {
         let whole = rest.split_once(&format!("-----END {label}-----"));
         let body = whole.ok_or_else(|| broken(number))?.0.trim();
         if !body.is_empty() && !body.starts_with('#') && !before.ends_with('#') {
-            sections.push(Section {
-                number,
-                label,
-                body,
-            });
+            sections.push(Section { number, label, body });
         }
     }
     Ok(sections)
@@ -153,7 +139,5 @@ impl Section<'_> {
 }
 
 fn broken(number: usize) -> Flaw {
-    Flaw::Damaged(format!(
-        "its PEM section number {number} is incomplete, or is not base64"
-    ))
+    Flaw::Damaged(format!("its PEM section number {number} is incomplete, or is not base64"))
 }

@@ -19,10 +19,9 @@ pub(super) fn open(der: &[u8], password: &str) -> Result<PrivatePkcs8KeyDer<'sta
         (Ok(sealed), _) if sealed.encryption_algorithm.oid == PBE_SHA1_3DES => {
             open_3des(sealed, password)
         }
-        (_, Ok(sealed)) if sealed.encryption_algorithm.pbes2().is_some() => sealed
-            .decrypt(password)
-            .ok()
-            .map(|it| it.as_bytes().to_vec()),
+        (_, Ok(sealed)) if sealed.encryption_algorithm.pbes2().is_some() => {
+            sealed.decrypt(password).ok().map(|it| it.as_bytes().to_vec())
+        }
         _ => {
             return Err(Flaw::Damaged(
                 "its key is damaged, or encrypted by an unknown cipher; `openssl pkcs8 -topk8 -v2 aes256` writes it anew".to_owned(),
@@ -41,12 +40,7 @@ fn open_3des(sealed: EncryptedPrivateKeyInfo, password: &str) -> Option<Vec<u8>>
     let derive = |what, size| {
         derive_key_utf8::<sha1::Sha1>(password, salt.as_bytes(), what, iterations, size).ok()
     };
-    let (key, iv) = (
-        derive(Pkcs12KeyType::EncryptionKey, 24)?,
-        derive(Pkcs12KeyType::Iv, 8)?,
-    );
+    let (key, iv) = (derive(Pkcs12KeyType::EncryptionKey, 24)?, derive(Pkcs12KeyType::Iv, 8)?);
     let cipher = cbc::Decryptor::<des::TdesEde3>::new_from_slices(&key, &iv).ok()?;
-    cipher
-        .decrypt_padded_vec::<Pkcs7>(sealed.encrypted_data.as_bytes())
-        .ok()
+    cipher.decrypt_padded_vec::<Pkcs7>(sealed.encrypted_data.as_bytes()).ok()
 }

@@ -63,18 +63,12 @@ pub(super) struct Spec<'a> {
 }
 
 pub(super) fn with(extensions: &str) -> Spec<'_> {
-    Spec {
-        extensions,
-        ..Spec::default()
-    }
+    Spec { extensions, ..Spec::default() }
 }
 
 impl Pki {
     pub(super) fn new() -> Self {
-        Self {
-            dir: tempfile::tempdir().unwrap(),
-            count: Cell::new(0x1000),
-        }
+        Self { dir: tempfile::tempdir().unwrap(), count: Cell::new(0x1000) }
     }
 
     /// A certificate without an issuer signs itself. A name may end with `~` and a suffix that is not in the subject.
@@ -95,9 +89,7 @@ impl Pki {
         self.write("index", "");
         self.write("serial", format!("{serial}\n"));
         let subject = format!("{}/CN={}", spec.subject, name.split('~').next().unwrap());
-        self.run(&format!(
-            "req -new -config config -key {key} -subj {subject} -out request"
-        ));
+        self.run(&format!("req -new -config config -key {key} -subj {subject} -out request"));
         let signer = match issuer {
             Some(issuer) => format!("-cert {}.pem -keyfile {}", issuer.name, issuer.key),
             None => format!("-selfsign -keyfile {key}"),
@@ -143,9 +135,7 @@ impl Pki {
     /// The output of openssl, as `Err` if it fails.
     pub(super) fn openssl(&self, arguments: &str) -> Result<String, String> {
         let mut command = Command::new("openssl");
-        command
-            .args(arguments.split_whitespace())
-            .current_dir(&self.dir);
+        command.args(arguments.split_whitespace()).current_dir(&self.dir);
         let ended = command.output();
         let ended = ended.expect("this test needs OpenSSL 3: run `scripts/prerequisites tests`");
         match ended.status.success() {
@@ -192,10 +182,7 @@ impl Pki {
         let of_client = || self.log_in(&Server::open(judge.clone()).map_err(text)?, chain);
         let of_server = || {
             let server = Server::open(self.showing(chain)).map_err(text)?;
-            shake(
-                &server,
-                &(Client::open(judge.clone()).map_err(text)?, "localhost"),
-            )
+            shake(&server, &(Client::open(judge.clone()).map_err(text)?, "localhost"))
         };
         [of_client().map(drop), of_server().map(drop)]
     }

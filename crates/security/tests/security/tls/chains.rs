@@ -23,14 +23,8 @@ fn a_chain_leads_to_the_trust_store_through_cas() {
 #[test]
 fn a_key_is_used_only_as_its_key_usage_allows() {
     accepted(&["key-signs"]);
-    refused(
-        "keyCertSign",
-        &["intermediate-no-cert-sign", "root-no-cert-sign"],
-    );
-    refused(
-        "digitalSignature",
-        &["key-agreement", "key-cert-sign", "key-encipherment"],
-    );
+    refused("keyCertSign", &["intermediate-no-cert-sign", "root-no-cert-sign"]);
+    refused("digitalSignature", &["key-agreement", "key-cert-sign", "key-encipherment"]);
 }
 
 #[test]
@@ -52,10 +46,7 @@ fn a_certificate_is_used_only_for_its_purposes() {
 #[test]
 fn a_critical_extension_must_be_understood() {
     accepted(&["unknown-extension", "critical-policies", "policy-limits"]);
-    refused(
-        "critical extension 1.2.3.4",
-        &["unknown-critical", "intermediate-unknown-critical"],
-    );
+    refused("critical extension 1.2.3.4", &["unknown-critical", "intermediate-unknown-critical"]);
     refused("damaged extension 2.5.29.15", &["damaged-key-usage"]);
 }
 
@@ -146,11 +137,7 @@ fn the_search_for_a_path_is_bounded() {
     let maze = text("ec.pem").repeat(60);
     for outcome in outcomes_of(&text("ec.key"), &maze, &text("ca.pem")) {
         let refusal = outcome.unwrap_err();
-        let named = [
-            "the certificate of ",
-            " is issued by ",
-            "ssl.truststore.location",
-        ];
+        let named = ["the certificate of ", " is issued by ", "ssl.truststore.location"];
         assert!(named.iter().all(|it| refusal.contains(it)), "{refusal}");
     }
 }

@@ -23,10 +23,7 @@ fn rare_certificates_are_accepted() {
         format!("extendedKeyUsage={UUID},clientAuth,serverAuth"),
         format!("subjectAltName=otherName:{UUID};UTF8:a,RID:2.999.1,DNS:a.example"),
     ];
-    let dates = [
-        "-startdate 691231000000Z",
-        "-startdate 19000101000000Z -enddate 99991231235959Z",
-    ];
+    let dates = ["-startdate 691231000000Z", "-startdate 19000101000000Z -enddate 99991231235959Z"];
     let keys = [
         "RSA-PSS",
         "RSA-PSS -pkeyopt rsa_pss_keygen_md:sha384 -pkeyopt rsa_pss_keygen_mgf1_md:sha384 -pkeyopt rsa_pss_keygen_saltlen:48",
@@ -39,32 +36,18 @@ fn rare_certificates_are_accepted() {
     specs.extend(dates.map(|options| Spec { options, ..plain }));
     specs.extend(keys.map(|key| Spec { key, ..plain }));
     specs.extend(serials.map(|serial| Spec { serial, ..plain }));
-    specs.push(Spec {
-        subject: "/byUuid=a/byExample=b",
-        ..plain
-    });
+    specs.push(Spec { subject: "/byUuid=a/byExample=b", ..plain });
     let salts = ["max", "0", "20", "digest"];
     let salts =
         salts.map(|it| format!("-sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:{it}"));
-    specs.extend(salts.iter().map(|options| Spec {
-        options,
-        key: "server.key",
-        ..plain
-    }));
+    specs.extend(salts.iter().map(|options| Spec { options, key: "server.key", ..plain }));
 
     let pki = Pki::new();
     let mut wrong = Vec::new();
     for spec in specs {
         // The root and the peer both have the rarity.
         let extensions = format!("{CA}\n{}", spec.extensions);
-        let root = pki.issue(
-            "root",
-            None,
-            Spec {
-                extensions: &extensions,
-                ..spec
-            },
-        );
+        let root = pki.issue("root", None, Spec { extensions: &extensions, ..spec });
         let leaf = pki.issue("leaf", Some(&root), spec);
         pki.run("verify -trusted root.pem leaf.pem");
         let outcomes = pki.outcomes(&pki.judge(&[&root], &[]), &[&leaf]);
@@ -81,24 +64,14 @@ fn rare_identifiers_count_like_any_other() {
     let root = pki.issue("root", None, with(CA));
     let judge = pki.judge(&[&root], &[]);
     let server = Server::open(judge).unwrap();
-    let named = Spec {
-        subject: "/byUuid=a/byExample=b",
-        ..Spec::default()
-    };
+    let named = Spec { subject: "/byUuid=a/byExample=b", ..Spec::default() };
     let leaf = pki.issue("leaf", Some(&root), named);
     let principal = format!("User:CN=leaf,2.999.1=#0c0162,{UUID}=#0c0161");
     assert_eq!(pki.log_in(&server, &[&leaf]), Ok(principal));
 
-    let leaf = pki.issue(
-        "leaf",
-        Some(&root),
-        with(&format!("{UUID}=critical,ASN1:NULL")),
-    );
+    let leaf = pki.issue("leaf", Some(&root), with(&format!("{UUID}=critical,ASN1:NULL")));
     let refusal = pki.log_in(&server, &[&leaf]).unwrap_err();
-    assert!(
-        refusal.contains(&format!("critical extension {UUID}")),
-        "{refusal}"
-    );
+    assert!(refusal.contains(&format!("critical extension {UUID}")), "{refusal}");
 
     let names = format!("subjectAltName=otherName:{UUID};UTF8:a,DNS:a.example");
     let leaf = pki.issue("leaf", Some(&root), with(&names));
@@ -155,11 +128,8 @@ fn random_chain(pki: &Pki, dice: &mut Dice) -> Vec<Holder> {
         "nameConstraints=permitted;dirName:acme",
         "nameConstraints=excluded;dirName:acme",
     ];
-    const USAGES: [&str; 3] = [
-        "keyUsage=keyCertSign,cRLSign",
-        "keyUsage=keyCertSign",
-        "keyUsage=cRLSign",
-    ];
+    const USAGES: [&str; 3] =
+        ["keyUsage=keyCertSign,cRLSign", "keyUsage=keyCertSign", "keyUsage=cRLSign"];
     const PURPOSES: [&str; 4] = [
         "extendedKeyUsage=clientAuth",
         "extendedKeyUsage=serverAuth",
@@ -199,27 +169,13 @@ fn random_chain(pki: &Pki, dice: &mut Dice) -> Vec<Holder> {
         "nsComment=none",
     ];
     let extensions = [CA, dice.rarely(8, &USAGES), dice.rarely(4, &CONSTRAINTS)].join("\n");
-    let mut chain = vec![pki.issue(
-        "root",
-        None,
-        Spec {
-            key: "server.key",
-            ..with(&extensions)
-        },
-    )];
+    let mut chain = vec![pki.issue("root", None, Spec { key: "server.key", ..with(&extensions) })];
     for level in (1..=1 + dice.below(3)).rev() {
         let mut lines = match level {
-            1 => vec![
-                dice.rarely(1, &NAMES),
-                dice.rarely(3, &["keyUsage=digitalSignature"]),
-            ],
+            1 => vec![dice.rarely(1, &NAMES), dice.rarely(3, &["keyUsage=digitalSignature"])],
             _ => {
                 let kind = Some(dice.rarely(4, &KINDS)).filter(|it| !it.is_empty());
-                vec![
-                    kind.unwrap_or(CA),
-                    dice.rarely(8, &USAGES),
-                    dice.rarely(3, &CONSTRAINTS),
-                ]
+                vec![kind.unwrap_or(CA), dice.rarely(8, &USAGES), dice.rarely(3, &CONSTRAINTS)]
             }
         };
         lines.extend([
@@ -247,14 +203,7 @@ fn random_lists(pki: &Pki, dice: &mut Dice, chain: &[&Holder]) -> String {
     }
     let lists = chain.windows(2).map(|pair| match dice.below(10) {
         0 => String::new(),
-        1 => pki.list(
-            pair[1],
-            &[],
-            Spec {
-                options: EXPIRED_LIST,
-                ..Spec::default()
-            },
-        ),
+        1 => pki.list(pair[1], &[], Spec { options: EXPIRED_LIST, ..Spec::default() }),
         2 | 3 => pki.list(pair[1], &[pair[0]], Spec::default()),
         _ => pki.list(pair[1], &[], Spec::default()),
     });

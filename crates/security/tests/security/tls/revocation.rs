@@ -24,12 +24,7 @@ struct Family {
 fn a_revoked_certificate_is_refused_anywhere_in_the_chain() {
     let it = Family::new();
     let lists = it.list(&it.root, &[]) + &it.list(&it.ca, &[&it.alice]);
-    it.check(
-        &lists,
-        true,
-        &it.alice,
-        "CN=alice\" is revoked: serial number 1003",
-    );
+    it.check(&lists, true, &it.alice, "CN=alice\" is revoked: serial number 1003");
     it.check(&lists, true, &it.bob, "");
     let lists = it.list(&it.root, &[&it.ca]) + &it.list(&it.ca, &[]);
     it.check(&lists, true, &it.bob, "CN=ca\" is revoked");
@@ -49,42 +44,26 @@ fn a_place_in_the_trust_store_does_not_evade_a_list() {
         (&of_root, &[&it.alice, &it.ca, &it.root]),
         (&of_ca, &[&it.alice]),
     ] {
-        let judge = it
-            .pki
-            .judge(trusted, &[(LOCATION, &it.pki.write("lists", lists))]);
+        let judge = it.pki.judge(trusted, &[(LOCATION, &it.pki.write("lists", lists))]);
         assert_outcomes(it.pki.outcomes(&judge, &[&it.alice]), "is revoked");
     }
-    let judge = it
-        .pki
-        .judge(&[&it.bob], &[(LOCATION, &it.pki.path("lists"))]);
+    let judge = it.pki.judge(&[&it.bob], &[(LOCATION, &it.pki.path("lists"))]);
     assert_outcomes(it.pki.outcomes(&judge, &[&it.bob]), "");
 }
 
 #[test]
 fn a_missing_or_expired_list_refuses_its_cas_certificates_if_lists_are_required() {
     let it = Family::new();
-    let expired = Spec {
-        options: EXPIRED_LIST,
-        ..Spec::default()
-    };
+    let expired = Spec { options: EXPIRED_LIST, ..Spec::default() };
     let only_root = it.list(&it.root, &[]);
     let stale = only_root.clone() + &it.pki.list(&it.ca, &[&it.alice], expired);
     it.check(&only_root, true, &it.bob, "has no revocation list");
-    it.check(
-        &it.list(&it.ca, &[]),
-        true,
-        &it.bob,
-        "CN=root\" has no revocation list",
-    );
+    it.check(&it.list(&it.ca, &[]), true, &it.bob, "CN=root\" has no revocation list");
     it.check(&stale, true, &it.bob, "expired at 2020-02-01T00:00:00Z");
     it.check(&only_root, false, &it.bob, "");
     it.check(&stale, false, &it.bob, "");
     it.check(&stale, false, &it.alice, "is revoked");
-    let expiry = |lists: &str| {
-        Server::open(it.judge(lists, true))
-            .unwrap()
-            .lists_expire_at()
-    };
+    let expiry = |lists: &str| Server::open(it.judge(lists, true)).unwrap().lists_expire_at();
     assert_eq!(expiry(&stale), Some(1_580_515_200));
 
     let renewed = stale + &it.list(&it.ca, &[]);
@@ -99,12 +78,7 @@ fn a_list_counts_only_with_the_signature_of_its_ca() {
     let lists = it.list(&it.root, &[]) + &it.list(&ca, &[]);
     for is_required in [true, false] {
         it.check(&lists, is_required, &it.bob, "invalid signature");
-        it.check(
-            &it.list(&root, &[]),
-            is_required,
-            &it.bob,
-            "not signed by the trusted CA",
-        );
+        it.check(&it.list(&root, &[]), is_required, &it.bob, "not signed by the trusted CA");
     }
     // The CA's namesake revokes nothing.
     let lists = it.list(&it.root, &[]) + &it.list(&ca, &[&it.bob]) + &it.list(&it.ca, &[]);
@@ -124,10 +98,7 @@ fn a_partial_list_vouches_only_for_its_scope() {
     for (scope, refusal) in [
         ("fullname=URI:http://ca.example/1.crl", ""),
         ("onlyuser=TRUE", ""),
-        (
-            "fullname=URI:http://ca.example/2.crl",
-            "has no revocation list",
-        ),
+        ("fullname=URI:http://ca.example/2.crl", "has no revocation list"),
         ("onlyCA=TRUE", "has no revocation list"),
         ("onlysomereasons=keyCompromise", "has no revocation list"),
         ("indirectCRL=TRUE", "indirect CRL"),
@@ -164,40 +135,28 @@ fn lists_are_read_as_tools_and_editors_save_them() {
         (it.pki.pem(&[&it.root]) + &pems[0] + &it.pki.run("crl -in pem -text")).into_bytes(),
     ];
     let files = files.iter().enumerate();
-    let mut locations: Vec<_> = files
-        .map(|(at, file)| it.pki.write(&at.to_string(), file))
-        .collect();
+    let mut locations: Vec<_> =
+        files.map(|(at, file)| it.pki.write(&at.to_string(), file)).collect();
     locations.push([it.pki.write("a", &pems[0]), it.pki.write("b", &ders[1])].join(", "));
     for location in locations {
         let server = Server::open(it.pki.judge(&[&it.root], &[(LOCATION, &location)])).unwrap();
         let accepts = |peer| it.pki.log_in(&server, &[peer, &it.ca]).is_ok();
-        assert_eq!(
-            [&it.alice, &it.bob].map(accepts),
-            [false, true],
-            "{location}"
-        );
+        assert_eq!([&it.alice, &it.bob].map(accepts), [false, true], "{location}");
     }
 
     let open = |file: &str| Server::open(it.pki.judge(&[&it.root], &[(LOCATION, file)]));
     it.pki.run("x509 -in root.pem -outform DER -out root.der");
-    let mut unusable = ["missing", "root.pem", "root.der", ""]
-        .map(|name| it.pki.path(name))
-        .to_vec();
+    let mut unusable =
+        ["missing", "root.pem", "root.der", ""].map(|name| it.pki.path(name)).to_vec();
     unusable.push(it.pki.write("empty", ""));
     unusable.push(it.pki.write("short.pem", &pem[..pem.len() - 40]));
     unusable.push(it.pki.write("short.der", &ders[1][..100]));
     for file in unusable {
         let refusal = open(&file).unwrap_err().to_string();
-        assert!(
-            refusal.starts_with(&format!("{LOCATION}: {file}: ")),
-            "{refusal}"
-        );
+        assert!(refusal.starts_with(&format!("{LOCATION}: {file}: ")), "{refusal}");
     }
     // No damage to a list admits the certificate that it revokes.
-    let client = (
-        Client::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(),
-        "localhost",
-    );
+    let client = (Client::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(), "localhost");
     for at in 0..ders[1].len() {
         let mut damaged = ders[1].clone();
         damaged[at] ^= 0x81;
@@ -212,14 +171,10 @@ fn a_new_list_holds_for_resumed_sessions_and_a_damaged_one_changes_nothing() {
     let it = Family::new();
     let of_root = it.list(&it.root, &[]);
     let server = Server::open(it.judge(&(of_root.clone() + &it.list(&it.ca, &[])), true)).unwrap();
-    let alice = (
-        Client::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(),
-        "localhost",
-    );
+    let alice = (Client::open(it.pki.showing(&[&it.alice, &it.ca])).unwrap(), "localhost");
     shake(&server, &alice).unwrap();
     assert!(!is_outdated(&server));
-    it.pki
-        .write("lists", of_root + &it.list(&it.ca, &[&it.alice]));
+    it.pki.write("lists", of_root + &it.list(&it.ca, &[&it.alice]));
     assert!(is_outdated(&server));
     reload(&server).unwrap();
     assert!(shake(&server, &alice).unwrap_err().contains("is revoked"));
@@ -235,10 +190,7 @@ fn between_nodes_a_list_may_revoke_the_certificate_in_use_but_not_omit_its_ca() 
     let it = Family::new();
     let of_node = |own: &Holder| {
         let pairs = [
-            (
-                "ssl.keystore.key",
-                fs::read_to_string(it.pki.path(&own.key)).unwrap(),
-            ),
+            ("ssl.keystore.key", fs::read_to_string(it.pki.path(&own.key)).unwrap()),
             ("ssl.keystore.certificate.chain", it.pki.pem(&[own])),
             ("ssl.truststore.certificates", it.pki.pem(&[&it.ca])),
             ("ssl.allow.dn.changes", "true".to_owned()),
@@ -270,13 +222,7 @@ impl Family {
             ..Spec::default()
         };
         let [alice, bob] = ["alice", "bob"].map(|name| pki.issue(name, Some(&ca), always));
-        Self {
-            pki,
-            root,
-            ca,
-            alice,
-            bob,
-        }
+        Self { pki, root, ca, alice, bob }
     }
 
     fn list(&self, issuer: &Holder, revoked: &[&Holder]) -> String {

@@ -18,17 +18,11 @@ fn text_around_the_certificates_of_a_pem_file_is_ignored() {
         ("a byte order mark", before(b"\xef\xbb\xbf")),
         ("UTF-16", utf16.collect()),
         ("a marker", before(b"# From -----BEGIN to -----END\n")),
-        (
-            "another section",
-            before(b"-----BEGIN NOTE-----\nBy: me\n-----END NOTE-----\n"),
-        ),
+        ("another section", before(b"-----BEGIN NOTE-----\nBy: me\n-----END NOTE-----\n")),
         ("no padding", ca.replace('=', "").into()),
         ("old label", ca.replace(" CERT", " X509 CERT").into()),
         ("openssl's label", text("trusted.pem").into()),
-        (
-            "one line",
-            format!("### Root ### {}", ca.replace('\n', " ")).into(),
-        ),
+        ("one line", format!("### Root ### {}", ca.replace('\n', " ")).into()),
     ];
     let wrong = files.iter().map(|(name, file)| (name, trusts(file)));
     let wrong: Vec<_> = wrong.filter(|(_, it)| *it != Ok([true; 2])).collect();
@@ -76,10 +70,7 @@ fn javas_trust_store_counts_where_the_settings_name_none() {
     let (ca, stranger) = (path("trust.p12"), path("stranger.pem"));
     let java = [("", &*ca), ("Password", "changeit"), ("Type", "pkcs12")];
     assert_eq!(accepts(with_java("", "required", &java)), Ok([true; 2]));
-    assert_eq!(
-        accepts(with_java(&stranger, "required", &java)),
-        Ok([false; 2])
-    );
+    assert_eq!(accepts(with_java(&stranger, "required", &java)), Ok([false; 2]));
 }
 
 #[test]
@@ -95,10 +86,7 @@ fn javas_trust_store_must_be_usable_only_where_it_is_needed() {
             Client::open(with_java("", "", &java)).unwrap_err(),
         ] {
             let refusal = refusal.to_string();
-            assert!(
-                refusal.starts_with(&format!("javax.net.ssl.{key}")),
-                "{refusal}"
-            );
+            assert!(refusal.starts_with(&format!("javax.net.ssl.{key}")), "{refusal}");
         }
         Server::open(with_java("", "", &java)).unwrap();
         Client::open(with_java(&path("ca.pem"), "", &java)).unwrap();
@@ -120,11 +108,7 @@ fn with_java(location: &str, client_auth: &str, java: &[(&str, &str)]) -> Settin
 fn trusts(store: &[u8]) -> Result<[bool; 2], String> {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, store).unwrap();
-    accepts(with_java(
-        &file.path().display().to_string(),
-        "required",
-        &[],
-    ))
+    accepts(with_java(&file.path().display().to_string(), "required", &[]))
 }
 
 fn accepts(own: Settings) -> Result<[bool; 2], String> {

@@ -79,19 +79,12 @@ impl Cloud {
         let explainer = Explainer::new(settings, access);
         let store = store.map_err(|err| {
             let (why, source) = (explainer.cause(&err), &explainer.credentials_source);
-            format!(
-                "the bucket cannot be used: {} (check {source})",
-                shortened(&why)
-            )
+            format!("the bucket cannot be used: {} (check {source})", shortened(&why))
         })?;
         let class = settings.text(key::S3_STORAGE_CLASS);
         let class = class.filter(|_| settings.kind == Kind::S3);
         let class = class.map(|class| (Attribute::StorageClass, class.to_owned()));
-        Ok(Cloud {
-            store,
-            attributes: class.into_iter().collect(),
-            explainer: Arc::new(explainer),
-        })
+        Ok(Cloud { store, attributes: class.into_iter().collect(), explainer: Arc::new(explainer) })
     }
 
     fn request<'a, T, F>(&'a self, key: &str, send: impl FnOnce(Path) -> F) -> Request<'a, T>
@@ -135,10 +128,7 @@ impl Cloud {
         let get = |path| async move { self.store.get_opts(&path, options).await };
         let result = self.request_existing(key, get).await?;
         let object_size = result.meta.size;
-        let body = result
-            .into_stream()
-            .map_err(self.explainer.explain())
-            .boxed();
+        let body = result.into_stream().map_err(self.explainer.explain()).boxed();
         Ok(Download { object_size, body })
     }
 }
@@ -433,12 +423,10 @@ fn is_about_checksums(status: &str, body: &str) -> bool {
 fn shortened(text: &str) -> String {
     let words = text.split(|c: char| c.is_whitespace() || c.is_control());
     let words = words.filter(|word| !word.is_empty()).take(REASON_MAX);
-    let words = words.map(
-        |word| match word.len() > WORD_MAX || word.contains("sig=") {
-            true => "[hidden]",
-            false => word,
-        },
-    );
+    let words = words.map(|word| match word.len() > WORD_MAX || word.contains("sig=") {
+        true => "[hidden]",
+        false => word,
+    });
     let line = words.collect::<Vec<_>>().join(" ");
     let line: String = line.chars().take(REASON_MAX).collect();
     line.trim_end_matches(['.', ':']).to_owned()

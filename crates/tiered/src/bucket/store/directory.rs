@@ -119,10 +119,7 @@ impl Directory {
         size: usize,
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Request<'static, T> {
-        let (time, written) = (
-            buffer_time(size as u64, self.attempt_timeout),
-            self.run(work),
-        );
+        let (time, written) = (buffer_time(size as u64, self.attempt_timeout), self.run(work));
         Box::pin(async move {
             Progress::current().allow(time);
             written.await
@@ -193,12 +190,14 @@ impl Backend for Directory {
     fn multipart<'a>(&'a self, key: &'a str) -> Request<'a, Box<dyn Parts>> {
         let (directory, path) = (self.clone(), path_of(&self.root, key));
         self.run(move |root| {
-            Ok(Box::new(OpenFile {
-                directory,
-                file: Arc::new(create(root, &path)?),
-                path,
-                size: 0,
-            }) as _)
+            Ok(
+                Box::new(OpenFile {
+                    directory,
+                    file: Arc::new(create(root, &path)?),
+                    path,
+                    size: 0,
+                }) as _,
+            )
         })
     }
 
@@ -258,8 +257,7 @@ impl Parts for OpenFile {
 
     fn complete(&mut self) -> Request<'_, Option<Checksum>> {
         let (path, file) = (self.path.clone(), Arc::clone(&self.file));
-        self.directory
-            .run(move |root| sync(root, &path, &file).map(|()| None))
+        self.directory.run(move |root| sync(root, &path, &file).map(|()| None))
     }
 
     fn abort(&mut self) -> Request<'_, ()> {
@@ -321,12 +319,8 @@ impl Walk {
                 continue;
             };
             let name = entry.file_name().to_string_lossy().into_owned();
-            if let Some(head) = name
-                .strip_suffix(CONTINUED)
-                .filter(|it| it.len() >= NAME_CUT)
-            {
-                self.unread
-                    .push((format!("{directory}{head}"), entry.path()));
+            if let Some(head) = name.strip_suffix(CONTINUED).filter(|it| it.len() >= NAME_CUT) {
+                self.unread.push((format!("{directory}{head}"), entry.path()));
                 continue;
             }
             let key = format!("{directory}{name}");

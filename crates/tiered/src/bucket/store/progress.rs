@@ -70,9 +70,7 @@ impl Progress {
 /// As [`Progress::watch`], with a progress of its own that `work` finds by [`Progress::current`].
 pub(super) async fn limit<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
     let progress = Progress::new();
-    progress
-        .watch(timeout, CURRENT.scope(progress.clone(), work))
-        .await
+    progress.watch(timeout, CURRENT.scope(progress.clone(), work)).await
 }
 
 /// How long `size` written bytes may take to leave the buffers: at most ten timeouts.
@@ -82,8 +80,5 @@ pub(super) fn buffer_time(size: u64, timeout: Duration) -> Duration {
 }
 
 pub(super) fn timed_out(timeout: Duration) -> String {
-    format!(
-        "timed out after {} ms without progress",
-        timeout.as_millis()
-    )
+    format!("timed out after {} ms without progress", timeout.as_millis())
 }

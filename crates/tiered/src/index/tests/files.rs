@@ -7,10 +7,8 @@ use tempfile::{TempDir, tempdir};
 use super::*;
 
 fn files(dir: &Path) -> Vec<PathBuf> {
-    let mut files: Vec<PathBuf> = fs::read_dir(dir)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
+    let mut files: Vec<PathBuf> =
+        fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     files
 }
@@ -33,26 +31,12 @@ fn copied(dir: &Path) -> TempDir {
 /// The number of segments, after a check that the rows are those of the offset.
 fn segment_count(index: &Index) -> Result<u32, Error> {
     let count = u32::try_from(index.next_offset(SOURCE, 0)? / 2).unwrap();
-    let ids: Vec<Uuid> = scanned(index, PARTITION, 0)?
-        .iter()
-        .map(|it| it.id)
-        .collect();
-    assert_eq!(
-        ids,
-        (0..count)
-            .map(|number| segment(number).id)
-            .collect::<Vec<_>>()
-    );
+    let ids: Vec<Uuid> = scanned(index, PARTITION, 0)?.iter().map(|it| it.id).collect();
+    assert_eq!(ids, (0..count).map(|number| segment(number).id).collect::<Vec<_>>());
     for id in ids {
-        assert_eq!(
-            index.segment(PARTITION, id)?.unwrap().state,
-            State::CopyFinished
-        );
+        assert_eq!(index.segment(PARTITION, id)?.unwrap().state, State::CopyFinished);
     }
-    assert_eq!(
-        index.summary(PARTITION)?.map_or(0, |it| it.finished_count),
-        u64::from(count)
-    );
+    assert_eq!(index.summary(PARTITION)?.map_or(0, |it| it.finished_count), u64::from(count));
     Ok(count)
 }
 
@@ -75,10 +59,7 @@ fn a_kill_loses_only_what_was_not_flushed() {
     let dir = tempdir().unwrap();
     let index = Index::open(dir.path()).unwrap();
     copy(&index, 0..10).unwrap();
-    assert_eq!(
-        segment_count(&Index::open(copied(dir.path()).path()).unwrap()),
-        Ok(0)
-    );
+    assert_eq!(segment_count(&Index::open(copied(dir.path()).path()).unwrap()), Ok(0));
     index.flush().unwrap();
     copy(&index, 10..20).unwrap();
 
@@ -118,11 +99,7 @@ fn a_lost_or_damaged_file_gives_an_earlier_state_or_an_error() {
         |bytes| Some(bytes[..bytes.len() * 9 / 10].to_vec()),
         |bytes| Some(vec![0x55; bytes.len()]),
         |mut bytes| {
-            bytes
-                .iter_mut()
-                .skip(100)
-                .take(1)
-                .for_each(|byte| *byte ^= 1);
+            bytes.iter_mut().skip(100).take(1).for_each(|byte| *byte ^= 1);
             Some(bytes)
         },
     ];
@@ -178,9 +155,7 @@ fn an_index_of_another_format_is_replaced() {
         let dir = tempdir().unwrap();
         copy(&Index::open(dir.path()).unwrap(), 0..3).unwrap();
         let store = rocks::open(dir.path()).unwrap();
-        store
-            .write(vec![(b"v".to_vec(), version.map(|it| it.to_vec().into()))])
-            .unwrap();
+        store.write(vec![(b"v".to_vec(), version.map(|it| it.to_vec().into()))]).unwrap();
         drop(store);
         assert_eq!(segment_count(&Index::open(dir.path()).unwrap()), Ok(0));
     }

@@ -8,24 +8,14 @@ use proptest::{
 
 use super::*;
 
-const STATES: [State; 4] = [
-    State::CopyStarted,
-    State::CopyFinished,
-    State::DeleteStarted,
-    State::DeleteFinished,
-];
+const STATES: [State; 4] =
+    [State::CopyStarted, State::CopyFinished, State::DeleteStarted, State::DeleteFinished];
 
 /// Neighbours in the order of keys, and the last of all.
 const PARTITIONS: [PartitionId; 3] = [
     PARTITION,
-    PartitionId {
-        index: 1,
-        ..PARTITION
-    },
-    PartitionId {
-        topic_id: Uuid::max(),
-        index: -1,
-    },
+    PartitionId { index: 1, ..PARTITION },
+    PartitionId { topic_id: Uuid::max(), index: -1 },
 ];
 
 /// A partition, a segment's id, the type or state of the record, and a source for its other fields.
@@ -49,10 +39,8 @@ impl Model {
             custom_metadata: (other & 8 == 0).then(|| vec![other].into()),
             ..segment(u32::from(other & 3))
         };
-        let at = self
-            .segments
-            .iter()
-            .position(|it| (it.partition, it.id) == (new.partition, new.id));
+        let at =
+            self.segments.iter().position(|it| (it.partition, it.id) == (new.partition, new.id));
         let Some(&state) = STATES.get(kind) else {
             if at.is_none() {
                 self.deleted_ends.entry(new.partition).or_default();
@@ -99,33 +87,24 @@ impl Model {
                     ControlFlow::Continue(())
                 };
                 index.scan_with_aborted(partition, offset, visit).unwrap();
-                assert_eq!(
-                    aborted,
-                    only(&|it| offset <= it.end_offset && !it.txn_index_empty)
-                );
+                assert_eq!(aborted, only(&|it| offset <= it.end_offset && !it.txn_index_empty));
             }
             for id in (0..4).map(Uuid::from_u128) {
-                assert_eq!(
-                    index.segment(partition, id).unwrap(),
-                    only(&|it| it.id == id).pop()
-                );
+                assert_eq!(index.segment(partition, id).unwrap(), only(&|it| it.id == id).pop());
             }
             assert_eq!(
                 index.unfinished(partition).unwrap(),
                 only(&|it| it.state != State::CopyFinished)
             );
             let finished = only(&|it| it.state == State::CopyFinished);
-            let summary = self
-                .deleted_ends
-                .get(&partition)
-                .map(|&deleted_end| Summary {
-                    partition,
-                    topic: "orders".to_owned(),
-                    finished_bytes: finished.iter().map(|it| it.size_bytes).sum(),
-                    finished_count: finished.len() as u64,
-                    count: all.len() as u64,
-                    deleted_end,
-                });
+            let summary = self.deleted_ends.get(&partition).map(|&deleted_end| Summary {
+                partition,
+                topic: "orders".to_owned(),
+                finished_bytes: finished.iter().map(|it| it.size_bytes).sum(),
+                finished_count: finished.len() as u64,
+                count: all.len() as u64,
+                deleted_end,
+            });
             assert_eq!(index.summary(partition).unwrap(), summary);
             summaries.extend(summary.filter(|_| !all.is_empty()));
         }
@@ -153,12 +132,9 @@ pub(super) fn run(cases: u32, drive: impl Fn(&mut dyn FnMut(&Index) -> bool)) {
             };
             let from = log.len().saturating_sub(repeated);
             log.extend(steps.into_iter().map(|step| model.step(step)));
-            let batches = log[from..]
-                .chunks(batch_size)
-                .zip((from as i64..).step_by(batch_size));
-            let batches: Vec<Batch> = batches
-                .map(|(values, offset)| batch(offset, values.to_vec()))
-                .collect();
+            let batches = log[from..].chunks(batch_size).zip((from as i64..).step_by(batch_size));
+            let batches: Vec<Batch> =
+                batches.map(|(values, offset)| batch(offset, values.to_vec())).collect();
             index.apply(SOURCE, 0, &batches).unwrap();
             assert_eq!(index.next_offset(SOURCE, 0), Ok(log.len() as i64));
             true

@@ -77,10 +77,7 @@ impl<'a> Judge<'a> {
             Verdict::Delete("its topic id is named")
         } else if other.is_some_and(|it| {
             named.history.iter().any(|id| {
-                self.evidence
-                    .histories
-                    .other_of(*id)
-                    .is_some_and(|named| std::ptr::eq(named, it))
+                self.evidence.histories.other_of(*id).is_some_and(|named| std::ptr::eq(named, it))
             })
         }) {
             Verdict::Delete("its history is named")
@@ -154,10 +151,7 @@ pub(super) fn record_count(candidates: &[&Candidate<'_>], histories: &Histories)
     let mut groups: BTreeMap<_, Vec<&Segment>> = BTreeMap::new();
     for segment in candidates.iter().filter_map(|it| it.segment()) {
         let history = histories.other_of(segment.id).map(|it| it.segments[0].id);
-        groups
-            .entry((segment.partition, history))
-            .or_default()
-            .push(segment);
+        groups.entry((segment.partition, history)).or_default().push(segment);
     }
     let counts = groups.into_values().map(|mut segments| {
         segments.sort_by_key(|it| it.start_offset);

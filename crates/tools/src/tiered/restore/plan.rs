@@ -58,15 +58,10 @@ impl<'a> Plan<'a> {
         options: &Options,
         progress: &mut Progress<'_>,
     ) -> Result<Self, Failure> {
-        let starts: BTreeSet<(i32, i64)> = listed
-            .iter()
-            .map(|it| (it.partition().index, it.start_offset()))
-            .collect();
+        let starts: BTreeSet<(i32, i64)> =
+            listed.iter().map(|it| (it.partition().index, it.start_offset())).collect();
         let examine = async |it: &'a Listed| {
-            Ok((
-                it,
-                examine(bucket, it, &starts, options.read_records).await?,
-            ))
+            Ok((it, examine(bucket, it, &starts, options.read_records).await?))
         };
         let found = progress.each("Checking", listed, examine).await?;
         let mut plan = Self::default();
@@ -84,9 +79,9 @@ impl<'a> Plan<'a> {
             )));
         }
         match plan.remarks.first() {
-            Some((_, Remark::Skipped(why))) if plan.chains.is_empty() => Err(Failure::Refused(
-                format!("No segment of the topic is whole: {why}"),
-            )),
+            Some((_, Remark::Skipped(why))) if plan.chains.is_empty() => {
+                Err(Failure::Refused(format!("No segment of the topic is whole: {why}")))
+            }
             _ => Ok(plan),
         }
     }
@@ -110,17 +105,13 @@ impl<'a> Plan<'a> {
             }
         }
         let histories = bucket.histories(&segments).await?;
-        let mut chain = self
-            .choose(index, &histories, ids)
-            .map(restoring::chain)
-            .unwrap_or_default();
+        let mut chain =
+            self.choose(index, &histories, ids).map(restoring::chain).unwrap_or_default();
 
         // The transactions that are open at the end of the previous link, if this one needs them.
         let (mut open, mut end) = (Vec::new(), 0);
         for at in 0..chain.len() {
-            let following = chain
-                .get(at + 1)
-                .map(|it| (it.source.id, it.source.start_offset));
+            let following = chain.get(at + 1).map(|it| (it.source.id, it.source.start_offset));
             let link = &mut chain[at];
             let ends_run = following.is_none_or(|(_, start)| link.next_offset < start);
             if let Some((listed, why)) = salvaged.get(&link.source.id) {
@@ -145,8 +136,7 @@ impl<'a> Plan<'a> {
                 self.remarks.push((index, Remark::Skipped(why.clone())));
             }
         }
-        self.chains
-            .extend((!chain.is_empty()).then_some((index, chain)));
+        self.chains.extend((!chain.is_empty()).then_some((index, chain)));
         Ok(())
     }
 
@@ -158,9 +148,7 @@ impl<'a> Plan<'a> {
         ids: &mut Vec<Uuid>,
     ) -> Option<&'h History> {
         let named = histories.iter().enumerate().find_map(|(at, history)| {
-            let position = history
-                .whole()
-                .find_map(|it| ids.iter().position(|id| *id == it.id))?;
+            let position = history.whole().find_map(|it| ids.iter().position(|id| *id == it.id))?;
             Some((at, ids.remove(position)))
         });
         let chosen = named.map_or(0, |(at, _)| at);
@@ -169,24 +157,12 @@ impl<'a> Plan<'a> {
             *counts.entry(segment.id).or_default() += 1;
         }
         for (at, history) in histories.iter().enumerate().filter(|_| 1 < histories.len()) {
-            let id = history
-                .whole()
-                .find(|it| counts[&it.id] == 1)
-                .unwrap_or(&history.last)
-                .id;
-            let fate = if at == chosen {
-                "is restored"
-            } else {
-                "is left out"
-            };
-            let text = format!(
-                "the history {} {fate}: {}",
-                encode_uuid(id),
-                Extent(&history.segments)
-            );
+            let id = history.whole().find(|it| counts[&it.id] == 1).unwrap_or(&history.last).id;
+            let fate = if at == chosen { "is restored" } else { "is left out" };
+            let text =
+                format!("the history {} {fate}: {}", encode_uuid(id), Extent(&history.segments));
             let is_problem = at != chosen && named.is_none();
-            self.remarks
-                .push((index, Remark::History { text, is_problem }));
+            self.remarks.push((index, Remark::History { text, is_problem }));
         }
         histories.get(chosen)
     }
@@ -207,14 +183,7 @@ impl<'a> Plan<'a> {
     pub(super) fn problem_count(&self) -> usize {
         let gaps = self.chains.values().flat_map(|it| restoring::gaps(it));
         let is_problem = |(_, it): &&(i32, Remark)| {
-            matches!(
-                it,
-                Remark::Skipped(_)
-                    | Remark::History {
-                        is_problem: true,
-                        ..
-                    }
-            )
+            matches!(it, Remark::Skipped(_) | Remark::History { is_problem: true, .. })
         };
         gaps.count() + self.remarks.iter().filter(is_problem).count()
     }
@@ -222,34 +191,17 @@ impl<'a> Plan<'a> {
     pub(super) fn preview(&self, name: &str, partition_count: i32) -> Vec<String> {
         let mut lines = Vec::new();
         if let Some(first) = self.chains.values().flatten().next() {
-            let (old, id) = (
-                &first.source.topic,
-                encode_uuid(first.source.partition.topic_id),
-            );
+            let (old, id) = (&first.source.topic, encode_uuid(first.source.partition.topic_id));
             let partitions = counted(partition_count.try_into().unwrap_or(0), "partition");
             lines.push(format!(
                 "The topic {old} with the id {id} is restored as {name}, with {partitions}."
             ));
         }
-        let columns = [
-            "PARTITION",
-            "START-OFFSET",
-            "END-OFFSET",
-            "SEGMENTS",
-            "BYTES",
-            "NEWEST-RECORD",
-        ]
-        .map(|it| growing(it, it.len()));
-        let rows: Vec<_> = self
-            .chains
-            .iter()
-            .map(|(index, chain)| row(*index, chain))
-            .collect();
-        lines.extend(
-            table::lines(&columns, &rows)
-                .iter()
-                .map(|it| it.trim_end().to_owned()),
-        );
+        let columns =
+            ["PARTITION", "START-OFFSET", "END-OFFSET", "SEGMENTS", "BYTES", "NEWEST-RECORD"]
+                .map(|it| growing(it, it.len()));
+        let rows: Vec<_> = self.chains.iter().map(|(index, chain)| row(*index, chain)).collect();
+        lines.extend(table::lines(&columns, &rows).iter().map(|it| it.trim_end().to_owned()));
         for (index, chain) in &self.chains {
             let gaps = restoring::gaps(chain);
             lines.extend(gaps.map(|gap| format!("GAP {name}-{index}: the bucket lacks the {}, and consumers will pass over them", offsets(&gap))));
@@ -316,13 +268,12 @@ async fn open_transactions(
     bucket: &Bucket,
     link: &Link,
 ) -> Result<Vec<OpenTransaction>, bucket::Error> {
-    link.open_transactions(&bucket.index_files(&link.source).await?)
-        .map_err(|why| {
-            let (index, offset) = (link.source.partition.index, link.source.start_offset);
-            bucket::Error::Damaged(format!(
-                "the producer snapshot of partition {index} at offset {offset} is damaged: {why}"
-            ))
-        })
+    link.open_transactions(&bucket.index_files(&link.source).await?).map_err(|why| {
+        let (index, offset) = (link.source.partition.index, link.source.start_offset);
+        bucket::Error::Damaged(format!(
+            "the producer snapshot of partition {index} at offset {offset} is damaged: {why}"
+        ))
+    })
 }
 
 /// Whether the chain has all records of a damaged segment, or shows the others as a gap. The end of such a segment is not known.
@@ -340,9 +291,8 @@ fn is_replaced(damaged: &Listed, chain: &[Link]) -> bool {
 
 fn row(index: i32, chain: &[Link]) -> Vec<String> {
     let start = chain.first().map_or(0, |it| it.source.start_offset);
-    let end = chain.last().map_or(0, |it| {
-        it.next_offset.saturating_add_unsigned(it.open.len() as u64)
-    });
+    let end =
+        chain.last().map_or(0, |it| it.next_offset.saturating_add_unsigned(it.open.len() as u64));
     let size: u64 = chain.iter().map(|it| it.source.size_bytes).sum();
     let newest = chain.iter().map(|it| it.source.max_timestamp_ms).max();
     let newest = table::or_dash(newest.and_then(time));

@@ -14,30 +14,19 @@ pub(super) fn of_one_topic(
     existing: Option<Uuid>,
 ) -> Result<Vec<Listed>, Failure> {
     let name = &options.topic;
-    listed.retain(|it| {
-        options
-            .topic_id
-            .is_none_or(|id| id == it.partition().topic_id)
-    });
+    listed.retain(|it| options.topic_id.is_none_or(|id| id == it.partition().topic_id));
     if listed.is_empty() {
-        let id = options
-            .topic_id
-            .map(|id| format!(" with the id {}", encode_uuid(id)));
+        let id = options.topic_id.map(|id| format!(" with the id {}", encode_uuid(id)));
         return Err(Failure::Refused(format!(
             "The bucket has no segment of a topic {name}{}. `sordini tiered verify` lists its topics.",
             id.unwrap_or_default()
         )));
     }
     listed.retain(|it| Some(it.partition().topic_id) != existing);
-    let topics: Vec<_> = listed
-        .chunk_by(|a, b| a.partition().topic_id == b.partition().topic_id)
-        .collect();
+    let topics: Vec<_> =
+        listed.chunk_by(|a, b| a.partition().topic_id == b.partition().topic_id).collect();
     let described = topics.iter().map(|all| {
-        format!(
-            "{} ({})",
-            encode_uuid(all[0].partition().topic_id),
-            counted(all.len(), "segment")
-        )
+        format!("{} ({})", encode_uuid(all[0].partition().topic_id), counted(all.len(), "segment"))
     });
     match topics.len() {
         0 => Err(exists(name)),

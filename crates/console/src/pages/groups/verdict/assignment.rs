@@ -13,20 +13,10 @@ const IDLE_FACTOR: i64 = 20;
 
 impl Facts<'_> {
     pub(super) fn unassigned(&self) -> Option<Finding> {
-        let left = self
-            .partitions
-            .iter()
-            .filter(|it| it.is_subscribed && !self.is_read(it));
+        let left = self.partitions.iter().filter(|it| it.is_subscribed && !self.is_read(it));
         let left: Vec<_> = left.collect();
-        let waiting = left
-            .iter()
-            .map(|it| it.waiting())
-            .fold(0, i64::saturating_add);
-        let level = if 0 < waiting {
-            Level::Warning
-        } else {
-            Level::Info
-        };
+        let waiting = left.iter().map(|it| it.waiting()).fold(0, i64::saturating_add);
+        let level = if 0 < waiting { Level::Warning } else { Level::Info };
         (!left.is_empty()).then(|| finding(level, html! {
             "No member is assigned " (links(&left)) @if 0 < waiting { ", with " (records(waiting)) " unread" } ". "
             @if self.kind == "classic" {
@@ -53,9 +43,7 @@ impl Facts<'_> {
         let is_behind = self.is_trailing() && self.stuck().is_none();
         let weight = |it: &Partition| match is_behind {
             true => it.waiting(),
-            false => it
-                .log
-                .map_or(0, |log| log.high_watermark.saturating_sub(log.start_offset)),
+            false => it.log.map_or(0, |log| log.high_watermark.saturating_sub(log.start_offset)),
         };
         let (mut by_member, mut total) = (vec![0_i64; self.members.len()], 0_i64);
         for partition in self.partitions.iter().filter(|it| it.owner.is_some()) {
@@ -65,22 +53,12 @@ impl Facts<'_> {
             *sum = sum.saturating_add(weight(partition));
             total = total.saturating_add(weight(partition));
         }
-        let hot = self
-            .partitions
-            .iter()
-            .filter(|it| it.owner.is_some())
-            .max_by_key(|it| weight(it))?;
+        let hot =
+            self.partitions.iter().filter(|it| it.owner.is_some()).max_by_key(|it| weight(it))?;
         let percent = hot_percent(weight(hot), total)?;
-        let idle = by_member
-            .iter()
-            .filter(|sum| **sum < weight(hot) / IDLE_FACTOR)
-            .count();
+        let idle = by_member.iter().filter(|sum| **sum < weight(hot) / IDLE_FACTOR).count();
         let owner = self.members.get(hot.owner?)?;
-        let level = if is_behind {
-            Level::Warning
-        } else {
-            Level::Info
-        };
+        let level = if is_behind { Level::Warning } else { Level::Info };
         (0 < idle).then(|| finding(level, html! {
             (hot.link()) " has " (percent) " % of the group's " @if is_behind { "lag" } @else { "records" } ", so "
             (idle) " of its " (self.members.len()) " members " @if idle == 1 { "has" } @else { "have" } " almost nothing to read. "

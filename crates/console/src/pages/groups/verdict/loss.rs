@@ -43,23 +43,13 @@ impl Facts<'_> {
         let deleted = |it: &Partition| {
             Some(it.log?.start_offset - it.commit.position.offset).filter(|count| 0 < *count)
         };
-        let passed = self
-            .partitions
-            .iter()
-            .filter(|it| it.is_committed() && self.is_read(it));
+        let passed = self.partitions.iter().filter(|it| it.is_committed() && self.is_read(it));
         let passed: Vec<_> = passed.filter(|it| deleted(it).is_some()).collect();
-        let count = passed
-            .iter()
-            .filter_map(|it| deleted(it))
-            .reduce(i64::saturating_add)?;
+        let count = passed.iter().filter_map(|it| deleted(it)).reduce(i64::saturating_add)?;
         // A consumer that has read a whole transaction commits the offset of its marker.
         let may_be_markers = passed.iter().all(|it| deleted(it) == Some(1));
         Some(finding(
-            if may_be_markers {
-                Level::Info
-            } else {
-                Level::Critical
-            },
+            if may_be_markers { Level::Info } else { Level::Critical },
             html! {
                 "The log of " (links(&passed)) " begins after the committed offset: up to " (records(count))
                 " that the group has not committed can no longer be read."
@@ -90,15 +80,9 @@ impl Facts<'_> {
     /// Retention deletes whole segments, so a record may stay longer than this says.
     pub(super) fn loss_ahead(&self) -> Option<Finding> {
         let total = self.lag();
-        let losses = self
-            .unread()
-            .filter_map(|it| Some((self.loss_ms(it, total)?, it)));
+        let losses = self.unread().filter_map(|it| Some((self.loss_ms(it, total)?, it)));
         let (ms, partition) = losses.min_by_key(|(ms, _)| *ms)?;
-        let level = if ms < LOSS_SOON_MS {
-            Level::Critical
-        } else {
-            Level::Info
-        };
+        let level = if ms < LOSS_SOON_MS { Level::Critical } else { Level::Info };
         Some(finding(
             level,
             html! {
@@ -111,24 +95,16 @@ impl Facts<'_> {
     /// The group's rates are shared out among its partitions by their lag.
     fn loss_ms(&self, partition: &Partition, total_lag: i64) -> Option<i64> {
         let (log, lag) = (partition.log?, partition.lag()?);
-        let (produced, consumed) = self
-            .rates
-            .map_or((0.0, 0.0), |it| (it.produced, it.consumed));
+        let (produced, consumed) = self.rates.map_or((0.0, 0.0), |it| (it.produced, it.consumed));
         let is_standing =
             self.members.is_empty() || 0 < partition.commit.standing_ms || consumed == 0.0;
         // The share of the arriving records that stays unread. The first unread record ages by as much of each second.
-        let unread = if is_standing {
-            1.0
-        } else {
-            1.0 - consumed / produced
-        };
+        let unread = if is_standing { 1.0 } else { 1.0 - consumed / produced };
         let by_time = log.retention_ms.zip(partition.age_ms(self.now));
         let by_time = by_time
             .and_then(|(limit_ms, age_ms)| time_ms((limit_ms - age_ms) as f64 / 1000.0, unread));
         let growth = produced * unread * lag as f64 / total_lag as f64;
-        let by_size = log
-            .retention_records
-            .and_then(|limit| time_ms((limit - lag) as f64, growth));
+        let by_size = log.retention_records.and_then(|limit| time_ms((limit - lag) as f64, growth));
         by_time.into_iter().chain(by_size).min()
     }
 }

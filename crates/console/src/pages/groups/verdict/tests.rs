@@ -34,32 +34,18 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
         host: "host".to_owned(),
         ..Default::default()
     };
-    let position = Position {
-        topic: "t".to_owned(),
-        partition: 0,
-        offset: 40,
-    };
+    let position = Position { topic: "t".to_owned(), partition: 0, offset: 40 };
     let mut scene = Scene {
         kind: "classic",
         state: "Stable",
         rates: None,
         usual_standing_ms: 0,
-        members: vec![Member {
-            facts,
-            ..Member::default()
-        }],
-        commit: Commit {
-            position,
-            time_ms: NOW - 3_600_000,
-            ..Commit::default()
-        },
+        members: vec![Member { facts, ..Member::default() }],
+        commit: Commit { position, time_ms: NOW - 3_600_000, ..Commit::default() },
         log: Log {
             last_stable_offset: 100,
             high_watermark: 100,
-            next: Next::Record {
-                offset: 40,
-                timestamp: NOW - 60_000,
-            },
+            next: Next::Record { offset: 40, timestamp: NOW - 60_000 },
             ..Log::default()
         },
         leader: 1,
@@ -104,18 +90,8 @@ fn verdict(change: impl FnOnce(&mut Scene)) -> String {
 fn other(partition: i32, owner: Option<usize>, count: Option<i64>) -> Partition {
     let (topic, offset) = ("t".to_owned(), -1);
     Partition {
-        commit: Commit {
-            position: Position {
-                topic,
-                partition,
-                offset,
-            },
-            ..Commit::default()
-        },
-        log: count.map(|high_watermark| Log {
-            high_watermark,
-            ..Log::default()
-        }),
+        commit: Commit { position: Position { topic, partition, offset }, ..Commit::default() },
+        log: count.map(|high_watermark| Log { high_watermark, ..Log::default() }),
         owner,
         is_unassigned: owner.is_none(),
         is_subscribed: true,
@@ -143,12 +119,8 @@ fn a_group_is_stuck_only_after_a_longer_pause_than_its_own() {
     check("between two commits", |it| {
         (it.commit.standing_ms, it.usual_standing_ms) = (30_000, 20_000)
     });
-    check("between two commits", |it| {
-        (it.commit.standing_ms, it.kind) = (30_000, "streams")
-    });
-    check("is stuck", |it| {
-        (it.commit.standing_ms, it.usual_standing_ms) = (50_000, 20_000)
-    });
+    check("between two commits", |it| (it.commit.standing_ms, it.kind) = (30_000, "streams"));
+    check("is stuck", |it| (it.commit.standing_ms, it.usual_standing_ms) = (50_000, 20_000));
 }
 
 #[test]
@@ -176,25 +148,16 @@ fn a_group_whose_member_exceeds_the_poll_interval_is_in_trouble_also_between_two
             departure: Some(Departure::Left),
         });
     });
-    assert!(
-        text.starts_with("Warning: The group has no members"),
-        "{text}"
-    );
+    assert!(text.starts_with("Warning: The group has no members"), "{text}");
     assert!(text.contains("max.poll.interval.ms"), "{text}");
 }
 
 #[test]
 fn markers_and_partitions_of_an_old_subscription_make_no_group_stuck() {
     let markers = verdict(|it| (it.commit.standing_ms, it.log.next) = (60_000, Next::Nothing));
-    assert!(
-        markers.starts_with("Good: The group is not behind"),
-        "{markers}"
-    );
+    assert!(markers.starts_with("Good: The group is not behind"), "{markers}");
     let old = verdict(|it| (it.commit.standing_ms, it.is_unassigned) = (60_000, true));
-    assert!(
-        old.starts_with("Info: The group has offsets in t-0, but no member reads"),
-        "{old}"
-    );
+    assert!(old.starts_with("Info: The group has offsets in t-0, but no member reads"), "{old}");
 }
 
 #[test]
@@ -202,11 +165,7 @@ fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
     let open_for = |ms: i64| {
         verdict(|it| {
             (it.log.last_stable_offset, it.commit.standing_ms) = (40, ms / 2);
-            let hold = Hold {
-                topic: "t".to_owned(),
-                start_offset: 40,
-                ..Hold::default()
-            };
+            let hold = Hold { topic: "t".to_owned(), start_offset: 40, ..Hold::default() };
             let transaction = Transaction {
                 id: "pay".to_owned(),
                 partitions: vec![("t".to_owned(), vec![0])],
@@ -224,9 +183,7 @@ fn a_group_at_the_last_stable_offset_waits_for_a_transaction_that_lasts() {
         "{text}"
     );
     assert!(!text.contains("stuck") && !open_for(200).contains("transaction"));
-    check("is stuck", |it| {
-        (it.log.last_stable_offset, it.commit.standing_ms) = (30, 10_000)
-    });
+    check("is stuck", |it| (it.log.last_stable_offset, it.commit.standing_ms) = (30, 10_000));
 }
 
 /// The group has no offset. Its member has joined so long ago, if that is known.
@@ -248,10 +205,7 @@ fn uncommitted_since(ago_ms: Option<i64>) -> String {
 fn a_new_group_on_a_quiet_topic_has_no_warning() {
     for ago_ms in [Some(30_000), None] {
         let text = uncommitted_since(ago_ms);
-        assert!(
-            !text.contains("Warning") && !text.contains("stuck"),
-            "{text}"
-        );
+        assert!(!text.contains("Warning") && !text.contains("stuck"), "{text}");
     }
 }
 
@@ -270,12 +224,8 @@ fn restarts_before_a_record_that_waits_are_a_crash_loop() {
     let is_loop = |ago_ms: i64, has_members: bool| {
         let text = verdict(|it| {
             let position = it.commit.position.clone();
-            it.restart = Some(Restart {
-                position,
-                count: 23,
-                since_ms: NOW - ago_ms,
-                last_ms: NOW,
-            });
+            it.restart =
+                Some(Restart { position, count: 23, since_ms: NOW - ago_ms, last_ms: NOW });
             it.members.truncate(has_members.into());
         });
         text.contains("started 23 times at record 40 of t-0") && text.contains("Skip 40")
@@ -286,20 +236,10 @@ fn restarts_before_a_record_that_waits_are_a_crash_loop() {
 
     let uncommitted = |ago_ms: i64| {
         verdict(|it| {
-            (it.commit.position.offset, it.log.next) = (
-                -1,
-                Next::Record {
-                    offset: 0,
-                    timestamp: 0,
-                },
-            );
+            (it.commit.position.offset, it.log.next) =
+                (-1, Next::Record { offset: 0, timestamp: 0 });
             let position = it.commit.position.clone();
-            it.restart = Some(Restart {
-                position,
-                count: 3,
-                since_ms: NOW - ago_ms,
-                last_ms: NOW,
-            });
+            it.restart = Some(Restart { position, count: 3, since_ms: NOW - ago_ms, last_ms: NOW });
         })
     };
     assert!(uncommitted(60_000).contains("would read the whole partition after a skip"));
@@ -309,13 +249,10 @@ fn restarts_before_a_record_that_waits_are_a_crash_loop() {
 #[test]
 fn other_causes_are_named() {
     check("cannot read t-0, which has no leader.", |it| it.leader = -1);
-    check(
-        "has no members, and is 60 records behind; its last commit was 1 h ago.",
-        |it| it.members.clear(),
-    );
-    check("a quota delays the fetches of app at host", |it| {
-        it.members[0].is_throttled = true
+    check("has no members, and is 60 records behind; its last commit was 1 h ago.", |it| {
+        it.members.clear()
     });
+    check("a quota delays the fetches of app at host", |it| it.members[0].is_throttled = true);
     check("because of new at host (a member joins).", |it| {
         (it.state, it.members[0].facts.is_awaited) = ("PreparingRebalance", true);
         let (member, cause) = ("new at host".to_owned(), "a member joins".to_owned());
@@ -335,13 +272,9 @@ fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
     let trailing = |it: &mut Scene, produced, consumed| {
         (it.commit.trailing_ms, it.rates) = (20_000, rates(produced, consumed));
     };
-    check("has a member, and its lag of 60 records", |it| {
-        it.rates = rates(20.0, 20.0)
-    });
+    check("has a member, and its lag of 60 records", |it| it.rates = rates(20.0, 20.0));
     check("is gone in about 30 s.", |it| trailing(it, 1.0, 3.0));
-    check("too slow: it commits 1/s while 2/s arrive", |it| {
-        trailing(it, 2.0, 1.0)
-    });
+    check("too slow: it commits 1/s while 2/s arrive", |it| trailing(it, 2.0, 1.0));
     // The first unread record ages by half a second each second, and has four minutes left.
     check("of t-0 in about 8 min.", |it| {
         trailing(it, 2.0, 1.0);
@@ -351,9 +284,7 @@ fn the_rates_tell_the_time_to_catch_up_or_to_a_loss() {
         trailing(it, 2.0, 1.0);
         (it.log.retention_ms, it.log.retention_records) = (Some(300_000), Some(100));
     });
-    check("up to 5 records that the group has not committed", |it| {
-        it.log.start_offset = 45
-    });
+    check("up to 5 records that the group has not committed", |it| it.log.start_offset = 45);
 }
 
 #[test]
@@ -402,10 +333,7 @@ fn a_group_without_lag_is_green_only_if_all_its_partitions_are_known_and_read() 
     };
     for (partition, expected) in [
         (other(1, Some(0), Some(0)), "Good: The group is not behind"),
-        (
-            other(1, Some(0), None),
-            "Unknown: The lag in t-1 is not known",
-        ),
+        (other(1, Some(0), None), "Unknown: The lag in t-1 is not known"),
         (other(1, None, Some(0)), "Info: No member is assigned t-1. "),
         (
             other(1, None, Some(4000)),
@@ -431,14 +359,8 @@ fn a_skipped_range_is_critical_for_an_hour_and_then_stays_on_the_page() {
         })
     };
     let (fresh, old) = (after(0), after(3_600_000));
-    assert!(
-        fresh.starts_with("Critical: The group has skipped up to 5,000 records"),
-        "{fresh}"
-    );
-    assert!(
-        old.starts_with("Good") && old.contains("offsets 40 to 5039 of t-0"),
-        "{old}"
-    );
+    assert!(fresh.starts_with("Critical: The group has skipped up to 5,000 records"), "{fresh}");
+    assert!(old.starts_with("Good") && old.contains("offsets 40 to 5039 of t-0"), "{old}");
 }
 
 #[test]
@@ -448,8 +370,7 @@ fn a_hot_partition_is_named_with_the_members_that_it_leaves_idle() {
             (it.log.high_watermark, it.log.last_stable_offset) = (9000, 9000);
             (it.commit.trailing_ms, it.rates) = (trailing_ms, rates(2.0, 1.0));
             for index in 1..6 {
-                it.others
-                    .push(other(index, Some(it.members.len()), Some(count)));
+                it.others.push(other(index, Some(it.members.len()), Some(count)));
                 it.members.push(Member::default());
             }
         })

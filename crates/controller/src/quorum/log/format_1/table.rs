@@ -63,11 +63,7 @@ impl<'a> Table<'a> {
         let format_version = footer.get_u32_le();
         let is_known = checksum_kind == XXH3 && (6..=7).contains(&format_version);
         (is_known && footer.get_u64_le() == MAGIC).then_some(())?;
-        Some(Table {
-            bytes,
-            metaindex: (footer_at.checked_sub(TRAILER + size)?, size),
-            context,
-        })
+        Some(Table { bytes, metaindex: (footer_at.checked_sub(TRAILER + size)?, size), context })
     }
 
     fn block(&self, (position, size): Handle) -> Option<&'a [u8]> {

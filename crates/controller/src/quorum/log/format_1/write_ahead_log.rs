@@ -26,9 +26,7 @@ pub(super) fn read(bytes: &[u8], database: &mut Database) -> Option<()> {
         while HEADER <= rest.len() {
             let crc = rest.get_u32_le();
             let size = usize::from(rest.get_u16_le());
-            let checked = rest
-                .get(..1 + size)
-                .filter(|part| mask(crc32c::crc32c(part)) == crc);
+            let checked = rest.get(..1 + size).filter(|part| mask(crc32c::crc32c(part)) == crc);
             let Some((kind, part)) = checked.and_then(<[u8]>::split_first) else {
                 return Some(());
             };

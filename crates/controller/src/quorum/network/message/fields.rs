@@ -81,10 +81,7 @@ pub(super) fn description(body: &mut Bytes) -> Result<Description, Malformed> {
     let state = match body.try_get_u8()? {
         0 => ReportedState::Unavailable,
         1 => ReportedState::Observer,
-        2 => ReportedState::Waiting {
-            term: body.try_get_u64()?,
-            position: position(body)?,
-        },
+        2 => ReportedState::Waiting { term: body.try_get_u64()?, position: position(body)? },
         3 => ReportedState::Member {
             voters: flag(body)?.then(|| ids(body)).transpose()?,
             log: match optional_log_id(body)? {
@@ -116,10 +113,7 @@ pub(super) fn identities(
     version: i16,
 ) -> Result<Option<Arc<Identities>>, Malformed> {
     let read = || Identities::decode(body).ok_or_else(|| Malformed::new("invalid identities"));
-    (IDENTIFIED <= version)
-        .then(read)
-        .map(|it| it.map(Arc::new))
-        .transpose()
+    (IDENTIFIED <= version).then(read).map(|it| it.map(Arc::new)).transpose()
 }
 
 pub(super) fn put_position(out: &mut BytesMut, position: Position) {
@@ -128,10 +122,7 @@ pub(super) fn put_position(out: &mut BytesMut, position: Position) {
 }
 
 pub(super) fn position(body: &mut Bytes) -> Result<Position, Malformed> {
-    Ok(Position {
-        epoch: body.try_get_u64()?,
-        end_offset: body.try_get_i64()?,
-    })
+    Ok(Position { epoch: body.try_get_u64()?, end_offset: body.try_get_i64()? })
 }
 
 pub(super) fn put_stored_membership(out: &mut BytesMut, stored: &StoredMembership) {
@@ -164,10 +155,7 @@ pub(super) fn membership(body: &mut Bytes) -> Result<Membership, Malformed> {
     })?;
     let node = |body: &mut Bytes| Ok((body.try_get_i32()?, text(body)?));
     let nodes = list(body, VOTERS_MAX + 1, "nodes", node)?;
-    Ok(Membership::new(
-        configs,
-        nodes_at(nodes.into_iter().collect()),
-    ))
+    Ok(Membership::new(configs, nodes_at(nodes.into_iter().collect())))
 }
 
 pub(super) fn put_ids(out: &mut BytesMut, ids: &[NodeId]) {

@@ -209,16 +209,12 @@ impl World {
         consumer.owned = None;
         let leads = joined.leader == joined.member_id && !joined.skip_assignment;
         let members: Vec<&str> = joined.members.iter().map(|it| &*it.member_id).collect();
-        let assignments = members
-            .iter()
-            .enumerate()
-            .filter(|_| leads)
-            .map(|(at, id)| {
-                let own = (0..PARTITIONS).filter(|it| usize::from(*it) % members.len() == at);
-                SyncGroupRequestAssignment::default()
-                    .with_member_id((*id).to_owned().into())
-                    .with_assignment(own.collect::<Vec<u8>>().into())
-            });
+        let assignments = members.iter().enumerate().filter(|_| leads).map(|(at, id)| {
+            let own = (0..PARTITIONS).filter(|it| usize::from(*it) % members.len() == at);
+            SyncGroupRequestAssignment::default()
+                .with_member_id((*id).to_owned().into())
+                .with_assignment(own.collect::<Vec<u8>>().into())
+        });
         let body = SyncGroupRequest::default()
             .with_group_id(GroupId("g".into()))
             .with_member_id(consumer.member_id.clone().into())

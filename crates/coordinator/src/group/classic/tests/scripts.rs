@@ -53,11 +53,7 @@ fn check_with(settings: &[(&str, &str)], script: &str) {
         waiting: BTreeMap::new(),
         written: 0,
     };
-    for line in script
-        .lines()
-        .map(str::trim)
-        .filter(|line| !line.is_empty())
-    {
+    for line in script.lines().map(str::trim).filter(|line| !line.is_empty()) {
         let (command, want) = line.split_once(" = ").expect("command = expectation");
         run.command(command);
         let got = format!("{} | {}", run.news(), run.bench.group("g"));
@@ -70,14 +66,10 @@ impl Script {
         let mut words = command.split_whitespace();
         let verb = words.next().expect("a verb");
         let words: Vec<&str> = words.collect();
-        let options: BTreeMap<&str, &str> = words
-            .iter()
-            .filter_map(|word| word.split_once('='))
-            .collect();
+        let options: BTreeMap<&str, &str> =
+            words.iter().filter_map(|word| word.split_once('=')).collect();
         let number = |name: &str, default: i32| {
-            options
-                .get(name)
-                .map_or(default, |text| text.parse().expect("a number"))
+            options.get(name).map_or(default, |text| text.parse().expect("a number"))
         };
         let client = words.first().copied();
         let client = client.filter(|word| !word.contains('='));
@@ -119,11 +111,7 @@ impl Script {
                         .with_member_id(long(id).into())
                         .with_assignment(Bytes::copy_from_slice(part.as_bytes()))
                 });
-                let text = |name| {
-                    options
-                        .get(name)
-                        .map(|text: &&str| (*text).to_owned().into())
-                };
+                let text = |name| options.get(name).map(|text: &&str| (*text).to_owned().into());
                 let body = SyncGroupRequest::default()
                     .with_group_id(group_id)
                     .with_member_id(member_id.into())
@@ -155,9 +143,8 @@ impl Script {
                     MemberIdentity::default().with_member_id(member_id.into())
                 });
                 let members: Vec<MemberIdentity> = [member].into_iter().chain(others).collect();
-                let body = LeaveGroupRequest::default()
-                    .with_group_id(group_id)
-                    .with_members(members);
+                let body =
+                    LeaveGroupRequest::default().with_group_id(group_id).with_members(members);
                 Request::Leave(from(client, 5, body))
             }
             "describe" => Request::Describe(DescribeGroups {
@@ -173,8 +160,7 @@ impl Script {
             }
             "commit" => {
                 let member_id = known.member_id.clone();
-                self.bench
-                    .with_env(|machine, env| machine.classic_committed("g", &member_id, env));
+                self.bench.with_env(|machine, env| machine.classic_committed("g", &member_id, env));
                 return;
             }
             "wait" => return self.bench.wait(client.parse().expect("milliseconds")),
@@ -189,8 +175,7 @@ impl Script {
             _ => panic!("unknown command: {command}"),
         };
         // Registered before the call, because the response may come at once.
-        self.waiting
-            .insert(self.bench.tickets + 1, client.to_owned());
+        self.waiting.insert(self.bench.tickets + 1, client.to_owned());
         self.bench.call(request);
     }
 
@@ -212,11 +197,7 @@ impl Script {
                 known.member_id = joined.member_id.to_string();
                 known.generation = joined.generation_id;
             }
-            responses.push(
-                format!("{client}: {shown}")
-                    .trim_start_matches(": ")
-                    .to_owned(),
-            );
+            responses.push(format!("{client}: {shown}").trim_start_matches(": ").to_owned());
         }
         responses.sort();
         news.extend(responses);
@@ -292,10 +273,7 @@ fn shown(response: &Outcome<GroupCoordinator>) -> String {
             let groups = groups.iter().map(|group| {
                 let (kind, state) = (&group.group_type, &group.group_state);
                 let protocol = &group.protocol_type;
-                format!(
-                    "{} {} {} {}",
-                    &*group.group_id.0, &**kind, &**state, &**protocol
-                )
+                format!("{} {} {} {}", &*group.group_id.0, &**kind, &**state, &**protocol)
             });
             groups.collect::<Vec<String>>().join(" ")
         }
@@ -315,10 +293,7 @@ fn shown(response: &Outcome<GroupCoordinator>) -> String {
             let (kind, protocol) = (&group.protocol_type, &group.protocol_data);
             let (error, state) = (code(group.error_code), &group.group_state);
             let message = group.error_message.as_deref().unwrap_or_default();
-            format!(
-                "{error} {message}{} {} {}{members}",
-                &**state, &**kind, &**protocol
-            )
+            format!("{error} {message}{} {} {}{members}", &**state, &**kind, &**protocol)
         }
         Ok(other) => panic!("{other:?}"),
     };
@@ -371,10 +346,7 @@ fn before_version_4_no_id_is_needed_and_version_0_has_only_one_timeout() {
 #[test]
 fn a_session_timeout_must_be_within_bounds() {
     check_with(
-        &[
-            ("group.min.session.timeout.ms", "6000"),
-            ("group.max.session.timeout.ms", "30000"),
-        ],
+        &[("group.min.session.timeout.ms", "6000"), ("group.max.session.timeout.ms", "30000")],
         "join a session=5999  = a: InvalidSessionTimeout | none
          join a session=30001 = a: InvalidSessionTimeout | none
          join a session=6000  = wrote 0 -; a: MemberIdRequired a-1 | Empty 0 (a-1)",
@@ -938,15 +910,9 @@ fn a_group_checks_operations_on_its_offsets() {
         ]);
     bench.call(Request::Join(from("a", 3, join)));
     let member = long("a-1");
-    assert_eq!(
-        commit(&bench, "", -1, false),
-        Err(ErrorCode::UnknownMemberId)
-    );
+    assert_eq!(commit(&bench, "", -1, false), Err(ErrorCode::UnknownMemberId));
     bench.wait(0);
-    assert_eq!(
-        commit(&bench, &member, 1, false),
-        Err(ErrorCode::RebalanceInProgress)
-    );
+    assert_eq!(commit(&bench, &member, 1, false), Err(ErrorCode::RebalanceInProgress));
     assert_eq!(commit(&bench, &member, 1, true), Ok(()));
     let sync = SyncGroupRequest::default()
         .with_group_id(GroupId("g".into()))
@@ -954,18 +920,9 @@ fn a_group_checks_operations_on_its_offsets() {
         .with_generation_id(1);
     bench.call(Request::Sync(from("a", 5, sync)));
     assert_eq!(commit(&bench, &member, 1, false), Ok(()));
-    assert_eq!(
-        commit(&bench, &member, 0, false),
-        Err(ErrorCode::IllegalGeneration)
-    );
-    assert_eq!(
-        commit(&bench, "b", 1, false),
-        Err(ErrorCode::UnknownMemberId)
-    );
-    assert_eq!(
-        commit(&bench, "", -1, false),
-        Err(ErrorCode::UnknownMemberId)
-    );
+    assert_eq!(commit(&bench, &member, 0, false), Err(ErrorCode::IllegalGeneration));
+    assert_eq!(commit(&bench, "b", 1, false), Err(ErrorCode::UnknownMemberId));
+    assert_eq!(commit(&bench, "", -1, false), Err(ErrorCode::UnknownMemberId));
     assert_eq!(commit(&bench, "", -1, true), Ok(()));
     let Some(group) = bench.machine.groups.get("g") else {
         panic!("no group");
@@ -978,9 +935,7 @@ fn a_group_checks_operations_on_its_offsets() {
     bench.now = 777;
     let leave = LeaveGroupRequest::default()
         .with_group_id(GroupId("g".into()))
-        .with_members(vec![
-            MemberIdentity::default().with_member_id(member.into()),
-        ]);
+        .with_members(vec![MemberIdentity::default().with_member_id(member.into())]);
     bench.call(Request::Leave(from("a", 5, leave)));
     let Some(group) = bench.machine.groups.get("g") else {
         panic!("no group");

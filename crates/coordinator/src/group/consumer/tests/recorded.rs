@@ -344,18 +344,10 @@ fn check(group: &str, log: &str, steps: &str) {
                         }
                     }
                 }
-                let client = Client {
-                    id: "cid".into(),
-                    ..super::client(1)
-                };
-                let heartbeat = Sent {
-                    client,
-                    body: request,
-                };
+                let client = Client { id: "cid".into(), ..super::client(1) };
+                let heartbeat = Sent { client, body: request };
                 world
-                    .call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(
-                        heartbeat,
-                    )))
+                    .call(Request::ConsumerHeartbeat(ConsumerHeartbeat::new(heartbeat)))
                     .expect("an answer");
             }
             _ => panic!("unknown step: {step}"),
@@ -391,12 +383,12 @@ fn sorted(record: &GroupRecord) -> GroupRecord {
     use GroupRecord as R;
     let mut record = record.clone();
     match &mut record {
-        R::ConsumerGroupTargetAssignmentMember {
-            value: Some(value), ..
-        } => value.topic_partitions.sort_by_key(|it| it.topic_id),
-        R::ConsumerGroupCurrentMemberAssignment {
-            value: Some(value), ..
-        } => value.assigned_partitions.sort_by_key(|it| it.topic_id),
+        R::ConsumerGroupTargetAssignmentMember { value: Some(value), .. } => {
+            value.topic_partitions.sort_by_key(|it| it.topic_id)
+        }
+        R::ConsumerGroupCurrentMemberAssignment { value: Some(value), .. } => {
+            value.assigned_partitions.sort_by_key(|it| it.topic_id)
+        }
         _ => (),
     }
     record

@@ -115,10 +115,7 @@ const TRANSACTIONS: &str = "
 #[test]
 fn the_log_of_a_real_broker_is_loaded() {
     assert_eq!(loaded(DELETED), "");
-    assert_eq!(
-        loaded(BY_ID),
-        "g10 t-0=10@10:m10, g10 t-1=1@1:, g9 t-0=9@9:m9"
-    );
+    assert_eq!(loaded(BY_ID), "g10 t-0=10@10:m10, g10 t-1=1@1:, g9 t-0=9@9:m9");
     assert_eq!(loaded(EXPIRED), "");
     // Before the last batch came.
     let batches = batches(DELETED);
@@ -128,10 +125,7 @@ fn the_log_of_a_real_broker_is_loaded() {
 
 #[test]
 fn transactions_of_a_real_broker_count_when_they_have_been_committed() {
-    assert_eq!(
-        loaded(CLASSIC),
-        "classic in-0=100@0:, classic in-1=100@0:, classic in-2=100@0:"
-    );
+    assert_eq!(loaded(CLASSIC), "classic in-0=100@0:, classic in-1=100@0:, classic in-2=100@0:");
     let next = "next in-0=100@0:, next in-1=100@0:, next in-2=100@0:";
     let etl = |first, second| format!("etl in-0={first}@-1:, etl in-1={second}@-1:, {next}");
     let batches = batches(TRANSACTIONS);
@@ -157,10 +151,9 @@ fn we_write_the_same_bytes() {
             });
             let records: Vec<_> = records.collect();
             let header = theirs.header();
-            let producer = header.is_transactional().then_some(Producer {
-                id: header.producer_id,
-                epoch: header.producer_epoch,
-            });
+            let producer = header
+                .is_transactional()
+                .then_some(Producer { id: header.producer_id, epoch: header.producer_epoch });
             let ours = batch_of::<GroupCoordinator>(
                 &records,
                 producer,
@@ -200,10 +193,7 @@ fn shown(batches: &[Batch]) -> String {
         for (topic, partitions) in topics {
             shown.extend(partitions.iter().map(|it| {
                 let (index, offset, epoch) = (it.partition, it.offset, it.leader_epoch);
-                format!(
-                    "{group_id} {topic}-{index}={offset}@{epoch}:{}",
-                    it.metadata()
-                )
+                format!("{group_id} {topic}-{index}={offset}@{epoch}:{}", it.metadata())
             }));
         }
     }

@@ -9,10 +9,8 @@ use crate::{
     group::{GroupCoordinator, request::Request},
 };
 
-const MINUTE: [(&str, &str); 2] = [
-    ("offsets.retention.minutes", "1"),
-    ("offsets.retention.check.interval.ms", "1000"),
-];
+const MINUTE: [(&str, &str); 2] =
+    [("offsets.retention.minutes", "1"), ("offsets.retention.check.interval.ms", "1000")];
 
 #[test]
 fn a_commit_without_a_group_creates_one() {

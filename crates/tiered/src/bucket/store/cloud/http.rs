@@ -80,9 +80,7 @@ impl HttpService for Limited {
             let is_completion = request.method() == Method::POST && query.contains("uploadId=");
             if request.extensions().get::<Uncached>().is_some() {
                 // No store needs this header in the signature.
-                request
-                    .headers_mut()
-                    .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+                request.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
             }
             let response = match request.method() == Method::PUT
                 && request.body().content_length() > PIECE_SIZE
@@ -123,14 +121,10 @@ fn report(checksum: Option<Checksum>) {
 /// The checksum of a request's body, by GCS or Azure. S3's header is no proof: the request has it too, and a server may just repeat it.
 fn computed_checksum(headers: &HeaderMap) -> Option<Checksum> {
     if let Some(crc) = headers.get("x-ms-content-crc64") {
-        return Some(Checksum::Crc64(u64::from_le_bytes(decoded(
-            crc.to_str().ok()?,
-        )?)));
+        return Some(Checksum::Crc64(u64::from_le_bytes(decoded(crc.to_str().ok()?)?)));
     }
     let lists = headers.get_all("x-goog-hash").iter();
-    let mut hashes = lists
-        .filter_map(|it| it.to_str().ok())
-        .flat_map(|it| it.split(','));
+    let mut hashes = lists.filter_map(|it| it.to_str().ok()).flat_map(|it| it.split(','));
     let crc = hashes.find_map(|hash| hash.trim().strip_prefix("crc32c="))?;
     Some(Checksum::Crc32c(u32::from_be_bytes(decoded(crc)?)))
 }
@@ -143,9 +137,9 @@ fn completion(body: &str) -> String {
     report(crc.map(|crc| Checksum::Crc64(u64::from_be_bytes(crc))));
     match body.contains("<Error") {
         true => body.to_owned(),
-        false => body
-            .replace("SlowDown", "Slow&#68;own")
-            .replace("InternalError", "Internal&#69;rror"),
+        false => {
+            body.replace("SlowDown", "Slow&#68;own").replace("InternalError", "Internal&#69;rror")
+        }
     }
 }
 

@@ -50,11 +50,7 @@ struct Taken {
 
 impl Sender {
     pub(super) fn new(options: Options) -> Sender {
-        Sender {
-            options,
-            client: OnceLock::new(),
-            overtaker: Mutex::new(Instant::now()),
-        }
+        Sender { options, client: OnceLock::new(), overtaker: Mutex::new(Instant::now()) }
     }
 
     pub(super) async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
@@ -79,9 +75,7 @@ impl Sender {
             }
         });
         let request = client.request(head.method, head.uri.to_string());
-        let request = request
-            .headers(head.headers)
-            .body(reqwest::Body::wrap_stream(pieces));
+        let request = request.headers(head.headers).body(reqwest::Body::wrap_stream(pieces));
         let response = tokio::select! {
             biased;
             response = request.send() => response,
